@@ -48,7 +48,7 @@ export interface BackupRoute {
   readonly shards?: ShardRoutes;
 }
 
-/** The ways from the cluster with a shard map to the rest of the store. */
+/** Connects a backup from the cluster that holds a shard map to the other clusters of the sharded store. */
 export interface ShardRoutes {
   /** The client's own group. Its map is the one to back up if the cluster holds several. */
   readonly group: string;
@@ -113,10 +113,10 @@ class Download {
   readonly #progress: ReturnType<typeof progressOf>;
   /** Aborted when the caller's deadline passes or its signal fires. The reason is the error to throw. */
   readonly #cancelled = new AbortController();
-  /** The token of the current capture, and the nodes that may hold one under it. */
+  /** The random token that names the current capture, and the nodes that may hold a capture with that token. */
   #token = "";
   readonly #holders = new Set<number>();
-  /** The pause and the connections of a sharded store's backup, in the order in which they were opened. */
+  /** What a sharded store's backup must close, in the order of opening: the pause of shard moves, and connections. */
   readonly #opened: Closable[] = [];
   #createdAtMs = 0;
   #totalBytes = 0;
@@ -160,7 +160,7 @@ class Download {
     for await (const bytes of this.#pieces(id, name)) if (bytes.length > 0) yield bytes.slice();
   }
 
-  /** Asks for the plan and follows it, within the caller's limits. */
+  /** Asks a node for the plan, which lists the cluster's groups, and follows it within the caller's deadline. */
   async *#run<T>(follow: (plan: Plan) => AsyncIterable<T>): AsyncGenerator<T> {
     const { runtime } = this.#route;
     const refused = refusal("backup", this.#options);
@@ -282,6 +282,7 @@ class Download {
 
   async *#group({ name, kind, role: planned }: PlannedGroup, store: PausedStore | null): AsyncGenerator<BackupPart> {
     const [id, { index, term, role }] = await this.#capture(name);
+    // `role` is the group's part in a sharded store. A plain group has none.
     if (role !== undefined && planned === undefined && store === null)
       throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
     if (role !== undefined) store?.onCaptured(name, role);
@@ -298,7 +299,8 @@ class Download {
   async *#pieces(id: number, name: string): AsyncGenerator<Uint8Array> {
     for (let next = 0, crc = 0, isLast = false; !isLast; next++) {
       const piece = await this.#pull(id, next);
-      // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. That shows damage on the way.
+      // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. Comparing the two copies
+      // detects damage in transit.
       const expected = piece.crc ?? extendChecksum(crc, (await this.#pull(id, next)).bytes);
       isLast = piece.isLast;
       if (isLast) await this.#release();
@@ -319,6 +321,7 @@ class Download {
     const deadline = clock.now() + this.#requestTimeoutMs;
     let leader: number | null = null;
     let busy: KvraftError | null = null;
+    // A refusal which says that so many nodes have lost their files that only memory may hold the data.
     let lastCopy: KvraftError | null = null;
     // The nodes whose files are gone, each with the last log index that it has applied in memory.
     const memoryIndexes = new Map<number, number>();

@@ -24,16 +24,20 @@ import { FallbackLinks } from "./fallback-links.js";
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
 /** The least time between two refreshes of the member list. */
 const REFRESH_MS = 250;
-/** While a connected address stays unproven, the time between refreshes doubles up to this. */
+/** While a connected address is not trusted yet, the time between refreshes doubles up to this. */
 const MAX_RECHECK_MS = 30_000;
 /**
  * Seeds may lead to different clusters, of which the client chooses one, its home. If some seeds have not answered
  * after this long, it chooses among the others.
  */
 const CHOICE_MS = 500;
-/** It waits this long for seeds that tell it to try again, which covers an election and a reconnection. */
+/** The client waits this long for seeds that tell it to try again. That covers an election and a reconnection. */
 const BUSY_CHOICE_MS = 4000;
 
+/**
+ * A link holds the connections to one address. An `objection` is home.ts's reason not to use it. A retired address has
+ * left the list of members, and a removed node has left the cluster.
+ */
 const isOwn = ({ isTrusted, isRetired, objection }: Link): boolean => isTrusted && !isRetired && objection === null;
 const leadsHome = ({ isTrusted, isRemoved, isRetired, isUsable }: Link): boolean =>
   isTrusted && !isRemoved && (isUsable || !isRetired);
@@ -61,7 +65,9 @@ export class Discovery {
   readonly #options: LinkOptions;
   readonly #clock: Clock;
   readonly #listeners = new Set<() => void>();
+  /** The links to the addresses that the client has learned from a list of members, by node id. */
   readonly #learned = new Map<number, Link>();
+  /** Second links, which expect no node id, to addresses at which another node has answered. */
   readonly #fallbacks = new FallbackLinks((address) => new Link(address, false, this.#options, this.#onLinkChange));
   readonly #asking = new Set<Link>();
   /** The newest list of members. Its `generation` is 0 until the members first change, and rises with each change. */
@@ -342,8 +348,8 @@ export class Discovery {
       const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
       const isListed = listed?.members.some((member) => seed.isAt(member));
       // Without a live connection, `nodeId` is that of the last node at the address, which a new member may have taken
-      // since. A new connection may lead to a member that only a newer list names, so it must last until its node has
-      // sent one.
+      // since. A new connection may lead to a member that only a newer list names, so the connection must last until
+      // its node has sent a list.
       const isUnsure = !seed.end.isResponsive || this.#asking.has(seed);
       const hasSuccessor = isListed === true && isUnsure && seed.address.id === undefined;
       seed.isRemoved = hasChanged && !hasSuccessor && !listed.members.some(({ id }) => id === nodeId);
@@ -353,6 +359,7 @@ export class Discovery {
     }
   }
 
+  /** Whether a seed already leads to this member, so that it needs no learned link. */
   #hasSeedFor(member: NodeAddress): boolean {
     return this.seeds.some((seed) =>
       seed.isAt(member)
@@ -362,8 +369,8 @@ export class Discovery {
   }
 
   /**
-   * Whether a member's name has led to another node that is of no use. While DNS fails, the name's last good address
-   * may belong to that node, and only a new connection looks the name up again.
+   * Whether a member's host name has led to another node, which the client must not use. While DNS fails, the name's
+   * last good address may belong to that node, and only a new connection looks the name up again.
    */
   #isMisdirected(link: Link): boolean {
     if (!link.isReady || link.objection === null || link.end.dns === undefined) return false;
@@ -375,6 +382,7 @@ export class Discovery {
    * starting.
    */
   #recheckLater(): void {
+    // `hasSuccessor` means that the client has found a restored cluster, and moves there once its home has no leader.
     const isUndecided = ({ objection, identity }: Link): boolean =>
       this.home.hasSuccessor || (objection !== null && (identity === null || this.home.identity === null));
     const isOpen = (link: Link): boolean =>

@@ -1,11 +1,13 @@
 // Keeps a client from talking to the wrong cluster. A client's home is the cluster that it first met. An address says
 // little about that, because machines are reused, so the client believes a node only by two ids in its handshake: the
 // cluster's random identity, and the instance id, which changes with each restore from a backup. discovery.ts asks this
-// file about each link.
+// file about each link, which holds the client's connections to one address. The seeds are the links to the addresses
+// that the program gave.
 //
 // - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
-// - If the shard map names the identity, no other one counts, however many addresses lead to it.
-// - A node without an identity counts if the home has none either, or if the home lists that node's boot id.
+// - If the shard map names the identity, no other identity counts, however many addresses lead to it.
+// - A node without an identity counts if the home has none either, or if the home lists that node's boot id, the random
+//   id of its process.
 // - The home moves only to a restore of itself, and only while it has no leader.
 //
 // An address that is down does not count towards the choice among several clusters.
@@ -53,9 +55,9 @@ export class Home {
   isKnown = false;
   /** Set while the seeds lead to several clusters, none of which has most of them. */
   conflict: string | null = null;
-  /** Whether a restored cluster waits for the home to lose its leader. */
+  /** Whether the client has found a restore of its home, and stays only because the home may still have a leader. */
   hasSuccessor = false;
-  /** The client never returns to an earlier instance, whose revisions and tokens are lower. */
+  /** The home's instance id. The client never returns to an earlier instance, whose fencing tokens are lower. */
   #instance: InstanceId | undefined;
   readonly #isGiven: boolean;
 
@@ -114,9 +116,11 @@ export class Home {
   }
 
   #isRestoreOfHome({ identity, instanceId }: Link): boolean {
-    // `floorOf` is the revision at which an instance began, so a later restore has a higher one. A trial's is negative.
+    // `floorOf` is the revision at which an instance began, so a later restore has a higher one. That of a trial
+    // restore, a copy for testing a backup, is negative.
     if (!this.isKnown || floorOf(instanceId) <= floorOf(this.#instance)) return false;
     if (this.#isGiven) return identity === this.identity;
+    // A named restore comes from a backup without an identity, so only the cluster's name ties it to the home.
     return this.identity === null || identity === this.identity || identity === null || isNamedRestore(instanceId);
   }
 
@@ -129,6 +133,7 @@ export class Home {
     const upgraded = candidates.find(
       (link) => link.identity !== null && (isListed(link, listed) || (this.isKnown && isAtMember(link, listed))),
     );
+    // A camp is the seeds that lead to one cluster. `first` and `second` are the two largest.
     const camps = campsOf(candidates.filter((link) => seeds.includes(link) && !link.isRetired));
     const [first = [], second = []] = camps;
     // The link whose cluster is about to be chosen. It need not lead to a Raft leader.
@@ -136,6 +141,7 @@ export class Home {
     this.conflict = null;
     if (leader === undefined || leader.identity === null) return;
     const isComplete = isOverdue || seeds.every(({ wasTried }) => wasTried);
+    // If the largest camp has no majority of the seeds, and does not list them all as members, a rival may still win.
     if (upgraded === undefined && 2 * first.length <= seeds.length && !first.some((link) => listsAll(link, seeds))) {
       const isListedByFirst = (seed: Link): boolean => first.some((link) => listsAll(link, [seed]));
       const mayBeRivals = busy.filter((seed) => !isListedByFirst(seed));

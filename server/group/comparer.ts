@@ -36,7 +36,7 @@ interface DigestReply {
   readonly digest: string | null;
   /** Whether the replica has no digest for the entry yet, but will have one. */
   readonly isPending: boolean;
-  /** The nodes from which the hashed state was copied. Release 0.3.0 names none. */
+  /** The nodes from which the hashed state was copied. Release 0.3.0 omits the field. */
   readonly sources?: Sources;
 }
 
@@ -45,12 +45,13 @@ export interface Digests {
   /** By node id. */
   readonly digests: ReadonlyMap<number, string>;
   readonly voters: readonly number[];
-  /** The voters that have the digest of a plain majority. It is empty if there is no such digest. */
+  /** The voters that share one digest, if they are a majority when copies count too. Otherwise it is empty. */
   readonly majority: readonly number[];
   /** Whether those voters are still a majority if each copy counts as one with its source. */
   readonly isConclusive: boolean;
-  /** Whether a voter is still working on its digest, and whether one has not answered. */
+  /** Whether some voter is still working on its digest. */
   readonly isPending: boolean;
+  /** Whether some voter has not answered. */
   readonly isSilent: boolean;
 }
 
@@ -237,6 +238,7 @@ export class Comparer {
     const { sources } = lineage;
     const onProgress = (bytes: number): number => (comparison.bytes = bytes);
     const paced = isUrgent ? URGENT_SHARE : BACKGROUND_SHARE;
+    // A view that later entries could change is hashed without pauses.
     const share = replica.state.hasStableSnapshots ? paced : 1;
     const frozen = replica.freeze(() => replica.state.canonicalSnapshot());
     const stopListening = onAbort(frozen.signal, () => this.#cancel.abort());
@@ -248,12 +250,13 @@ export class Comparer {
   }
 
   /**
-   * Polls the voters until a majority agrees, or none can add anything. A silent voter is polled on, because it may
-   * restart and replay the entry.
+   * Polls the voters until a majority agrees, or no further digest can come. The polls of a silent voter continue,
+   * because it may restart and replay the entry.
    */
   async #judge(comparison: Comparison, digest: string, signal: AbortSignal): Promise<void> {
     const { group, logger, onConfirmed, onDiverged, replica } = this.#options;
     const { index } = comparison;
+    // Below cluster version 4, a copy counts towards a majority like any other replica.
     const countsCopies = !supports(replica.versions.cluster, "independentWitnesses");
     const result = await this.collect(index, signal, (found) => {
       const { digests, voters, majority, isPending, isSilent } = found;

@@ -10,7 +10,8 @@
 // If it voted for node 3, the write could be lost. But its peers remember the old incarnation, so a reply from either
 // of them makes node 2 stop with DATA_LOST.
 //
-// A cluster's first member list is written before any incarnation is known, so it always relies on admission.
+// A cluster's first member list, that of its founders, is written before any incarnation is known. So that list always
+// relies on admission.
 
 import { Members, type Member } from "../../consensus/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../../labrpc/internal.js";
@@ -132,10 +133,10 @@ export class AdmissionFilter {
   }
 
   /**
-   * Wraps the end to a member, so that outgoing messages carry the incarnations. If `member` is only an id, it is a
-   * voter of the cluster's first member list. `toCaller` leads to the node that has last called under that id: a Paxos
-   * server that lags fetches values from a leader that it does not know. No other request goes there, because the
-   * caller may be the empty successor of a voter.
+   * Wraps the RPC endpoint of a member, so that outgoing messages carry the incarnations. If `member` is only an id, it
+   * is a voter of the cluster's first member list. `toCaller` leads to the node that has last called under that id: a
+   * Paxos server that lags fetches values from a leader that it does not know. Only those `Learn` requests go to
+   * `toCaller`, because the caller may be an empty node that has taken over a voter's id.
    */
   end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation"> | number, toCaller = inner): ClientEnd {
     const identity = this.#identity;
@@ -159,7 +160,8 @@ export class AdmissionFilter {
 
   /**
    * Wraps a service, so that incoming messages are checked. While `isFenced`, the sender's member list must name this
-   * node's incarnation. The founders' list names none, so they cannot begin the group (../membership/group-starts.ts).
+   * node's incarnation. The founders' list names none, so the founders cannot begin the group
+   * (../membership/group-starts.ts).
    */
   service(inner: Service, isFenced = (): boolean => false): Service {
     const handlers = Object.fromEntries(
@@ -209,14 +211,16 @@ export class AdmissionFilter {
 }
 
 /**
- * A peer's reply to `Meet`. The incarnation of a peer that `isJoining` is not recorded, because only the member lists
- * say whether it counts.
+ * A peer's reply to `Meet`, the RPC in which two nodes exchange their incarnations. Its field `known` is the peer's
+ * record of the caller. The incarnation of a peer that `isJoining` is not recorded, because only the member lists say
+ * whether it counts.
  */
 export type Meeting = MeetReply & { readonly isJoining?: boolean };
 
 /** The operations that admission needs on one peer. */
 export interface AdmissionPeer {
   readonly id: number;
+  /** Sends `Meet`. With `replace`, the peer overwrites the incarnation that it has recorded for this node. */
   readonly meet: (replace: boolean) => Promise<Meeting | null>;
   /** Whether there is a connection to the peer, which proves that it is running. */
   readonly isConnected: () => boolean;
@@ -227,8 +231,9 @@ export interface AdmissionOptions {
   readonly myid: number;
   readonly peers: readonly AdmissionPeer[];
   /**
-   * Called before each round. Resolves to the peers to meet and to their instance, or to null if meeting them decides
-   * nothing, because this node has to be added. It may admit the node itself.
+   * Called before each round of `Meet` calls. Resolves to the peers to meet, and to their instance id, which tells a
+   * restored cluster from the original. Resolves to null if meeting them decides nothing, because this node has to be
+   * added. The function may admit the node itself.
    */
   readonly consult?: () => Promise<{ peers: readonly AdmissionPeer[]; instanceId: string | null } | null>;
   /** Whether one of `peers` is still a member. */
@@ -314,6 +319,8 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     if (signal.aborted) return;
     let answered = 0;
     let absent = 0;
+    // `fresh` counts the peers that were new themselves when they met this node. `witness` is a peer that knows another
+    // incarnation of this node.
     let fresh = 0;
     let witness: number | null = null;
     for (const [i, { id, isConnected }] of peers.entries()) {
@@ -430,6 +437,7 @@ async function isComplete(
   const groups = intact.map((status) => status?.groups[name]);
   const at = groups.findIndex((group) => group?.role === "leader");
   const leader = groups[at];
+  // A leader is settled once it has committed an entry in its term.
   if (leader?.isSettled !== true) return false;
   const { term } = leader;
   const seen = targets.get(name);

@@ -1,7 +1,7 @@
-// The file node.json identifies a data directory: its cluster, node id, founders and engine, and a random id, the
-// incarnation. It also records the incarnations of the peers and the newest log file of each group. With these a node
-// detects that it was started on the wrong directory, that log files are missing, or that a peer has lost its data. See
-// admission.ts. The file also holds the membership state; see ../membership/README.md.
+// The file node.json identifies a data directory: its cluster, node id and engine, the founders (the cluster's first
+// members), and a random id, the incarnation. It also records the incarnations of the peers and the newest log file of
+// each group. With these a node detects that it was started on the wrong directory, that log files are missing, or that
+// a peer has lost its data. See admission.ts. The file also holds the membership state; see ../membership/README.md.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";
@@ -44,6 +44,7 @@ export class Identity {
   onChange: () => void = () => {};
   /** The newest log file of each group, including those that node.json does not record yet. */
   #newest: Record<string, number> = {};
+  /** The salt in the header of each group's newest log file. */
   readonly #salts: Record<string, number> = {};
   #pendingRecord: Promise<void> | null = null;
   /** Serializes the changes, so that each builds on what the previous one made durable. */
@@ -90,8 +91,9 @@ export class Identity {
     const text = isPersistent ? await readText(directory, disk) : null;
     const found = text === null ? null : decode(text);
     if (found !== null) {
-      // A directory that belongs to no cluster yet takes the new list. In a running cluster, the list only says where
-      // to ask.
+      // A directory is blank until its node is first admitted. If it belongs to no cluster yet (`isFree`), it takes the
+      // configured `nodes` as its founders. In a cluster whose members can change, that setting only says where to ask
+      // for the members, so it may differ from the founders.
       const isBlank = found.blank === true && found.admitted === false;
       const isFree = isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
       const mayDiffer = isFree || (!isBlank && supports(found.clusterVersion ?? 1, "memberChanges"));
@@ -125,8 +127,8 @@ export class Identity {
     // A single node has no peer to ask, and a node without persistence has nothing to lose.
     const admitted = ids.length === 1 || !isPersistent;
     const clusterVersion = Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
-    // A sole founder serves at once. If it has lost its disk, the clients of its former cluster must see that from the
-    // start.
+    // A sole founder serves at once. It may have lost its disk, and the clients of its former cluster must see that
+    // from the start. So it draws the cluster's random identity now.
     const isNamed = admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
     const content: Content = {
       format: 1,
@@ -157,7 +159,7 @@ export class Identity {
     return this.#content.incarnation;
   }
 
-  /** The id of the cluster's instance, or null if the cluster was never restored. */
+  /** The id that a restore from a backup gave the cluster, or null if the cluster was never restored. */
   get instanceId(): string | null {
     return this.#content.instanceId ?? null;
   }
@@ -201,8 +203,8 @@ export class Identity {
   }
 
   /**
-   * Persists the state that follows from `event`, and then enters it. So a refusal survives a restart even if its peer
-   * is down.
+   * Persists the state that follows from `event`, and then enters it. So a refusal of this node survives a restart,
+   * even if the peer that refused it is down.
    * @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then.
    */
   advance(event: MemberEvent, { instanceId, clusterIdentity, clusterVersion }: Learned = {}): Promise<void> {
@@ -253,7 +255,7 @@ export class Identity {
   }
 
   /**
-   * Returns the hook with which a group's storage records its newest log file, so that the loss of that file is
+   * Returns the callback with which a group's storage records its newest log file, so that the loss of that file is
    * detected.
    */
   witnessOf(group: string): LogWitness {
@@ -337,7 +339,8 @@ export class Identity {
   }
 
   /**
-   * Like `noteDamage`, for all groups of a directory that the cluster has replaced. Call it before any log is opened.
+   * Like `noteDamage`, but for all groups, because the cluster has replaced this data directory with another. Call it
+   * before any log is opened.
    */
   noteOutdated(runtime: Runtime): Promise<void> {
     return this.#change(async () => {

@@ -39,6 +39,7 @@ interface View {
   readonly listed: Member | undefined;
 }
 
+/** The peers that must confirm this founder in the next round of admission, or null to skip the round. */
 type Round = Awaited<ReturnType<NonNullable<AdmissionOptions["consult"]>>>;
 
 export class Joining {
@@ -51,7 +52,7 @@ export class Joining {
   readonly #reported = new Map<number, string>();
   readonly #logged = new Set<string>();
   #requestedAtMs = -Infinity;
-  /** Whether a majority of the voters has answered this damaged node, with their data. */
+  /** Whether a majority of the voters still has its data, and has answered this node, whose own files are damaged. */
   #hasFoundCluster = false;
   /** The identity of the cluster that an empty node was told to join. */
   #expected: string | null = null;
@@ -122,6 +123,7 @@ export class Joining {
         if (node === undefined) return null;
         // A node that is not admitted also needs the replies of peers that have lost their data.
         const isNamedMember = identity.clusterIdentity !== null && takesPart(identity.state);
+        // `meant` is the incarnation that this node expects the peer to have; see `meet`.
         const meant = isNamedMember ? identity.incarnationOf(member.id) : null;
         const args = [config.myid, identity.incarnation, isReplacing, ...(meant === null ? [] : [meant])];
         const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
@@ -141,8 +143,8 @@ export class Joining {
     const { config, identity, peers } = this.#options;
     const standing = await peers.standingOf(peer);
     if (typeof standing === "string") {
-      // A peer of release 0.1.0 has no standing, and its members never change. Any other is asked again in the next
-      // round.
+      // A peer of release 0.1.0 has no standing, and its members never change. Any other peer is asked again in the
+      // next round.
       const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
       return reply?.ok !== true || supports(reply.status.maxClusterVersion ?? 1, "memberChanges");
     }
@@ -167,6 +169,7 @@ export class Joining {
     }
     const { newest, reports, listed } = view;
     const self = this.#self;
+    // A list's generation counts the changes of members, so 0 is the founders' list.
     const isChanged = newest.generation > 0;
     const mayBeListed = listed !== undefined && mayBe(listed, self);
     if (state.name === "founding") return mayBeListed ? this.#roundOf(view, founders) : this.#giveUp(view, tryPersist);
@@ -179,8 +182,10 @@ export class Joining {
       this.#hasFoundCluster = true;
     }
     const canChange = isChanged || reports.some(({ clusterVersion }) => supports(clusterVersion, "memberChanges"));
+    // `known` is the incarnation that a peer has recorded for this node's id.
     const hasLost = reports.some(({ known }) => known !== null && known !== self.incarnation);
     const needsChange = canChange && hasLost && !this.#isHalfConfirmed(view);
+    // `replacing` is a founder that has lost its data. The other founders may accept it without a change of members.
     if (state.name === "replacing" && mayBeListed && !needsChange) {
       if (hasLost) this.#logOnce("warn", REPLACING);
       return this.#roundOf(view, founders);
@@ -201,7 +206,10 @@ export class Joining {
     return isUnchanged && isKnown && silent === 0;
   }
 
-  /** Asks all contacts. Resolves to null if no member of the intended cluster answers. */
+  /**
+   * Asks every node that this one has heard of for its standing. Resolves to null if no member of the intended cluster
+   * answers.
+   */
   async #look(): Promise<View | null> {
     const { identity, config, peers } = this.#options;
     const { reports: all, silent } = await askContacts(peers);
@@ -363,8 +371,8 @@ export class Joining {
   }
 
   /**
-   * Handles the RPC in which a peer announces the id of its data directory. A member of a cluster with an identity also
-   * says which directory it has `meant`, if it knows one.
+   * Handles the RPC in which a peer announces the id of its data directory. If the caller's cluster has an identity,
+   * the caller also sends `meant`: the incarnation that it has recorded for this node, if any.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
   async meet(id: number, incarnation: string, replace: boolean, meant?: string): Promise<Meeting> {

@@ -47,7 +47,7 @@ export class MemberChangeError extends KvraftError {
 export interface MemberRequest {
   /** The member that leaves or is replaced. */
   readonly remove: number | null;
-  /** The node that comes. Null stands for the address of `remove` in a replacement. */
+  /** The node to add. In a replacement, null means the node that now runs at the address of `remove`. */
   readonly add: NodeAddress | null;
   readonly kind: "add" | "learner" | "remove" | "replace";
   readonly dryRun: boolean;
@@ -55,7 +55,7 @@ export interface MemberRequest {
 
 /** A node's description of itself, which it returns when the leader calls it. */
 export interface Probe {
-  /** It is "" for a node without persistence. */
+  /** The random id of the node's data directory. It is "" for a node without persistence. */
   readonly incarnation: string;
   /** Whether the node has no vote, and waits to be added. */
   readonly isWaiting: boolean;
@@ -94,9 +94,12 @@ export interface Survey {
 
 /** The limit on voters, and also on learners. */
 const MAX_MEMBERS = 9;
+/** The target remembers this many removed ids, so that a repeated request to remove one succeeds. */
 const MAX_REMOVED_IDS = 100;
 
-/** Returns the target that fulfils a request: `survey.target` itself if that does already. @throws MemberChangeError */
+/**
+ * Returns the target that fulfils a request: `survey.target` itself if nothing has to change. @throws MemberChangeError
+ */
 export async function planChange(request: MemberRequest, survey: Survey): Promise<Target> {
   const { target } = survey;
   const members = (await membersAfter(request, survey)).toSorted((a, b) => a.id - b.id);
@@ -240,7 +243,10 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
   return null;
 }
 
-/** Refuses members whose living voters are no majority, at the end or while a voter's successor is still a learner. */
+/**
+ * Refuses a change unless a majority of the new voters is alive. That must also hold without the successors: a node
+ * that takes over a voter's id with a new data directory is a learner at first.
+ */
 async function checkMajority(members: readonly DesiredMember[], survey: Survey): Promise<void> {
   const voters = members.filter(({ isVoter }) => isVoter);
   const problems = new Map(await Promise.all(voters.map(async (v) => [v, await problemOf(v, survey)] as const)));
@@ -271,8 +277,8 @@ async function problemOf(member: DesiredMember, survey: Survey): Promise<string 
 }
 
 /**
- * Whether the node that answered holds the data of `member`. If a founder's incarnation is unknown, any node that is
- * not waiting to be added counts as that founder.
+ * Whether the node that answered holds the data of `member`. If the incarnation of a founder (one of the cluster's
+ * first members) is unknown, any node that is not waiting to be added counts as that founder.
  */
 function isServer({ incarnation, hasJoined }: DesiredMember, probe: Probe): boolean {
   return incarnation === "" && hasJoined !== true ? !probe.isWaiting : incarnation === probe.incarnation;

@@ -28,13 +28,14 @@ import { addedAt } from "../identity/member-state.js";
 import { Moves } from "./moves.js";
 import { askContacts, type Report } from "../peers/reports.js";
 
-/** How often a member checks whether it is still called. */
+/** How often a member checks whether a leader still calls it. */
 const CHECK_MS = 1000;
-/** The generation of the member list in which a restored cluster logs its addresses. */
+/** A member list's generation counts the changes of members. A restored cluster logs its addresses as the first. */
 const RESTORED_GENERATION = 1;
 
 export class Staying {
   readonly #options: JoiningOptions;
+  /** Follows the members whose addresses have changed. */
   readonly #moves: Moves;
 
   constructor(options: JoiningOptions) {
@@ -70,7 +71,9 @@ export class Staying {
       await this.#checkConfigured(signal);
       if (signal.aborted) return;
       await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);
+      // This node was added, but some group's log does not have that change yet.
       const lacksLists = this.#lists.some(({ generation }) => generation < (addedAt(identity.state) ?? 0));
+      // The peers are asked only if there is a sign of trouble.
       const isCalm = !isIdle && !isLeftOut && !lacksLists && admission.rejected === rejected && unmet.length === 0;
       if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;
       const { reports } = await askContacts(this.#options.peers);
@@ -92,8 +95,9 @@ export class Staying {
   }
 
   /**
-   * Transfers leadership if a peer knows newer desired members that lack this node. The system group may drop a node
-   * before the node has applied them, and a group that it leads would then never change.
+   * Transfers leadership if a peer knows newer desired members that lack this node. The system group, which stores the
+   * desired members, may drop this node before the node has applied that list. A group that the node leads would then
+   * never change its members.
    */
   async #resignIfUnwanted({ desired }: Report): Promise<void> {
     const { cluster } = this.#options;
@@ -109,8 +113,8 @@ export class Staying {
   }
 
   /**
-   * Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are
-   * leaving.
+   * Returns the founders (the cluster's first members) that this node has not met, and that some group lists without an
+   * incarnation. They started only after the members had changed, or are leaving.
    */
   #unmet(): number[] {
     const { identity } = this.#options;
@@ -127,8 +131,8 @@ export class Staying {
   }
 
   /**
-   * Whether a report comes from this node's cluster. Without identities, the configuration is the only further
-   * evidence.
+   * Whether a report comes from this node's cluster. If either side lacks the cluster's random identity, the evidence
+   * is a known data directory, or else the configuration.
    */
   #isOwn(report: Report): boolean {
     const { identity, config } = this.#options;
@@ -158,6 +162,7 @@ export class Staying {
     return nodes.map(nodeEntry).includes(nodeEntry(node)) ? [] : ["--nodes", [address, node].map(nodeEntry).join(",")];
   }
 
+  /** Whether the reporter's cluster has, or is about to have, a member with this node's id and address. */
   #hasSuccessorHere(standing: Standing): boolean {
     const successor = intendedOf(standing).members.find(({ id }) => id === this.#self.id);
     return successor?.address === addressText(this.#options.config.address);
@@ -183,6 +188,7 @@ export class Staying {
     const { identity, config } = this.#options;
     if (!this.#mayBeWiped) return;
     const isAlone = identity.founders.length === 1;
+    // `callsAt` is the address at which the reporter calls the member with this node's id.
     const isCalledAsMember =
       report.clusterIdentity && report.clusterIdentity !== identity.clusterIdentity
         ? report.callsAt === addressText(config.address) &&

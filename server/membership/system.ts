@@ -42,9 +42,13 @@ export class System {
   readonly announcements: Announcements;
   readonly #parts: StartParts;
   readonly #state: SystemState;
-  /** The writes in flight, by their target. A repeated request joins its write, or slow disks would build a backlog. */
+  /**
+   * The writes in flight, by their target. A repeated request waits for the same write, or slow disks would build a
+   * backlog.
+   */
   readonly #storing = new Map<string, Promise<boolean>>();
   #reconcilers: Reconciler[] = [];
+  /** The newest target that a peer has reported. A target's `generation` counts the changes of members. */
   #heard: DesiredMembers | null = null;
 
   constructor(parts: StartParts & AnnouncementParts, state: SystemState) {
@@ -114,7 +118,9 @@ export class System {
     };
   }
 
-  /** Gives the cluster its identity; see naming.ts. A cluster without persistence has nowhere to keep one. */
+  /**
+   * Gives the cluster its identity, a random id; see naming.ts. A cluster without persistence has nowhere to keep one.
+   */
   async name(signal: AbortSignal): Promise<void> {
     const { clients, groups, identity, logger, runtime } = this.#parts;
     const group = groups.get(USERS_GROUP);
@@ -148,6 +154,7 @@ export class System {
     await poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => attempt().catch(ignoreExpected));
   }
 
+  /** Stores the first target: the founders, which are the cluster's first members, with their addresses. */
   async #logFounders(group: Group, signal: AbortSignal): Promise<void> {
     const { clients, id, identity, logger, peers, transport } = this.#parts;
     const client = clients.clientOf(group);
@@ -205,6 +212,7 @@ export class System {
       });
       if (target === before || request.dryRun) return { target, isNew: target !== before };
       const store = async (): Promise<boolean> => {
+        // Before the first change, the founders must promise to begin no further group on their own (group-starts.ts).
         if (stored === null) await this.starts.seal(before);
         if (!(await client.submit(setTarget(target), WRITE_DEADLINE))) return false;
         logger.info({ audit: true, generation: target.generation }, `accepted: ${describeRequest(request)}`);
@@ -259,6 +267,7 @@ export class System {
       return { incarnation: identity.memberIncarnation, isWaiting: false, status: nodeStatus(this.#parts) };
     }
     if (node.id !== id) return this.#call(node);
+    // The other node has this node's id, so this node cannot call it. A follower relays the probe.
     const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
     const relay = followers.find(({ active, isVoter }) => active && isVoter);
     const method = `${JOINING_SERVICE}.Probe`;
@@ -287,7 +296,7 @@ export class System {
     return reply?.ok ? { ...standing, status: reply.status } : SILENT;
   }
 
-  /** Returns the means with which the node's own `members` reaches the cluster. */
+  /** Returns the functions through which `node.members` (cluster-members.ts) calls the cluster. */
   access(): MemberAccess {
     const parts = this.#parts;
     const { clock } = parts.runtime;

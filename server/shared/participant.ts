@@ -2,10 +2,11 @@
 // the others call it over a local socket. Each thread has one participant for each store, which all of its open `Store`
 // objects (its handles) use.
 //
-// The participant runs one loop: connect to the owner that the directory announces, or else lock the directory and
-// become the owner; use that link until it closes; begin again. The closed socket of an owner wakes the loop. While
-// there is no link, requests wait, and then count as lost, so the Clerks repeat them in their sessions. They also wait
-// through an attempt that fails, unless its error is a lasting one.
+// A link is the participant's way to the store's node. The participant runs one loop: connect to the owner that the
+// directory announces, or else lock the directory and become the owner; use that link until it closes; begin again. The
+// closed socket of an owner wakes the loop. While there is no link, requests wait. Once there is a link again they
+// count as lost, so the Clerks (the store's clients) repeat them in their sessions. Requests also wait through a failed
+// attempt to get a link, unless its error is in `LASTING`.
 //
 // The store's default limit follows the owner's heap. So if the store is nearly full, a joining process with twice that
 // heap asks once to become the owner.
@@ -34,15 +35,19 @@ import { becomeOwner } from "./owner.js";
 
 const MIN_BACKOFF_MS = 4;
 const MAX_BACKOFF_MS = 80;
-/** A process that would be a poor owner leaves a free directory to the others for this long. */
+/**
+ * A poor owner is a `kvraft` command, or a process with a smaller heap than the last owner. It leaves a free directory
+ * to the others for this long.
+ */
 const RELUCTANCE_MS = 300;
 /**
- * A command that has handed over, and a process that has failed as the owner, leave a free directory alone for this
- * long.
+ * A process that has handed the store over, and a process that has failed as the owner, leave a free directory alone
+ * for this long.
  */
 const ABSTENTION_MS = 2000;
 /**
- * The two locks of a killed owner are not released at the same instant. So a process counts as having opened the store
+ * An owner locks the node's directory and the log's, and a store opened without `shared` holds only the log's lock. The
+ * two locks of a killed owner are not released at the same instant. So a process counts as having opened the store
  * without `shared` only once it has held the log's lock alone for this long.
  */
 const UNSHARED_MS = 200;
@@ -95,7 +100,7 @@ export class Participant {
   #holder: { readonly pid: number; readonly isSharing: boolean } | undefined;
   /** Why this process has failed as the owner. It never tries again. */
   #unfitness: Error | undefined;
-  /** How long the directory must be free before this process takes it, and since when it is. */
+  /** How long the directory must be free before this process takes it, and since when it has been free. */
   #reluctanceMs = 0;
   #freeSinceMs: number | undefined;
   #unsharedSinceMs: number | undefined;
@@ -157,7 +162,7 @@ export class Participant {
         // Only the owner's own link has `readLocally`.
         if (link?.readLocally !== undefined) return link[part].call<R>(method, args, hint);
         if (link !== undefined) return link[part].call<R>(method, args, hint).then(this.#onReply);
-        // The client notes on each error whether its write may have been applied, so calls cannot share one.
+        // The client notes on each error whether its write may have been applied, so each call needs its own copy.
         return failure === undefined ? this.nextChange() : Promise.reject(copyOf(failure));
       },
     };
@@ -268,7 +273,8 @@ export class Participant {
   }
 
   /**
-   * An application takes the directory from a command, and from an owner whose small heap keeps the store from growing.
+   * An application takes the directory from a `kvraft` command, and from an owner whose small heap keeps the store from
+   * growing.
    */
   async #wantsHandOver({ owner, node }: Link, signal: AbortSignal): Promise<boolean> {
     const { isCommand, runtime } = this.sharing;

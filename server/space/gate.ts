@@ -3,8 +3,9 @@
 //
 // A node that is short of space ("freeing" or "full", see keeper.ts) tells its peers so at every tick, and transfers
 // the leadership of its groups to a node that has room. Release 0.2.0 ignores those reports, and counts as having room.
-// A node that has room, on a disk of a fixed size, reports it in bytes, for the shards that may move there. Release
-// 0.3.0 reads that as "ok".
+// A node that has room on a disk of a fixed size reports that room in bytes, so that a leader can tell whether a shard
+// would fit. Release 0.3.0 reads such a report as "ok". A shard that is moving to a group claims its disk space in
+// advance, and other writes must leave that space free.
 //
 // For example, node 1 leads and node 3 is full. Puts go on, because nodes 1 and 2 are a majority. While node 2 is
 // freeing, puts wait, and after 5 s their clients are told to retry. If node 2 becomes full too, puts fail with
@@ -42,7 +43,7 @@ interface Pending {
   /** The positions of those commands in the request. */
   readonly indexes: readonly number[];
   readonly bytes: number;
-  /** Whether it only has parts of arriving shards, which may use the space that is claimed for them. */
+  /** Whether those commands only install parts of arriving shards, and so may use the space claimed for the shards. */
   readonly isArrival: boolean;
   readonly sinceMs: number;
   readonly submit: () => Reply | Promise<Reply>;
@@ -61,6 +62,7 @@ export class SpaceGate {
   #reported: DiskSpace = "ok";
   #shortSinceMs = 0;
   #waiting: Pending[] = [];
+  /** The size of the writes that have passed the gate and have no reply yet. */
   #admittedBytes = 0;
   #isStopped = false;
 
@@ -124,7 +126,7 @@ export class SpaceGate {
     return Math.max(0, Math.min(...rooms.slice(0, majority)) - claimedElsewhere);
   }
 
-  /** Returns the step that admits the writes of a group. */
+  /** Returns the middleware that admits the writes of a group. */
   stepFor<C>(name: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined {
     // Never hold back the system group's writes: an operator may need to replace the member whose disk is full.
     if (name === USERS_GROUP) return undefined;
@@ -145,7 +147,7 @@ export class SpaceGate {
           resolve,
         };
         // A write does not overtake those that wait, or a large one might wait forever. A part of an arriving shard
-        // does, because those writes may be waiting for that shard's claim on the disk to end.
+        // does overtake them, because those writes may be waiting for that shard's claim on the disk to end.
         if ((!isArrival && this.#waiting.some((each) => each.group === group)) || !this.#decide(write))
           this.#waiting.push(write);
         if (this.#waiting.length > 0) this.keeper.check();
@@ -180,7 +182,10 @@ export class SpaceGate {
     return true;
   }
 
-  /** Decides on a write of `bytes`. An object is a refusal, with its reason. */
+  /**
+   * Decides on a write of `bytes`. An object is a refusal, with its reason. With `heedsClaims`, the write must leave
+   * the claimed space free.
+   */
   #verdictOn(group: Group, bytes: number, heedsClaims = false): "admit" | "wait" | { why: string } {
     const { myid } = this.#options;
     const { keeper } = this;
@@ -250,8 +255,8 @@ export class SpaceGate {
   }
 
   /**
-   * Transfers each group to a follower with room, if those are a majority. A transfer that fails is repeated at the
-   * next tick.
+   * Transfers each group to a follower with room, if the followers with room are a majority. A transfer that fails is
+   * repeated at the next tick.
    */
   #handOver(): void {
     const report = reportTo(this.#options, "leadership transfer failed");

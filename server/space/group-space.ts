@@ -53,7 +53,7 @@ export class GroupSpace {
   readonly #report: (error: unknown) => void;
   /** The figures after the last compaction. */
   #last: { outcome: Outcome; fileBytes: number; stateBytes: number; applied: number; retryAtMs: number } | undefined;
-  /** The index of a snapshot that is known to be as small as it can be. */
+  /** The index of a snapshot that is known to be "lean", which means as small as it can be. */
   #leanIndex = 0;
   /** The index of the snapshot after the last compaction. */
   #compactedIndex = 0;
@@ -113,8 +113,8 @@ export class GroupSpace {
   }
 
   /**
-   * The estimated size of the next snapshot, without the history. A state is no larger than the snapshot and log that
-   * led to it.
+   * The estimated size of the next snapshot, without the history (the past revisions of keys). A state is no larger
+   * than the snapshot and log that led to it.
    */
   get neededBytes(): number {
     if (!this.takesSnapshots) return 0;
@@ -139,8 +139,8 @@ export class GroupSpace {
   }
 
   /**
-   * Whether a snapshot may free `bytes`. After a delete it frees more than the log. With `isSure`, the growth of the
-   * state is subtracted, because the snapshot must hold it.
+   * Whether a snapshot may free `bytes`. After keys were deleted, it frees more than the log, because it is smaller
+   * than the old snapshot. With `isSure`, the growth of the state is subtracted, because the snapshot must hold it.
    */
   mayFree(bytes: number, isSure: boolean): boolean {
     const last = this.#last;
@@ -168,8 +168,8 @@ export class GroupSpace {
   }
 
   /**
-   * Replaces the log with a snapshot, unless that is in progress. @throws the signal's reason, or what the snapshot
-   * throws
+   * Replaces the log with a snapshot, or waits for the compaction in progress. @throws the signal's reason, or what the
+   * snapshot throws
    */
   compactEarly(signal: AbortSignal): Promise<void> {
     return (this.#compacting ??= this.#compact(signal).finally(() => (this.#compacting = null)));
@@ -204,6 +204,7 @@ export class GroupSpace {
     const { service } = this.group;
     const until = (isDone: () => boolean): Promise<boolean> => this.#until(isDone, signal);
     const storage = this.#storage;
+    // Close the current segment. `closedIndex` is then the index that a snapshot must reach to free it.
     storage.shrink?.();
     await until(() => storage.closedIndex !== null);
     const index = storage.closedIndex ?? 0;

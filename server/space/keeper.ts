@@ -35,18 +35,18 @@ const AMPLE_CHECK_BYTES = 32 << 20;
 /** While space is ample, the reserve grows by at most this much per check, which leaves the disk to the log. */
 const AMPLE_GROWTH_BYTES = 8 << 20;
 /**
- * A quota does not show in the free space. So after a write has found no space, that figure is not believed for this
- * long.
+ * A quota does not show in the free space. So after a write has found no space, the reported free space is not believed
+ * for this long.
  */
 const DISTRUST_MS = 60_000;
 /**
- * If something else has filled the disk before there was a reserve, writes wait this long for it to pass before they
- * fail.
+ * If something else has filled the disk before there was a reserve, writes wait this long for the shortage to pass
+ * before they fail.
  */
 const GRACE_MS = 3000;
 /**
- * A large log is freed unless this multiple of it is free. A follower cannot hold back a burst, such as an arriving
- * shard, and then needs the space for the burst's entries and for two snapshots.
+ * A large log is compacted early unless the free space is this multiple of its size. A follower cannot hold back a
+ * burst, such as an arriving shard, and then needs the space for the burst's entries and for two snapshots.
  */
 const HEADROOM_FACTOR = 8;
 /** A write takes space in the log, and again in the reserve. */
@@ -71,7 +71,7 @@ export class SpaceKeeper {
   state: DiskSpace = "ok";
   /** Whether space is not ample, so that a write is admitted only if the reserve covers it. */
   isTight = false;
-  /** The largest write for which the last check could make room, if it failed to meet the demand. */
+  /** If the last check could not make room for all pending writes: the size of the largest write that fits. */
   largestWrite = Infinity;
   readonly groups: GroupSpace[] = [];
   readonly kept: KeptFiles[] = [];
@@ -86,13 +86,14 @@ export class SpaceKeeper {
   #freeBytes = Infinity;
   /** The space that the groups' files and the reserve have or could get, as of the last check. */
   #budgetBytes = Infinity;
-  /** Whether the latest snapshot was begun with a history that the reserve does not cover. */
+  /** Whether the latest snapshot was begun with a history (past revisions of keys) that the reserve does not cover. */
   #keepsLargeHistory = false;
   #writtenBytes = 0;
   #checkAfterBytes = 0;
   /**
-   * The last resort: a log that no snapshot has unblocked may take all of the reserve, because deletes may be waiting
-   * behind it.
+   * The floor is the part of the reserve that logs must leave for snapshots (`#logFloor`). A log is blocked if it has a
+   * write for which there is no space. If no snapshot has unblocked it, the last resort is to lift the floor, because
+   * deletes may be waiting behind that write.
    */
   #hasNoFloor = false;
 
@@ -160,8 +161,8 @@ export class SpaceKeeper {
   }
 
   /**
-   * Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends
-   * on it.
+   * Whether a snapshot may hold a history of this size. A large history must fit into the free space, because the
+   * reserve has no room for it. No write depends on saving it.
    */
   fitsHistory(bytes: number): boolean {
     if (!this.#isLargeHistory(bytes)) return true;
@@ -181,9 +182,10 @@ export class SpaceKeeper {
   }
 
   /**
-   * Takes over a snapshot of a group whose log is larger than the room that the disk has left. A plain snapshot frees
-   * no segment that holds a later entry, and would then take the space of the snapshot that does. A compaction closes
-   * the segment first. Returns undefined if a plain snapshot is safe; the promise never rejects.
+   * Runs a compaction in place of a plain snapshot, if the group's log is larger than the room that the disk has left.
+   * A plain snapshot cannot free a log segment that holds a later entry. It would only use up the space for the
+   * snapshot that can. A compaction closes the segment first, and then takes its snapshot. Returns undefined if a plain
+   * snapshot is safe; the promise never rejects.
    */
   compactIfTight(group: GroupSpace): Promise<void> | undefined {
     // A follower applies entries before it has stored them, so its files may be smaller than its log.
@@ -208,7 +210,7 @@ export class SpaceKeeper {
         await this.#check();
       } catch (err) {
         if (this.#stopped.signal.aborted) break;
-        // The reserve must not hold up writes for a fault of its own. If the disk is failing, they find that out
+        // The reserve must not hold up writes for a fault of its own. If the disk is failing, the writes find that out
         // themselves.
         reportTo(this.#options, "keeping disk space in reserve has failed; retrying")(err);
         this.isTight = false;
@@ -223,6 +225,7 @@ export class SpaceKeeper {
     return this.state !== "ok" || this.#options.clock.now() < this.#shortageAtMs + DISTRUST_MS;
   }
 
+  /** Updates `isTight` and the other figures that depend on the disk's free space. */
   #judge(freeBytes: number | undefined): void {
     const needed = this.#neededBytes();
     this.#freeBytes = freeBytes ?? Infinity;
@@ -240,6 +243,7 @@ export class SpaceKeeper {
     const needed = this.#neededBytes();
     const margin = marginOf(needed);
     if (!this.isTight) return this.#follow(freeBytes === Infinity ? 0 : needed + 2 * margin);
+    // `wanted` is the space for the pending writes, and `spare` is what the reserve has for them.
     const wanted = WRITE_FACTOR * demand();
     let spare = await this.#fill(wanted);
     // A node in the state "ok" stays there while it has one of its two margins left. A node that was short must regain
@@ -265,6 +269,7 @@ export class SpaceKeeper {
       if (this.state === "ok") this.#enter("freeing");
       await giveUpKeptFiles();
     }
+    // A full node counts only the space that a compaction is sure to free; see `GroupSpace.mayFree`.
     const isSure = this.state === "full";
     for (const group of this.groups.toSorted((a, b) => b.logBytes - a.logBytes)) {
       if (spare >= wanted && !this.#isBlocked()) break;
@@ -300,6 +305,7 @@ export class SpaceKeeper {
     // A log that is blocked although the reserve is complete may only have yet to retry.
     const mayPass = reserve.bytes < needed || spare >= wanted || (spare < 0 && freeableBytes >= -spare);
     const isInGrace = mayPass && clock.now() < this.#shortSinceMs + GRACE_MS;
+    // The outcome "behind" means that a replica has yet to apply its log, so a later compaction may free more.
     if (!isInGrace && !mayFreeMore && !this.groups.some(({ outcome }) => outcome === "behind")) this.#enter("full");
   }
 
@@ -355,6 +361,7 @@ export class SpaceKeeper {
     return this.groups.reduce((sum, group) => sum + group.fileBytes, 0);
   }
 
+  /** Returns the estimated size of the next snapshots of all groups. */
   #neededBytes(): number {
     return this.groups.reduce((sum, group) => sum + group.neededBytes, 0);
   }
