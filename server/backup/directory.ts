@@ -32,9 +32,9 @@ import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.
 import { bytesOf, partsOfGroup } from "./parts.js";
 
 /**
- * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that
- * was taken for something else would be restored with its old revisions. So every group must be named in one of the two
- * lists.
+ * The options of `backupFromDirectory`. A directory does not record which state machine a group has. A key/value group
+ * that was mistaken for a custom one would be restored with its old revisions. So every group must be named in one of
+ * the two lists.
  */
 export interface DirectoryBackupOptions extends CommonBackupOptions {
   /** The key/value groups, as in the node's settings. Default: `["kv"]`. */
@@ -161,7 +161,7 @@ async function* partsOf(
   }
 }
 
-/** Reads the data of paged entries. `first` is the index of the first entry. */
+/** Reads the data of paged entries, which were left on disk to save memory. `first` is the index of the first entry. */
 async function withData(
   entries: readonly BackupEntry[],
   first: number,
@@ -176,7 +176,10 @@ interface StoredCluster {
   readonly clusterIdentity?: string | undefined;
   readonly engine: EngineName;
   readonly groups: StoredGroup[];
-  /** Describes what else a salvage has put up with: the loss of node.json, and replicas that had diverged. */
+  /**
+   * Describes the problems other than damaged logs that a salvage has accepted: a lost node.json, and replicas that had
+   * diverged.
+   */
   readonly ownLoss?: readonly string[];
 }
 

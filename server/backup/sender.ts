@@ -30,9 +30,11 @@ export const MAX_CAPTURES = 4;
 /** A capture that is not pulled for this long is released, because its client may be gone. */
 export const IDLE_MS = 120_000;
 /**
- * A capture that has been idle for this long gives its place to a new one, so that dead clients cannot block backups.
+ * A capture that has been idle for this long may be evicted for a new capture, so that dead clients cannot block
+ * backups.
  */
 export const EVICTABLE_MS = 15_000;
+/** The time for the read barrier, with which the leader confirms that its state is current before a capture. */
 const BARRIER_TIMEOUT_MS = 2000;
 const MAX_TOKEN_LENGTH = 64;
 const NO_USERS = "only a majority can confirm a user, so take the backup with the nodes' secret or certificate";
@@ -58,8 +60,8 @@ export interface SenderOptions {
   readonly clusterIdentity: () => string | null;
   readonly groups: ReadonlyMap<string, SendingGroup>;
   /**
-   * Includes an unlisted system group, which is no part of a backup, but which a peer copies if its replica has
-   * diverged.
+   * Like `groups`, but includes the system group even if the cluster has no users. A backup omits the group then, but a
+   * peer copies it if the peer's replica has diverged.
    */
   readonly allGroups?: ReadonlyMap<string, SendingGroup>;
   readonly access: Pick<Access, "checkOperator" | "operate" | "users">;
@@ -77,6 +79,7 @@ interface CaptureKind {
   readonly mayBeBehind: boolean;
 }
 
+/** An open capture, and how far the client has pulled it. */
 interface Transfer {
   readonly group: string;
   readonly opened: Opened;
@@ -276,6 +279,7 @@ function mapInMemoryOf(group: SendingGroup): Pick<PlannedGroup, "mapInMemory"> {
   return { mapInMemory: Array.from(map.entries(), ({ key, value }) => ({ key, value })) };
 }
 
+/** Returns a group's part in a sharded store: whether it holds the shard map, and which shards it serves. */
 function roleOf(server: SendingGroup["kv"]): { role?: ShardRole } {
   if (!(server instanceof NodeShardServer)) return {};
   const { enrollment, mapOf, slots } = server.group;

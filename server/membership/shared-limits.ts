@@ -33,6 +33,7 @@ export interface LimitFacts {
 
 /** The limits of one node, or the lowest of several. */
 type Room = Record<"stateBytes" | "heapBytes" | "historyBytes", number>;
+/** A node with its limits. */
 type Holder = Room & { readonly id: number };
 
 /** The voters of one member list that have reported, and the number of all its voters. */
@@ -55,7 +56,7 @@ export function sharedLimits(facts: LimitFacts): StateLimits {
     return { known: known.map(holderOf), size: voters.length };
   });
   const own = limitsOn(facts.leader);
-  // The first basis decides whether the old limits are kept, so it waits for the reports of a majority.
+  // The first basis decides whether the old limits are kept, so the leader logs none until a majority has reported.
   if (logged === undefined && electorates.some(({ known, size }) => 2 * known.length <= size)) return own;
 
   const leader = holderOf(facts.leader);
@@ -74,7 +75,9 @@ export function sharedLimits(facts: LimitFacts): StateLimits {
   };
 }
 
-/** Returns the newest report of each member, by id. That of a removed member or of a replaced machine is dropped. */
+/**
+ * Returns the newest report of each member, by id. The report of a removed member or of a replaced machine is dropped.
+ */
 function lastReports({ leader, heard, logged, lists }: LimitFacts): MemoryReport[] {
   const members = lists.flatMap((list) => list.members);
   const all = [...(logged?.reports ?? []), ...heard, leader];

@@ -5,13 +5,14 @@
 //
 // 1. It takes a new incarnation (the random id of its data directory) in memory, and starts the affected groups empty,
 //    on a storage that leaves their files alone. It does not answer nodes that are founding a cluster, so it cannot
-//    help them.
+//    help them begin an empty cluster.
 // 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced (joining.ts). Until
 //    then, nothing on disk has changed, so a temporary fault that hits most nodes' disks does no harm.
 // 3. When a member list names that incarnation, `Identity` moves the files aside, and the groups get new logs and catch
 //    up. The node records its admission last, so a crash repeats this step.
 //
-// An outdated directory (../peers/outdated.ts) takes the same path, with all its groups.
+// A directory is outdated if the cluster has since replaced it with another (../peers/outdated.ts). It goes through the
+// same steps, with all its groups.
 
 import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
@@ -146,7 +147,7 @@ export class NodeFiles {
     else logger.warn({ dir: config.dataDir }, message);
   }
 
-  /** Makes the node keep space for a group's snapshots, and give back what the group deletes. */
+  /** Makes the node keep space for a group's snapshots, and free the space of the data that the group deletes. */
   adopt(group: Group, takesSnapshots: boolean, takesEarlySnapshots: boolean): Group {
     const { clock } = this.#options.runtime;
     const { logger } = this.#options;

@@ -33,9 +33,11 @@ export interface AdmissionContext {
   readonly connectTo: (group: ShardGroup) => KvClient;
   /** Returns the users of the map's cluster. It is null if the store has no authentication. */
   readonly users: (() => Promise<UserTable>) | null;
-  /** The sealed keys with which the nodes authenticate to users that are older than the nodes' secret. */
+  /**
+   * The encrypted keys with which the nodes authenticate to users that were added under an earlier secret of the nodes.
+   */
   readonly retiredKeys: readonly Uint8Array[];
-  /** Whether the map records the identities of its groups. */
+  /** Whether the map records the identity of each group's cluster, which is a random id. */
   readonly keepsIdentities: boolean;
   readonly signal: AbortSignal;
 }
@@ -136,7 +138,9 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
   throw tooOld("start all its nodes, so that it can raise its version");
 }
 
-/** Refuses new addresses for a name unless they lead to the group that has that name's shards. */
+/**
+ * If the map knows the group's name, refuses the given addresses unless they lead to the group with that name's shards.
+ */
 function checkShards(state: ShardMapState, given: ShardGroup, report: GroupReport): void {
   const missing = missingShard(state, given.name, report);
   if (missing === undefined) return;

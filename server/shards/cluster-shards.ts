@@ -67,7 +67,8 @@ export interface ShardLeaveOptions extends ShardChangeOptions {
    */
   readonly withoutBackup?: boolean | undefined;
   /**
-   * With `abandon`: a number above every revision of the lost group. It is needed only if those are ahead of the clock.
+   * With `abandon`: a number above every revision of the lost group. New revisions derive from the time of day, so it
+   * is needed only if the lost group's revisions are ahead of the clock.
    */
   readonly above?: number | undefined;
 }
@@ -148,8 +149,8 @@ export class ClusterShards<Client = unknown> {
       if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each)))
         throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
       // The map may list one of the joining group's addresses for another group. Only a dry run of the join check can
-      // show that this entry is out of date. If the dry run fails, the entry stays, and `configWith` reports the shared
-      // address.
+      // show that the other group no longer has that address. If the dry run fails, the map keeps the address, and
+      // `configWith` reports the shared address.
       const checked = sharesAddress(config, given) ? await this.#admit(given, true, call).catch(() => null) : null;
       const configWith = (joining: ShardGroup): ShardConfig => {
         const freed = withoutTakenOver(state, joining, checked);
@@ -361,6 +362,7 @@ export class ClusterShards<Client = unknown> {
       const state = await this.#state(call);
       const progress = progressOf(state, plan);
       if (last !== (last = JSON.stringify(progress))) onProgress?.(progress);
+      // A placement says where one shard is. `current` is the newest configuration that all shards have reached.
       const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
       return state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number);
     });
@@ -395,6 +397,7 @@ export class ClusterShards<Client = unknown> {
       try {
         const reply = admit([mapGroup, given, dryRun], ADMIT_TIMEOUT_MS);
         const admission = await withDeadline(clock, "shards.join", call, reply);
+        // Copying the users may take several requests, so an incomplete admission is repeated.
         if (admission.isComplete) return admission;
       } catch (error) {
         // If the node that ran the checks has died or closed, another one repeats them. A failed check is a

@@ -83,8 +83,8 @@ export class GroupConnection {
   }
 
   /**
-   * Returns the identity of the cluster that this connection has met, unless its cluster version still admits a release
-   * that has no identities.
+   * Returns the identity of the cluster that this connection has met, which is that cluster's random id. Returns
+   * undefined while its cluster version still admits a release that has no identities.
    */
   async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
     const reply = await this.#call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
@@ -94,8 +94,8 @@ export class GroupConnection {
 
   /**
    * Tells the cluster that the map has these addresses of it, so that it may promote the learners at those addresses to
-   * voters. Null says that the map no longer follows it. Returns whether the cluster has logged
-   * that. @throws TimeoutError
+   * voters. A `stored` of null says that the map no longer follows the cluster. Returns whether the cluster has logged
+   * this acknowledgement. @throws TimeoutError
    */
   async sendReceipt(
     { store, revision }: ShardMapState,
@@ -135,8 +135,8 @@ export class GroupConnection {
   }
 
   /**
-   * Whether the group was given by the addresses that its members advertise, as far as the addresses that answer show.
-   * A load balancer or a tunnel is not such an address.
+   * Whether the map has the addresses that the group's members advertise, and not those of a load balancer or a tunnel.
+   * Only addresses that have answered are checked.
    */
   get usesAdvertised(): boolean {
     const met = this.discovery.seeds.filter(({ end }) => end.state().node !== null);

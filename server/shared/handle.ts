@@ -24,7 +24,7 @@ import { Participant, type Handle } from "./participant.js";
  */
 const OPEN_WAIT_MS = 2000;
 const WAITING_WARNING_MS = 30_000;
-/** The frequent reads cannot fail with STORE_FULL, and are spared the cost of a handler for it. */
+/** These frequent reads cannot fail with STORE_FULL, so they skip the handler that explains that error. */
 const READS = new Set<keyof Clerk>(["get", "getJSON", "read", "entry"]);
 const WHOSE_LIMITS = "; the limits are those of ";
 
@@ -76,6 +76,7 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
   if (participant.link !== undefined) handle.onLink(participant.link);
   await participant.processRef.during(untilOpen(participant));
   // The first opening reports any error at once, as it does for a store that is not shared.
+  // The directory's `incarnation`, its random id, is known once this thread has had the store open.
   const wasOpen = participant.sharing.directory.incarnation !== undefined;
   const failure = participant.failure ?? (wasOpen ? undefined : participant.passingError);
   if (failure === undefined) return handleOf(participant, handle, leave, warn);
@@ -163,8 +164,10 @@ function handleOf(
   const explainLimit = (error: unknown): never => namingOwnerOfLimits(participant, error);
   KVClerk.intercept(clerk, (call, next) => {
     let result = next(call) as Promise<unknown>;
+    // `returns` is undefined for a method that returns a promise.
     if (call.facts.returns === undefined && !READS.has(call.name)) result = result.catch(explainLimit);
-    // The client itself keeps the process alive only during a request.
+    // The client itself keeps the process alive only during a request. A composite call can be pending between its
+    // requests, so it needs its own reference.
     if (call.facts.isComposite) return calls.during(result);
     if (!call.facts.closes) return result;
     handle.isClosing = true;

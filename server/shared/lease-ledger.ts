@@ -17,6 +17,7 @@ import { discard, inheritOwner } from "../../storage/index.js";
 const FILE = "lock-0-leases.sock.log";
 /** The file is rewritten when it has this many lines more than twice its leases. */
 const SPARE_LINES = 4096;
+/** A line has a lease's id, and then the fields of its `Renewal`. */
 const LINE = /^(\d+) (\d+) (\d+)(?: (\d+))?\n/gm;
 
 /** A moment by two clocks that all processes share. */
@@ -54,8 +55,8 @@ export class LeaseLedger implements RenewalRecord {
 
   /**
    * Begins to record, once the log is replayed. An unknown lease, such as a restored one, counts from now. Its holder
-   * may be a client of `kvraft serve`, which notes no renewals, so that count starts again after a term of another
-   * leader. `term` rises by one with each election.
+   * may be a client of `kvraft serve`, which notes no renewals in the file. So the count for such a lease starts again
+   * if an election has happened that the file does not show. `term` rises by one with each election.
    */
   begin(leases: readonly Granted[], term: number): void {
     const known = this.#renewedAt;
@@ -75,7 +76,8 @@ export class LeaseLedger implements RenewalRecord {
   remainingMs(lease: Granted): number {
     const then = this.#renewedAt.get(lease.id);
     if (then === undefined || !hasHolder(lease)) return Infinity;
-    // Only `begin` can tell whether another leader came between.
+    // Only `begin` can tell whether another leader has served since the line was written, and may have renewed the
+    // lease.
     if (then.idleThroughTerm !== undefined && !this.#isRecording) return Infinity;
     const now = this.#now();
     // The wall clock can be set, so it counts alone only after a reboot.

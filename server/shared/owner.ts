@@ -28,7 +28,7 @@ import { DEFAULT_LIMIT, OWNER_SERVICE, SOCKET_CLUSTER_ID, type Link, type OwnerS
 import { Presence } from "./presence.js";
 import { localSockets } from "./sockets.js";
 
-/** A guest may compute for a long time, and any number of them may start at once. */
+/** The socket's limits are generous: a guest may compute for a long time, and many guests may start at once. */
 const LIMITS = {
   handshakeMs: 60_000,
   idleMs: 60_000,
@@ -36,7 +36,7 @@ const LIMITS = {
   maxClientConnections: 65_536,
   maxHandshakes: 4096,
 };
-/** A request that takes longer at closing is repeated with the next owner. */
+/** A closing owner waits this long for requests in flight. A guest repeats a slower one with the next owner. */
 const DRAIN_MS = 50;
 const BACKUP_POLL_MS = 100;
 
@@ -100,13 +100,16 @@ async function nodeOf({ directory, node: options, runtime, isCommand }: Sharing)
     runtime,
     dataDir: directory.dataDir,
     engine: options.engine ?? (stored?.engine as NodeOptions["engine"]) ?? "raft",
-    // A cluster version never falls, so this leaves it as it is.
+    // A `kvraft` command must not raise the cluster version. A version never falls, so a maximum of 1 keeps it.
     ...(isCommand && stored !== null && { maxClusterVersion: 1 }),
     disk: directory.disk,
   });
 }
 
-/** Waits until the node has replayed its log, and has ended the leases whose holders are dead or overdue. */
+/**
+ * Waits until the node has replayed its log, and has revoked the leases that have expired, or that an earlier unshared
+ * `openStore` has left behind.
+ */
 async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, signal: AbortSignal): Promise<void> {
   const { directory, runtime, isCommand } = sharing;
   const server = group.kv as KVServer;
@@ -114,6 +117,7 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   if (isCommand) keepLimits(server);
   if (group.raft.members().latest.members.length > 1) throw memberError(directory.dataDir);
   const isPaxos = (await directory.identity())?.engine === "paxos";
+  // The ledger needs a number that rises by one per election. In Paxos that is the ballot's round, not the ballot.
   const elections = (): number => (isPaxos ? roundOf(group.raft.getState().term) : group.raft.getState().term);
   const begin = async (): Promise<boolean> => {
     await server.read(() => ledger.begin(server.store.leases.objects, elections()), { signal });

@@ -93,8 +93,9 @@ export class Access {
   /**
    * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep
    * the cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other
-   * nodes, so it gets the shortest cooldown. One that `isReplaceable`, as a transfer is by a newer one, lets the next
-   * command in sooner. `act` gets the time for which the command has waited for its turn.
+   * nodes, so it gets the shortest cooldown. A command `isReplaceable` if a newer one supersedes it, as with a
+   * leadership transfer. It then holds the queue for at most half the usual time. `act` gets the time for which the
+   * command has waited for its turn.
    * @throws NotPermittedError, BusyError
    */
   async operate<T>(

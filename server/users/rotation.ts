@@ -2,7 +2,9 @@
 // the system group (see transport/auth/signing-keys.ts), has them copied to the shard groups, and ends the overlap of a
 // user's two secrets.
 //
-// The overlap is the time in which a user's old secret still works beside its new one.
+// A user recognizes a node by a public key (`nodesKey`) that derives from the nodes' secret. So that users outlive a
+// change of that secret, the cluster stores the old signing keys, "sealed" (encrypted) under the new secret. The
+// overlap is the time in which a user's old secret still works beside its new one.
 
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
@@ -39,14 +41,15 @@ export class Rotation {
   #isStoring = false;
   /** The keys for which `#missing` was computed. */
   #examined: SigningKeys | undefined;
+  /** The cached result of `#missingRecord`. */
   #missing: Uint8Array | null = null;
   readonly #share: (keys: SigningKeys) => Promise<boolean>;
   /** The node's secrets at the time when all shard groups were found not to need the previous secret any more. */
   #shared: SigningKeys["secrets"] | undefined;
 
   /**
-   * `share` copies the keys to the groups in this node's shard maps, and returns whether all can do without the
-   * previous secret.
+   * `share` copies the keys to the groups in this node's shard maps, and returns whether all those groups can do
+   * without the previous secret.
    */
   constructor(parts: Parts, share: (keys: SigningKeys) => Promise<boolean>) {
     this.#share = share;
@@ -97,6 +100,7 @@ export class Rotation {
   get #isClusterReady(): boolean {
     const { users } = this.#parts;
     if (users === null || this.#missingRecord() === null) return true;
+    // A verifier is the public key of a user's secret. If no user has a secret, none depends on the old keys.
     return users.isCurrent() && users.list().every(({ verifier }) => verifier === null);
   }
 
@@ -107,6 +111,7 @@ export class Rotation {
     );
   }
 
+  /** Whether all shard groups can do without the previous secret. */
   get #isShared(): boolean {
     return this.#shared === this.#signingKeys().secrets;
   }
@@ -161,7 +166,7 @@ export class Rotation {
     );
   }
 
-  /** Takes the next step towards a removable secret. Returns whether none is left. */
+  /** Takes the next step towards making the previous secret removable. Returns whether no step is left. */
   async #advance(): Promise<boolean> {
     const { keyring, runtime, shutdown } = this.#parts;
     if (keyring.secrets.length < 2) return true;

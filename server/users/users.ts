@@ -8,7 +8,10 @@ import { SINCE, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
 import type { UserRecord } from "../protocol/admin.js";
 
-/** The fields of a user that need cluster version 3. They change only together with the verifier. */
+/**
+ * The fields of a user that need cluster version 3. They change only together with the verifier. `nodesKey` is the
+ * public key by which the user recognizes the nodes.
+ */
 type SecretDetails = Pick<UserRecord, "nodesKey" | "previous">;
 
 const MAX_RETIRED_KEYS = 1000;
@@ -46,7 +49,10 @@ export interface UserTable {
   readonly removed: readonly string[];
 }
 
-/** The query for a `UserTable`. Any other returns just the users, and so does this one on a node of release 0.2.0. */
+/**
+ * The query for a `UserTable`. Any other query returns just the users. A node of release 0.2.0 does so for this query
+ * too.
+ */
 export const TABLE_QUERY = "table";
 
 export function setUser({ name, role, read, write, verifier, nodesKey, previous }: UserRecord): UserCommand {
@@ -54,7 +60,7 @@ export function setUser({ name, role, read, write, verifier, nodesKey, previous 
   return nodesKey === undefined ? command : [...command, { nodesKey, ...(previous && { previous }) }];
 }
 export const removeUser = (name: string): UserCommand => [OpKind.remove, name];
-/** Stores the sealed signing keys of an earlier secret of the nodes. */
+/** Stores the sealed (encrypted) signing keys of an earlier secret of the nodes. */
 export const retireKeys = (record: Uint8Array): UserCommand => [OpKind.retireKeys, record];
 
 /** Returns the command that makes the removed names `theirs` equal to `own`, or null if they are. */
@@ -287,7 +293,8 @@ export function describeFailure([kind, given]: UserCommand): string {
 /** Validates a command before a node proposes it. */
 export function isUserCommand(command: unknown): boolean {
   if (!Array.isArray(command)) return false;
-  // The names fit `set`. In `retireKeys`, `name` is the record. In `alignRemoved`, `name` and `role` are the two lists.
+  // The variables are named after the fields of `set`. In `retireKeys`, `name` is the record. In `alignRemoved`, `name`
+  // and `role` are the two lists.
   const [kind, name, role, read, write, verifier, details] = command as unknown[];
   if (kind === OpKind.retireKeys) return command.length === 2 && isSealedRecord(name);
   if (kind === OpKind.alignRemoved) return command.length === 3 && [name, role].every(areNames);
