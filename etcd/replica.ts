@@ -3,9 +3,9 @@
 // Writes go through the node's own client, so they work on any node and survive a change of leader. Reads come from the
 // local replica. A linearizable read first asks the leader for its applied index and waits until this replica has
 // reached it (ReadIndex on a follower, dissertation §6.4); all reads of one round trip share that query. The leader may
-// answer a write before this replica has applied it. The write then waits briefly for the replica, so that serializable
-// reads need no leader to include it. If the replica lags further, those reads wait instead, for the highest revision
-// that this node has answered.
+// answer a write before this replica has applied it. The write then waits briefly for the replica, so that later
+// serializable reads, which do not ask the leader, see it. If the replica lags further, those reads wait instead, for
+// the highest revision that this node has answered.
 
 import {
   Internal,
@@ -56,7 +56,8 @@ const APPLY_WAIT_MS = 250;
 /** Waiting reads are checked for their timeout at this interval. */
 const SWEEP_MS = 250;
 /**
- * Maximum reads in progress that take several slices. Each may hold the keys that it sorts, and a copy of the history.
+ * Maximum large reads in progress. A large read takes several time slices, between which the event loop runs. Each may
+ * hold the keys that it sorts, and a copy of the history.
  */
 const MAX_LARGE_READS = 4;
 
@@ -83,6 +84,7 @@ interface Reader {
 type Slices = ReturnType<typeof readTxn>;
 type Started = StartedRead | Promise<StartedRead>;
 
+/** A read whose first slice has run. `slices` runs the others, and `next` is the outcome of the first. */
 interface StartedRead {
   readonly slices: Slices;
   readonly next: ReturnType<Slices["next"]>;
@@ -115,6 +117,7 @@ export class Replica {
   /** Bounds the work of the reads that start in one turn of the event loop, and queues further reads. */
   readonly #starting: FairSlicer;
   readonly #largeReads = new Shares(MAX_LARGE_READS);
+  /** Bounds the estimated work of the costly transactions in flight, and shares it among users. */
   readonly #writeWork = new Shares(MAX_TXN_WORK);
   #isClosed = false;
 
@@ -198,8 +201,8 @@ export class Replica {
   }
 
   /**
-   * Waits for admission and then submits, both within one timeout. Earlier commands time out first, which ends the
-   * wait.
+   * Waits until `#writeWork` has room for the command, and then submits it, both within one timeout. The wait needs no
+   * timer of its own, because the commands ahead time out earlier and so make room.
    */
   async #submitCostly(op: EtcdOp, start: WriteStart, work: number, holder: string): ReturnType<StoreClient["submit"]> {
     await this.#writeWork.take(holder, work);
@@ -245,8 +248,8 @@ export class Replica {
   }
 
   /**
-   * Passes the first barrier in the background, so that serializable reads work even if the first one comes during an
-   * outage.
+   * Passes the node's first read barrier in the background. Otherwise the first serializable read would have to do so,
+   * and would fail during an outage.
    */
   async warmUp(signal: AbortSignal): Promise<void> {
     const attempt = async (): Promise<boolean> => {
@@ -293,7 +296,7 @@ export class Replica {
         let read: Started | undefined = this.whenReadable<StartedRead>(start);
         if (read instanceof Promise) read = await read;
         if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryTake(holder, 1))) {
-          // The read starts over, so that it holds no memory while it waits.
+          // The read is large, and no slot is free. It starts over later, so that it holds no memory while it waits.
           read = undefined;
           await this.#largeReads.take(holder, 1);
           hasSlot = true;
@@ -314,8 +317,8 @@ export class Replica {
   }
 
   /**
-   * Runs the first slice of a read. All reads behind one barrier resume together, so those over budget start in a later
-   * turn.
+   * Runs the first slice of a read. All reads that wait for one read barrier resume together. Once they have used up
+   * this turn's work (`#starting`), the rest start in a later turn of the event loop.
    */
   #start(txn: Branches, holder: string, ignoresCompaction: boolean): Started {
     const begin = (): StartedRead => {

@@ -24,7 +24,11 @@ import type { Replica } from "../replica.js";
 import type { MemoryShare } from "./budgets.js";
 import { Batch, Change } from "./events.js";
 
+/** A synced watch, as the feed sees it. */
 export interface Subscriber extends Range {
+  /**
+   * The bits of the watch's filters and `prevKv` (events.ts). Subscribers of one range and format share their events.
+   */
   readonly format: number;
   /** The first revision that the subscriber needs. */
   readonly next: number;
@@ -46,7 +50,10 @@ interface Pending {
   /** The last revision of a gap, or 0 if this is no gap. */
   gapEnd: number;
   readonly changes: readonly Change[];
-  /** The revision's changeset, if it has bulk deletes of watched keys. */
+  /**
+   * The revision's changeset, if it has bulk deletes (`removals`, whose keys are not listed one by one) that touch
+   * watched keys.
+   */
   readonly bulk: Changeset | undefined;
   /** The memory that is charged for this entry. */
   bytes: number;
@@ -58,9 +65,12 @@ const OBJECT_BYTES = 200;
 const REFERENCE_BYTES = 8;
 /** A range may collect this many changes of a revision even if the memory share is used up. */
 const GUARANTEED_CHANGES = 16;
-/** The items of a bulk delete may fill this fraction of the heap once they are decoded, as a store of objects may. */
+/**
+ * The items of a bulk delete may fill this fraction of the heap once they are decoded. A store that keeps its items as
+ * objects may fill as much.
+ */
 const DECODED_FRACTION = 1 / 3;
-/** Adding a change to a list takes this fraction of a step. */
+/** Adding a change to a list takes this fraction of a step, the unit of work in a time slice (budgets.ts). */
 const LIST_STEPS = 1 / 8;
 
 export class Feed extends Dispatcher<Subscriber, Change, Pending> implements StoreListener {
@@ -128,6 +138,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     const { items } = this.#store.view;
     const changes: Change[] = [];
     let bytes = OBJECT_BYTES;
+    // An undo record holds a changed key's earlier item. `firstCovered` returns the first watched key from a key on.
     for (const past of undoRecords.values()) {
       chargeBytes(past.key.length);
       if (mustPause()) yield;
@@ -156,6 +167,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     this.#seen = revision;
   }
 
+  /** Records the revisions from `revision` to `gapEnd` as a gap in the backlog. */
   #skip(revision: number, gapEnd: number): void {
     // The first entry cannot be extended, because its dispatch may have begun.
     const last = this.backlog.length > 1 ? this.backlog.at(this.backlog.length - 1) : undefined;
@@ -249,7 +261,8 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   }
 
   /**
-   * Yields the watched changes of a revision in the history's order, and undefined for each run of keys that it skips.
+   * Yields the watched changes of a revision in the history's order, and undefined for each run of keys that it skips,
+   * so that the caller can count that work and pause.
    */
   *#withBulk(
     { undoRecords, removals, revision }: Changeset,

@@ -29,7 +29,10 @@ const RETRY_MS = 100;
 /** The bounds of the size at which a page of the history ends. Between them it depends on the free memory. */
 const MIN_PAGE_BYTES = 8 << 10;
 const MAX_PAGE_BYTES = 16 << 20;
-/** The page of a first turn, which goes ahead of other watches, ends at this size. */
+/**
+ * Lagging watches take turns to read one page each. A watch's first turn goes ahead of the others, so its page ends at
+ * this small size.
+ */
 const FIRST_PAGE_BYTES = 1 << 10;
 /** The id in a response that belongs to no watch. */
 const NO_WATCH = -1;
@@ -40,6 +43,7 @@ const WATCH_STEPS = 3;
 export interface StreamHost {
   readonly replica: Replica;
   readonly feed: Feed;
+  /** The work that is left in the current time slice. */
   readonly slice: WorkBudget;
   /** The memory for queued responses. No response is larger than this share. */
   readonly responses: MemoryShare;
@@ -162,8 +166,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * Cancels the watches as compacted after the replica has diverged, so that their clients list again. The steps yield
-   * whenever the slice is spent.
+   * Cancels the watches as compacted after the replica has diverged, so that their clients list again. `oldest` is the
+   * compact revision that the clients are told. The steps yield whenever the slice is spent.
    */
   recall(oldest: number): Generator<void> {
     const watches = [...this.#watches.values()].filter((watch) => !this.#awaitsLock(watch));
@@ -182,9 +186,9 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * Whether a watch belongs to a lock waiter. etcd's clients wait for a lock or an election by watching the one key
-   * before theirs, which is named after its lease. They need only that key's deletion, and would give up their place in
-   * the queue if the watch ended as compacted. The lease id in the name is in hex or decimal.
+   * Whether a watch belongs to a lock waiter. etcd's clients wait for a lock or an election by watching the key of the
+   * client ahead of them. That key is named after its lease. They need only that key's deletion, and would give up
+   * their place in the queue if the watch ended as compacted. The lease id in the name is in hex or decimal.
    */
   #awaitsLock({ from, isSingleKey }: Watch): boolean {
     if (!isSingleKey) return false;
@@ -289,6 +293,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     if (this.#isClosed) return;
     this.#holdIfUnconfirmed();
     const revision = header.revision as number;
+    // A response that needs no queuing goes straight to the client. `mayWait` says whether it may be queued instead.
     const isDirect = this.#outbox.isIdle && !isFragmented(watch, batch);
     // While watches are lagging, the outbox must run empty, or they would never be served.
     const mayWait = (): boolean => this.#lagging.size === 0 && this.#outbox.hasRoom(batch.bytes);
@@ -343,8 +348,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * Sends a lagging watch one page of the history. The watch then is synced, has ended, or is the last of the lagging
-   * ones.
+   * Sends a lagging watch one page of the history. Afterwards the watch is synced, has been cancelled, or has moved to
+   * the back of the lagging watches.
    */
   *#catchUp(watch: Watch): Generator<void> {
     const { feed, replica, responses, slice } = this.#host;
@@ -436,6 +441,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 }
 
+/** Whether the events are sent as several responses. `cuts` has the index of the first event of each later fragment. */
 function isFragmented(watch: Watch, batch: Batch): boolean {
   return watch.wantsFragments && batch.cuts !== undefined;
 }

@@ -7,8 +7,8 @@
 // has room for it, and the client is paused until then. A call has no timer of its own; the listener calls `check`
 // periodically.
 //
-// An etcd stream, a waiting lock or an unread response is ended once another user has waited two seconds for its
-// memory.
+// An etcd stream, a waiting lock or an unread response can hold memory indefinitely. So it is ended once another user
+// has waited two seconds for that memory.
 
 import type { Clock, FairSlicer, Shares } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
@@ -46,7 +46,10 @@ export interface Host {
   readonly slowResponses: SlowResponses<Exchange>;
 }
 
-/** An admitted call. The limits have room for it and its `bytes`. */
+/**
+ * An admitted call. The limits have room for it and its `bytes`. `holder` is its user, or else its address, to which
+ * limits and fair queuing charge it. `link` carries its request and its response.
+ */
 export interface Admitted {
   readonly holder: string;
   readonly bytes: number;
@@ -97,6 +100,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #wantsRequests = true;
   #hasBodyEnded = false;
   #isBodyPaused = false;
+  /** Whether the service has called `pause`. `#isBodyPaused` is whether reading from the client has stopped. */
   #isPaused = false;
   #isWaitingForMemory = false;
   /** The time since which a caller that holds less memory has been waiting for this call's memory. */
@@ -170,7 +174,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#charge();
   }
 
-  /** Hands the complete requests to the service, as far as it and the slicer allow. */
+  /** Hands the complete requests to the service, until the service pauses or the time slice for decoding is spent. */
   #deliver(): void {
     if (!this.#wantsRequests) return;
     const { decoding } = this.#host;
@@ -226,6 +230,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return bytes * this.method.copies + fields * FIELD_BYTES;
   }
 
+  /**
+   * Reserves the heap for decoding a request. If there is no room, it returns false, and `#deliver` runs again later.
+   */
   readonly #reserve = (bytes: number, fields: number): boolean => {
     if (this.memory.tryReserveRequest(this.#heapBytesOf(bytes, fields))) return true;
     this.#isWaitingForMemory = true;
@@ -287,7 +294,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isPaused = false;
     this.#inputSinceMs = this.#host.clock.now();
     if (this.#isDelivering) return;
-    // The service gets the next request after its own call has returned.
+    // Deliver in a microtask, so that the service gets no request while it is still inside `resume`.
     this.#isDelivering = true;
     queueMicrotask(() => this.#deliver());
   }
@@ -334,7 +341,10 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     }
   }
 
-  /** Makes the call over. The service hears of it in a microtask, because it may be the caller. */
+  /**
+   * Decides the call's status, so that it is *over*. The service is told in a microtask, because it may be the code
+   * that is ending the call right now.
+   */
   #conclude(error: EtcdError | undefined): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -362,6 +372,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     const isIdleStream = this.method.isStream && this.#deframer.isEmpty;
     const isReceiving = this.#wantsRequests && !this.#isPaused && !this.#isWaitingForMemory && !isIdleStream;
     const isOpenEnded = !this.#isOver && this.#mayLastForever;
+    // A long-lived call first tries to move its memory out of the way of its own user's calls (`tryMakeWay`).
     const isWanted = (isOpenEnded && !this.memory.tryMakeWay()) || this.memory.isWanted;
     this.#wantedSinceMs = isWanted ? (this.#wantedSinceMs ?? nowMs) : undefined;
     if (nowMs - (this.#wantedSinceMs ?? Infinity) >= yieldMs && this.#mayLastForever) {
@@ -393,12 +404,14 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return this.#deframer.retain() + (this.#isBodyPaused && this.#wantsRequests ? WINDOW_BYTES : 0);
   }
 
+  /** Updates the port's count of buffered bytes with this call's undecoded input and unsent output. */
   #charge(): void {
     const by = this.#inputBytes + this.#outbox.bytes - this.#bufferedBytes;
     this.#bufferedBytes += by;
     this.#host.budget.changeBuffered(by);
   }
 
+  /** The call's buffered bytes, weighted by how long they have waited. It ranks the calls for eviction. */
   costAt(nowMs: number): number {
     return this.#inputBytes * (nowMs - this.#inputSinceMs) + this.#outbox.bytes * (nowMs - this.#outputSinceMs);
   }
@@ -406,7 +419,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   evict(reason = "the node's buffers are full and it holds the most"): void {
     const details = { method: this.method.name, address: this.credentials.address, bytes: this.#bufferedBytes };
     this.#host.logger.warn(details, `ended an etcd call, because ${reason}`);
-    // A watch that ends with "too many requests" is not reopened by etcd's clients, and one that is reset is.
+    // etcd's clients reopen a watch whose stream is reset, but give up if it ends with "too many requests".
     const mustReset = this.method.isStream || this.#isOver || this.#outbox.bytes > 0;
     if (!mustReset) return this.fail(etcdError("tooManyRequests"));
     this.#conclude(etcdError("tooManyRequests"));
