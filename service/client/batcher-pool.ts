@@ -2,8 +2,8 @@
 // Clerk from `makeClerk` has just one batcher for its commands, so a first reading can go on to command-batcher.ts.
 //
 // The clients of one connection share a pool. Few batchers make large batches, and many keep one slow request from
-// delaying the others. A client's commands move to another batcher only together and unsent, because each batcher has
-// its own session.
+// delaying the others. Each batcher has its own session, and only a session keeps commands in order. So a client
+// changes its batcher only if all of its pending commands move together, and none of them has been sent.
 
 import {
   forkRandom,
@@ -164,9 +164,11 @@ export class BatcherPool {
     if (this.#slowWriteBatchers === undefined) return this.#choose(this.#commands, last, bytes, make);
     const { window, clock } = this.#options;
     const areSessionsScarce = clock.now() < this.#sessionsScarceUntil;
+    // Writes count as slow if their round trips are long (`isLinkLong`).
     const targetSize = window.isLinkLong && !areSessionsScarce ? this.#slowWriteBatchers() : 1;
     if (targetSize > 1) return this.#choose(this.#commands, last, bytes, make, targetSize);
-    // The clients return to one batcher, because more requests cost more CPU time.
+    // Otherwise all clients go back to the first batcher if it can take their commands, because more requests cost more
+    // CPU time.
     const [first] = this.#commands;
     const mayReturn =
       bytes < LARGE_BYTES && first !== undefined && !first.isFull && (areSessionsScarce || !first.isSlow);
@@ -245,8 +247,8 @@ export class BatcherPool {
 
   /**
    * Hands the pending calls of all batchers to the router in one step, so that no later call can overtake them. A
-   * sharded service applies none of the copies that are still in flight. Each long poll follows when it is redirected
-   * itself.
+   * sharded service applies none of the copies that are still in flight. `denied` is the batcher that has just learned
+   * of the sharding. Any other long poll moves to the router only when it gets such a reply itself.
    */
   #redirect(denied: Pick<Batcher, "takeAll">, makeRouter: BatcherPoolOptions["makeRouter"]): boolean {
     const router = (this[Internal.router] ??= makeRouter?.());
@@ -270,6 +272,7 @@ export class BatcherPool {
       const bytes = bytesOf(calls);
       if (takenBytes > 0 && takenBytes + bytes > SHARED_BYTES) {
         if (this.#commands.length === MAX_BATCHERS && !this.#commands.some(({ isIdle }) => isIdle)) return;
+        // Asking as if for a large command yields an idle or a new batcher.
         batcher = this.forCommand(undefined, LARGE_BYTES);
         takenBytes = 0;
       }
@@ -296,6 +299,7 @@ export class BatcherPool {
     if (last !== undefined && targetSize === 1) return last;
     // Fast path: reuse the client's last batcher. A burst fills many batchers, and each call must not scan them all.
     if (last !== undefined && batchers.length > targetSize && bytes < LARGE_BYTES && isGathering(last)) return last;
+    // Adds a batcher, or at the limit picks an existing one in turn.
     const open = (): L => {
       if (batchers.length === MAX_BATCHERS) return batchers[this.#roundRobin++ % MAX_BATCHERS] as L;
       const batcher = make();
@@ -310,6 +314,7 @@ export class BatcherPool {
       // calls.
       if (++seen > targetSize && idle?.needsSession === false) break;
       if (batcher.isBusy || batcher.isFull) continue;
+      // This batcher has queued calls that are not sent yet, so the new call can join their request.
       if (!batcher.isIdle) return batcher;
       if (idle === undefined || (idle.needsSession && !batcher.needsSession)) idle = batcher;
     }

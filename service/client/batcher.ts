@@ -3,7 +3,7 @@
 // A batcher waits for one request at a time. Calls that arrive meanwhile queue up and form the next request. Each
 // attempt sends a copy of the request to the presumed leader. After a refusal or an adaptive timeout the batcher tries
 // the next server (route.ts), with exponential backoff after each full round, until a server replies or every call has
-// been cancelled. Over a long link, later requests with commands are sent meanwhile (pipeline.ts).
+// been cancelled. If round trips are long, later requests with commands are sent meanwhile (pipeline.ts).
 //
 // The batcher never gives up on a silent server by itself, because slow is not dead: only a call's own deadline ends
 // that wait. `send` hands the request to labrpc/network.ts or to TCP, and it arrives in service/server/handlers.ts.
@@ -51,6 +51,7 @@ const LONG_POLL_TIMEOUT_MS = 5000;
 /** A request without a reply is reported to `onWaiting` after this time. */
 export const WAITING_MS = 3000;
 
+/** A call or request of this size counts as large: it takes long to send over a slow link. */
 export const LARGE_BYTES = 64 << 10;
 /**
  * If even the fastest round trip exceeds this, a new call uses another batcher and session instead of awaiting a busy
@@ -128,7 +129,10 @@ export abstract class Batcher implements CallQueue {
   /** Makes one attempt. Resolves to true if the request is finished, and to false if another server must be tried. */
   protected abstract attempt(request: Request): Promise<boolean>;
 
-  /** Whether requests behind the current one have left the queue. `nextRequest` must then return those first. */
+  /**
+   * Whether the pipeline has already taken further requests from the queue, to follow the current one. `nextRequest`
+   * must then return those first.
+   */
   protected get hasLaterRequests(): boolean {
     return false;
   }
@@ -142,7 +146,7 @@ export abstract class Batcher implements CallQueue {
     return this.#queuedBytes >= this.options.maxBytes || this.#queue.length >= MAX_COMMANDS;
   }
 
-  /** Gives up the requests behind the current one, and returns their calls in order. */
+  /** Removes the pipelined requests that follow the current one, and returns their calls in order. */
   protected takeLaterCalls(): readonly Call[] {
     return [];
   }
@@ -152,8 +156,8 @@ export abstract class Batcher implements CallQueue {
     // A request that carries no calls, such as one that ends a session, also keeps the batcher busy.
     if (this.#inFlight !== null || this.hasLaterRequests) return true;
     const calls = this.#request?.calls ?? [];
-    // A request's calls finish in order, so it is pending if its last call is. That one may be cancelled, so check the
-    // first too.
+    // A request's calls finish in order, so it is pending if its last call is. But the last call may have been
+    // cancelled, so check the first call too.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 
@@ -211,7 +215,9 @@ export abstract class Batcher implements CallQueue {
     for (const call of calls) if (!call.isOver) endEarly(call, errorOf);
   }
 
-  /** @internal Gives up all pending calls without ending them, and returns them in order. */
+  /**
+   * @internal Removes all pending calls and returns them in order, still unresolved, so that a router can send them.
+   */
   takeAll(): Call[] {
     const calls = [...(this.#request?.calls ?? []), ...this.takeLaterCalls(), ...this.#queue];
     this.#queue.clear();
@@ -265,6 +271,7 @@ export abstract class Batcher implements CallQueue {
     else atTurnEnd(this.#begin);
   };
 
+  /** Starts the time after which the current request is reported to `onWaiting`. */
   #watch(): void {
     const { clock } = this.options;
     this.#begunAt = clock.now();
@@ -290,6 +297,7 @@ export abstract class Batcher implements CallQueue {
   protected nextRequest(mustWait?: (call: Call) => boolean): Request {
     if (this.#isCrowded) {
       this.#isCrowded = false;
+      // `spread` moves some calls to other batchers. A call's `carrier` is the batcher that is to send it.
       const queued = [...this.#queue];
       this.options.spread(queued);
       this.#queue.clear();
@@ -299,6 +307,7 @@ export abstract class Batcher implements CallQueue {
     let bytes = 0;
     const calls: Call[] = [];
     const { maxBytes } = this.options;
+    // A call's `owner` is its client. A request is shared if it has calls of several clients.
     const owner = this.#queue.at(0)?.owner;
     let isShared = false;
     for (let call = this.#queue.at(0); call !== undefined; call = this.#queue.at(0)) {
@@ -372,8 +381,8 @@ export abstract class Batcher implements CallQueue {
   /**
    * Sends one RPC to the presumed leader. Resolves to null if no reply arrives within the attempt timeout. `key`
    * identifies all copies of a request, so that a late reply to an earlier copy is accepted too. Over a slow link that
-   * reply is the first to arrive. With `early`, which the presumed leader must have got, it only waits for that copy's
-   * reply.
+   * reply is the first to arrive. `early` is a copy that the pipeline has already sent to the presumed leader. If it is
+   * given, nothing is sent, and the attempt waits for that copy's reply.
    */
   send(method: string, args: unknown, key: unknown = args, early?: EarlyCopy): Promise<Reply | null> {
     const late = this.#late;

@@ -62,7 +62,9 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly onClosed?: () => void;
   /** @internal Answers a query from a replica in this process, or returns undefined if it must be sent. */
   readonly [Internal.readLocally]?: (query: never) => unknown;
-  /** @internal Whether a query that the server holds still comes before later commands on its key. */
+  /**
+   * @internal Whether a query that is resent as a long poll still makes this client's later commands on its key wait.
+   */
   readonly [Internal.keepsOrder]?: boolean;
   /**
    * @internal Creates the part of the client that answers queries which wait behind its own commands (key-order.ts).
@@ -123,6 +125,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
   readonly #keepsOrder: boolean;
   readonly #isDraining: ClientOptions[typeof Internal.isDraining];
+  /** Answers queries that wait behind this client's own commands, from the results of those commands. */
   readonly #forwarder: QueryForwarder | undefined;
   readonly #pool: BatcherPool;
   /** The batcher pool, for subclasses. */
@@ -145,7 +148,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #sequence = 0;
   /** Holds back later calls while a query with the option `goesFirst` is pending. */
   #barrier: OrderBarrier | undefined;
-  /** The number of pending calls and tracked operations. */
+  /** The number of pending calls, and of running operations of several calls (see `track`). */
   #pending = 0;
   /** The pending long polls, which `close` cancels instead of waiting for them. */
   readonly #longPolls = new Set<Call>();
@@ -308,10 +311,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const invalid = invalidOptions(isCommand ? "submit" : "query", options, SERVICE_CALL_OPTIONS);
     if (invalid) return Promise.reject(invalid);
     const { name = "the call", isTracked = options.isPart === true } = options;
+    // A tracked call is a step of an operation that `close` waits for, so a closing client still accepts it.
     const isOpen = this.#closing === undefined || (isTracked && this.#pending > 0) || this.#drains(options);
     const refused = isOpen ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
-    // Like all real I/O of simulated code, the call never completes.
+    // If code inside a simulation calls a real client, the call never completes, like any real I/O of such code.
     if (this.#runtime[Internal.refuseSimulated]?.() !== undefined) return new Promise(() => {});
     return new Promise((resolve, reject) => {
       // Copy the argument, because the caller may mutate it before it is sent or resent.
@@ -399,7 +403,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     });
   }
 
-  /** Keep-alives and long polls run in the background, and so do not count. */
+  /**
+   * Keeps the process from exiting while the call is pending. Keep-alives and long polls run in the background, and are
+   * exempt.
+   */
   #keepProcessAlive(call: Call, { isUrgent, longPoll }: ServiceCallOptions): void {
     if (isUrgent === true || longPoll === true) return;
     const { release } = call;
@@ -411,7 +418,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     };
   }
 
-  /** Lets a stuck simulation name the call, until it ends. */
+  /** Registers the call while it is pending, so that a stuck simulation can report what it is waiting for. */
   #listAsWaiting(call: Call, name: string): void {
     const { key, release } = call;
     const sinceMs = this.#clock.now();
@@ -475,6 +482,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     for (const call of calls) (this.#pool[Internal.router] ?? call.carrier).add(call);
   };
 
+  /** The callbacks by which batchers and routers report on this client's calls. `CallOwner` describes each. */
   readonly #owner: CallOwner = {
     onOver: (call, error) => {
       if (this.#longPolls.size > 0) this.#longPolls.delete(call);

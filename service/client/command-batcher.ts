@@ -3,7 +3,7 @@
 //
 // A client cannot tell a lost request from a lost reply. So a command is numbered once, and every retry has the same
 // session and number, by which the servers recognize it (service/server/dedup.ts). For the same reason, a command that
-// was sent never moves to a new session. If its own has expired, it fails with an unknown outcome.
+// was sent never moves to a new session. If its session has expired, the command fails with an unknown outcome.
 //
 // Example: session 7 sends two appends as numbers 4 and 5, and the leader commits them and dies. The retry brings 4 and
 // 5 to the next leader, which applies neither again, and returns their cached results.
@@ -37,13 +37,17 @@ import { VersionCheck } from "./version-check.js";
  */
 const IDLE_FRACTION = 1 / 3;
 /**
- * Commands overlap if a client makes one while its previous one is pending. Only this many requests after the last
- * overlap are pipelined, because a pipelined request cannot share a log entry with those of other sessions.
+ * Commands overlap if a client makes one while its previous one is pending. A request is pipelined if it is sent
+ * without awaiting the replies to earlier ones. The batcher does that only for this many requests after the last
+ * overlap, because a pipelined request cannot share a log entry with those of other sessions.
  */
 const PIPELINED_REQUESTS = 16;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
-/** How a request was sent. `isCopy` means that one of its commands had been sent before. */
+/**
+ * How a request was sent. `isCopy` means that one of its commands had been sent before, and `hasMore` that it is an
+ * earlier part of a split request.
+ */
 type Attempt = Readonly<Record<"isPipelined" | "isCopy" | "hasMore", boolean>>;
 
 /**
@@ -127,6 +131,7 @@ export class CommandBatcher extends Batcher {
   }
 
   protected attempt(request: Request): Promise<boolean> {
+    // A request that already has its sequence numbers must stay in its session.
     if (request.firstSeq !== 0) return this.#request(request);
     if (this.needsSession || this.#mayHaveExpired || request.calls.some(this.#versions.isTooNew))
       return this.#openSessionFor(request);
@@ -155,6 +160,7 @@ export class CommandBatcher extends Batcher {
     if (hasEnded(request)) return true;
     const { calls, firstSeq } = request;
     const { clock, window } = this.options;
+    // `early` is the copy of the request that the pipeline sends, possibly before the request's turn has come.
     const early = this.#shouldPipeline(request) ? this.#pipeline.open(request) : undefined;
     this.#fresh = undefined;
     const isCopy = early?.isCopy ?? calls.some((call) => call.wasSent);
@@ -179,7 +185,8 @@ export class CommandBatcher extends Batcher {
   /** Sends a request again in a form that avoids an error. @throws the error, if there is no such form */
   async #recover(error: unknown, request: Request, { isPipelined, isCopy, hasMore }: Attempt): Promise<boolean> {
     if (isPipelined && error instanceof RemoteError && !isReplyTooLarge(error)) {
-      // A server of an earlier release may have become the leader. Any other error will come again.
+      // The new leader may run an earlier release, which cannot take pipelined requests. So turn pipelining off for
+      // this session, and resend. If the error has another cause, it will occur again.
       this.#pipeline.session = null;
       return this.#request(request);
     }
@@ -207,7 +214,7 @@ export class CommandBatcher extends Batcher {
       throw new SessionExpiredError();
     }
     // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a
-    // leader holds every committed entry, and could not have received this one.
+    // leader holds every committed entry, and its log could not have taken such an entry from another leader.
     if (reply?.[0] === Status.refused) throw new EncodeError(reply[RefusedReplyAt.why]);
     if (reply?.[0] === Status.denied) {
       deny(calls, reply[DeniedReplyAt.denials], isCopy);
@@ -232,6 +239,7 @@ export class CommandBatcher extends Batcher {
     return this.options.clock.now() - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_FRACTION;
   }
 
+  /** Assigns the session's next sequence numbers to the commands of a request. */
   #number(request: Request): void {
     request.firstSeq = this.#nextSeq;
     this.#nextSeq += request.calls.length;

@@ -2,11 +2,12 @@
 // follows a `put` of its key sees that write, even if the program has not awaited the `put`.
 //
 // Commands that are sent keep their order, but queries are sent separately. So a query waits until earlier commands
-// have ended, and a command until earlier queries have ended and earlier commands were sent. Each key has one barrier
-// for commands and one for queries: a call holds the barriers that later calls must wait at. Every wait is for a lower
-// sequence number, so there is no deadlock. A call waits only for calls whose keys or prefixes overlap its own, so in a
-// sharded store it never waits for another group. A Clerk takes reads out of this order if it can answer them
-// otherwise: see kvraft/client/forwarding/read-forwarding.ts.
+// have ended, and a command until earlier queries have ended and earlier commands were sent. Each key has two barriers
+// (barriers.ts): commands wait at one, and queries at the other. A call *holds* a barrier to make later calls wait
+// there. A call's `sequence` is its position in the client's call order. Every wait is for a lower position, so there
+// is no deadlock. A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it never
+// waits for another group. A Clerk takes reads out of this order if it can answer them otherwise: see
+// kvraft/client/forwarding/read-forwarding.ts.
 
 import { KeyMap, KeySet, Queue } from "../../runtime/index.js";
 import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
@@ -48,7 +49,8 @@ export interface OrderControl {
 }
 
 /**
- * The ordering state of one call or multi-call operation: the barriers that it holds, and the one at which it waits.
+ * The ordering state of one call or multi-call operation: the barriers that it holds, and the barrier at which it
+ * waits. A `Link` ties the ticket to one barrier, and the links of held barriers form a list.
  */
 class Ticket implements Holder {
   /** The ordering barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
@@ -108,6 +110,7 @@ export class KeyOrder {
 
   /** Registers a call, and returns whether it may be sent now. If not, a later `leave` returns it. */
   enter(call: Call): boolean {
+    // A call has a `span` if it touches several keys or a prefix.
     if (call.key === undefined && call.span === undefined) return true;
     if (this.#defer(call)) return true;
     this.#issueDeferred();
@@ -193,6 +196,7 @@ export class KeyOrder {
     return claim;
   }
 
+  /** Defers the tracking of a call if it cannot conflict with any pending call. Returns whether it has done so. */
   #defer(call: Call): boolean {
     const first = this.#firstDeferred;
     if (this.#tickets > 0) return false;
@@ -203,6 +207,7 @@ export class KeyOrder {
     return true;
   }
 
+  /** Gives each deferred call that is still pending a real ticket, so that later calls can wait for it. */
   #issueDeferred(): void {
     for (let call = this.#firstDeferred; call !== undefined; call = this.#deferred?.shift()) {
       if (call.ticket === DEFERRED) this.#issue(call);
@@ -233,6 +238,7 @@ export class KeyOrder {
     return isCommand ? this.#commands.find(name, isPrefix, sequence) : this.#writeAt(name, isPrefix, sequence);
   }
 
+  /** Returns the barrier of an earlier write that a query at position `sequence` must wait for, if there is one. */
   #writeAt(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
     return (
       this.#queries.find(name, isPrefix, sequence) ??
@@ -249,6 +255,7 @@ export class KeyOrder {
     return undefined;
   }
 
+  /** Releases the barriers that a ticket holds, and returns the calls that may be sent as a result. */
   #end(ticket: Ticket): readonly Call[] {
     this.#tickets--;
     ticket.waiting?.barrier.waiters?.remove(ticket.waiting);
@@ -318,7 +325,8 @@ export class OrderBarrier {
 }
 
 /**
- * Whether this is a pending `goesFirst` query. If the router of a sharded service has taken it, that keeps its order.
+ * Whether this is a pending `goesFirst` query. A query that the router of a sharded service has taken does not count,
+ * because the router keeps its order from then on.
  */
 function isBlocking(call: Call): boolean {
   return !call.isOver && !call.isHeld && call.carrier.isRouted !== true;

@@ -5,8 +5,8 @@
 // compacts the log (compaction.ts), replaces a state that has diverged (rebuild.ts), and applies backpressure when too
 // many proposed bytes are pending.
 //
-// The index alone would not do, because a new leader can put another entry there. A proposal goes down to `start` in
-// consensus/driver.ts, and a committed entry goes up to sessions.ts.
+// A waiter needs the term as well as the index, because a new leader can put another entry at that index. A proposal
+// goes down to `start` in consensus/driver.ts, and a committed entry goes up to sessions.ts.
 
 import {
   allowShadowing,
@@ -67,6 +67,7 @@ export class Rsm<E, R> {
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
   readonly #rejections: TimeSlicer;
+  /** Divides the applying of entries into time slices, between which the event loop runs. */
   readonly #slices: ApplySlices;
   readonly #compaction: Compaction;
   readonly #maxPendingBytes: number;
@@ -86,6 +87,7 @@ export class Rsm<E, R> {
   [Internal.onApplied]: (() => void) | undefined;
   /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
   #restoring: Promise<void> | null = null;
+  /** The replacement of a diverged state that is in progress (see `rebuild`), or null. */
   #rebuild: Rebuild | null = null;
   #failure: Error | null = null;
 
@@ -264,17 +266,19 @@ export class Rsm<E, R> {
   rebuild(source: RebuildSource): Promise<void> {
     if (this.#rebuild === null) this[Internal.access].reportDivergence();
     this.#rebuild ??= new Rebuild(this.#replaceState(source), () => (this.#rebuild = null));
+    // Fail the pending proposals, and abort the long reads that still use a view of the wrong state.
     for (const [index] of this.#waiters) this.#reject(index, true);
     this[Internal.access].endViews();
     return this.#rebuild.done;
   }
 
+  /** Fetches and installs the copy. Resolves to the last index that it covers, or Infinity if none was installed. */
   async #replaceState(source: RebuildSource): Promise<number> {
     // Keeps the log from sending any snapshot of the wrong state to another server.
     const withhold = (): void => this.log[Internal.withholdSnapshots]?.(this.#lastApplied);
     try {
       withhold();
-      // A restore or an entry in progress must end first, and the apply loop must have seen that.
+      // Wait until a restore or a paused entry has finished, and `#lastApplied` includes it.
       while (this.#change !== null) await this.#change;
       withhold();
       const copy = await source(this.#lastApplied);
@@ -324,7 +328,10 @@ export class Rsm<E, R> {
     }
   }
 
-  /** Applies an entry, and hands the result to its waiter. Returns a promise only if the entry has paused. */
+  /**
+   * Applies an entry, and hands the result to its waiter. Returns a promise only if a large entry has paused halfway to
+   * yield to the event loop.
+   */
   #apply(message: ApplyMsg & { type: "command" }): Promise<void> | undefined {
     return this.#slices.run(this.#stepsOf(message), (result) => {
       this.#lastApplied = message.index;
@@ -350,6 +357,7 @@ export class Rsm<E, R> {
 
   #onRunEnded(): void {
     this.#slices.onRunEnded(this.#lastApplied);
+    // "Loading" lasts from a restore until this server has caught up with the log. The heap is checked meanwhile.
     if (this.#slices.isLoading && this.log.lag?.().isCurrent !== false) this.#slices.endLoad();
     this.#compaction.snapshotIfCaughtUp();
     this[Internal.onApplied]?.();
@@ -381,7 +389,7 @@ export class Rsm<E, R> {
     };
     if (!data.isInMemory) {
       const opened = openChunks(data, this.#runtime, this.#machine[Internal.streamsRestore] === true);
-      // A server that stops closes the file.
+      // Stopping the server closes the snapshot file, so a read error after that is no failure of the state machine.
       const onError = (cause: unknown): Promise<never> =>
         this.log.status().killed ? Promise.reject(new StoppedError("this server was stopped")) : fail(cause);
       return opened.then(restore).then(() => data.release(), onError);

@@ -2,14 +2,16 @@
 // order, as ordinary batches that a replica of any release applies.
 //
 // A session caches only the results of its last batch. So a batch begins with a null slot for each earlier command
-// whose reply the client may still lack: as duplicates, those keep their results in the cache. But a null slot cancels
-// a command that has not been applied. A request is therefore proposed only once the commands before it are applied,
-// or are certain to be applied first. Until then it waits, and the requests that have waited share an entry.
+// whose reply the client may still lack: the replicas treat those slots as duplicates, and so keep their results in the
+// cache. But a null slot cancels a command that has not been applied. A request is therefore proposed only once the
+// commands before it are applied, or are certain to be applied first. Until then it waits, and the requests that have
+// waited share an entry.
 //
 // For example, commands 1 and 2 are in the log without a reply, and a request brings command 3. Its batch is [null,
-// null, 3]. Raft proposes it at once if the earlier entry is of this term and has small results. Otherwise, and always
-// on Paxos, it waits until 1 and 2 are applied. Results count as large for a custom state machine, a write through the
-// etcd port, and a transaction that returns values or has over 16 steps.
+// null, 3]. With Raft, the leader proposes it at once if the earlier entry is of this term and has small results. Large
+// results can cut an entry short, and leave its last commands unapplied. In all other cases, and always with Paxos, the
+// batch waits until 1 and 2 are applied. Results count as large for a custom state machine, a write through the etcd
+// port, and a transaction that returns values or has over 16 steps.
 
 import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
@@ -26,6 +28,10 @@ const MAX_ENTRY_BYTES = 1 << 20;
 /** A request that has overtaken an earlier one waits this long for it. */
 const REORDER_MS = 200;
 
+/**
+ * A request that has no reply yet. `firstSeq` numbers its first command. `oldestSeq` numbers the oldest command of the
+ * session whose reply the client may still lack, which is where the request's batch begins.
+ */
 interface Waiter<C> {
   readonly firstSeq: number;
   readonly oldestSeq: number;
@@ -120,11 +126,15 @@ export class Sequencer<C, R> {
     return this.#options.proposer.replyTo([]);
   }
 
-  /** Whether each command before a request is applied, or has ended for the client. */
+  /** Whether each command before a request is applied, or the client has stopped waiting for all of them. */
   #isNext(session: number, { firstSeq, oldestSeq }: Waiter<C>): boolean {
     return firstSeq === oldestSeq || firstSeq <= (this.#options.state[Internal.sessionOf](session)?.last ?? 0) + 1;
   }
 
+  /**
+   * Proposes as many of a run's requests as possible. If no entry is then pending, it tells the clients to resend the
+   * rest, and drops the run.
+   */
   #advance(run: Run<C>): void {
     while (run.waiters.length > 0) {
       if (!this.#proposeNext(run)) break;
@@ -155,7 +165,8 @@ export class Sequencer<C, R> {
     };
     const appended = proposer.appendNow(batch, answer);
     run.safeTerm = appended !== null && this.#isAppliedWhole(run.session, commands) ? term : null;
-    // Under backpressure an entry may reach the log in a later term, when the entries before it are gone.
+    // `appended` is null if the log cannot take the entry at once. A delayed entry may reach the log in a later term,
+    // when the entries before it are gone. So it may be delayed only if it depends on none of them.
     if (appended === null && !isNext) return false;
     run.waiters.splice(0, group.length);
     void this.#awaitOutcome(run, group, appended ?? proposer.proposeCommands(batch, answer));

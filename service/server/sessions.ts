@@ -4,8 +4,9 @@
 // before it is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas
 // evict the same ones.
 //
-// The sessions are part of every snapshot, or a restored server would apply a retry again. A new command goes on to
-// kvraft/store/kv-store.ts.
+// The sessions are part of every snapshot, or a restored server would apply a retry again. A command that is no
+// duplicate goes on to the state machine, such as kvraft/store/kv-store.ts. ../entries.ts describes the kinds of
+// entries.
 
 import {
   allowShadowing,
@@ -53,7 +54,8 @@ import { supports } from "../features.js";
 
 /**
  * The result of an entry: the results of its commands, or the id of a new session. Null if nothing was done, because
- * the session does not exist or the session limit is reached. For a bundle, the result of each request.
+ * the session does not exist or the session limit is reached. A bundle is an entry with several requests, and its
+ * result is the list of theirs.
  */
 export type Results = readonly (Result | Results)[] | null;
 
@@ -91,7 +93,7 @@ export interface SessionsOptions<C> {
 /** The default idle timeout of a session. A client replaces an idle session well before this time. */
 export const SESSION_IDLE_MS = 30_000;
 
-/** The work of decoding a command and caching its result. */
+/** The work of decoding a command and caching its result, as it is charged to the current time slice. */
 const COMMAND_WORK = 2;
 const MAX_RESULT_BYTES = 64 << 20;
 /** An entry applies no more commands once its results have this size. All replicas must agree on it. */
@@ -184,6 +186,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** @internal */
   *[Internal.applyInSteps](written: Entry<C>, { index, term }: LogPosition): Steps<Results> {
+    // Until its first version entry, a log is in the format of release 0.1.
     const isOld = this.#machineVersion === 0 && !isVersionEntry(written);
     const entry = isOld ? this.#old.entry(written) : written;
     const context = { index, term, rules: this.#machineVersion, limits: this.#limits };
@@ -231,8 +234,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * Opens a session, evicting only idle ones: evicting an active client would make it evict another in turn. Entries of
-   * release 0.1 (`isOld`) evict active sessions too, as that release did.
+   * Opens a session. It evicts only idle sessions, because an active client that lost its session would open a new one,
+   * and so evict the next client. Entries of release 0.1 (`isOld`) evict active sessions too, as that release did.
    */
   #open(index: number, token: string, maxSessions: number, isOld: boolean): Results {
     if (!isOld) {
@@ -245,8 +248,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * Applies the new commands of requests. If copies of a request differ in which commands are cancelled (null), the
-   * first copy in the log decides.
+   * Applies those commands of the requests that are no duplicates. Each of a request's `slots` is a command or null. If
+   * copies of a request differ in which commands are cancelled (null), the first copy in the log decides.
    *
    * A small command can have a large result. So from cluster version 3 on, a request ends early once its results fill a
    * reply, and the client sends the rest again. A request of a bundle may get no results at all, and is then proposed
@@ -294,7 +297,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * Caches the results of a request that ends with the sequence number `last`, unless the session has seen that number.
+   * Caches the results of a request that ends with the sequence number `last`, unless the session has already reached
+   * that number, in which case the request is a duplicate.
    */
   #cache(session: Session, last: number, results: readonly Result[], { rules }: ApplyContext): void {
     if (last <= session.last) return;
@@ -323,6 +327,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
    */
   #touch(id: number, token: Proof): Session | undefined {
     const session = this.#sessions.get(id);
+    // A null token means that the leader has already verified the client's token.
     if (session === undefined || (token !== null && session.token !== token)) return undefined;
     session.usedAtMs = this.#timeMs;
     this.#sessions.touch(session);
@@ -413,6 +418,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     adopt();
   }
 
+  /**
+   * A state machine that `followsClusterVersion` uses the cluster version as its own, except in a log of release 0.1.
+   */
   #machineVersionOf({ cluster, rules }: Versions): number {
     return rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
   }
