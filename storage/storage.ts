@@ -53,11 +53,12 @@ export class WalStorage implements DurableStorage {
   readonly #snapshots: Snapshots;
   /** The local snapshot to save next. A newer one replaces it. */
   #nextSnapshot: StoredSnapshot | null = null;
-  /** The snapshot installation whose intent record is already in the WAL. */
+  /** The snapshot installation whose intent record is already in the WAL (see `#installSnapshot`). */
   #announced: StorageWrite | null = null;
   #queue: PendingWrite[] = [];
   /** The writes of the group commit in flight. */
   #group: PendingWrite[] = [];
+  /** The background work in progress: the write loop, removing old files, saving a snapshot, and `take`. */
   #writing: Promise<void> | null = null;
   #cleaning: Promise<void> = Promise.resolve();
   #saving: Promise<void> | null = null;
@@ -148,8 +149,9 @@ export class WalStorage implements DurableStorage {
 
   async scrub(pace: Pace): Promise<void> {
     if (this.#closing !== null || this.#health.state === "failed") return;
-    // A scrub skips the segments that the snapshot covers, but a start reads them. Such a segment remains if it was
-    // closed after the snapshot was saved, so remove it first.
+    // A scrub verifies the files that the next start will need. It skips the segments that the snapshot covers,
+    // although a start reads them. Such a segment remains if it was closed after the snapshot was saved, so remove it
+    // first.
     await this.#cleanUp().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
@@ -167,7 +169,7 @@ export class WalStorage implements DurableStorage {
     this.#wal.endRetention();
     this.#pauses.endAll();
     this.#tidy();
-    // The snapshot may already cover segments that were only retained.
+    // The snapshot may already cover segments that were kept only for lagging followers, which `endRetention` gives up.
     if (this.#closing === null && this.#health.state !== "failed")
       this.#cleanUp().catch((error: unknown) => this.#fail(error));
   }
@@ -262,8 +264,8 @@ export class WalStorage implements DurableStorage {
   }
 
   /**
-   * Begins a new segment if `shrink` has asked for one, and seals the log. It does nothing while writes are in
-   * progress.
+   * Begins a new segment if `shrink` has asked for one, and seals the log. A seal is an empty record, which proves that
+   * the records before it were durable. This method does nothing while writes are in progress.
    */
   #tidy(): void {
     if (this.#writing !== null || this.#closing !== null || this.#health.state !== "ok") return;
@@ -294,7 +296,9 @@ export class WalStorage implements DurableStorage {
     const writes = this.#group.map(({ write }) => write);
     const [{ write: first, folded = [] }] = this.#group as [PendingWrite];
     for (const chunk of chunksIn(this.#group)) await this.#snapshots.receive(chunk);
+    // `isForeign` marks a snapshot from another server. `folded` has the earlier writes that were merged into this one.
     if (first.isForeign && first.snapshot !== null) return this.#installSnapshot(first, first.snapshot, folded);
+    // Any other snapshot is a local one, which is saved in the background.
     await this.#append(writes, this.#limits.recordBytes);
     this.#wal.note(writes);
     const snapshot = writes.findLast((write) => write.snapshot !== null)?.snapshot;
@@ -325,6 +329,7 @@ export class WalStorage implements DurableStorage {
     this.#nextSnapshot = null;
     await this.#saving;
     if (this.#health.state === "failed") throw this.#health.error;
+    // An earlier installation was left unfinished, so cancel its intent record.
     if (this.#announced !== null && this.#announced !== write) {
       await this.#wal.append([encodeRevocation()]);
       this.#announced = null;
@@ -334,7 +339,8 @@ export class WalStorage implements DurableStorage {
     this.#announced = write;
     // On a retry after a full disk, the snapshot may already be saved.
     if (this.#snapshots.newest !== snapshot) await this.#snapshots.save(snapshot);
-    // Do not rotate here: the base record of a new segment would not include the snapshot yet.
+    // Do not rotate here: the base record, with which a new segment begins, would not include the snapshot yet. The
+    // "arrival" record is the confirmation.
     await this.#wal.append([encodeArrival()]);
     this.#wal.note(writes);
     await this.#compact();

@@ -59,7 +59,10 @@ export class FilesGoneError extends KvraftError {
 /** A file that is open for writing. */
 interface OpenFile {
   readonly file: DiskFile;
-  /** A few bytes of each recent write, to be read back. Only a segment on the real disk has them. */
+  /**
+   * A few bytes of each recent write, which are read back to notice that the file was overwritten. Only a segment on
+   * the real disk has them.
+   */
   readonly samples: WriteSamples | undefined;
   path: string;
   /** Whether the last check has found that the path no longer names this file. */
@@ -155,6 +158,7 @@ export class FileWatch {
     return this.#findSegment(async ({ samples }) => samples?.areIntact().catch(() => undefined));
   }
 
+  /** Like `findMissing`, but it checks only the paths and the locks, and reads no writes back. */
   async #findMissingName(): Promise<string | null | undefined> {
     const detached = await this.#findSegment(async (open) => {
       const isThere = await this.#probe
@@ -170,7 +174,10 @@ export class FileWatch {
     return detached ?? this.#lostLock()?.file ?? detached;
   }
 
-  /** Returns the other data files that have changed. It leaves out those that this node was changing itself. */
+  /**
+   * Returns the data files, other than the open segments, that have changed. It leaves out those that this node was
+   * changing itself.
+   */
   async findChanged(retries = 1): Promise<ChangedFile[]> {
     const changed = (await this.inventory?.findChanged()) ?? [];
     if (changed.length > 0) await Promise.allSettled(this.#running);
@@ -178,6 +185,10 @@ export class FileWatch {
     return current.length < changed.length && retries > 0 ? this.findChanged(retries - 1) : current;
   }
 
+  /**
+   * Returns the path of the first open segment that fails `isSound`, null if all pass, and undefined if that is
+   * unknown.
+   */
   async #findSegment(isSound: (open: OpenFile) => Promise<boolean | undefined>): Promise<string | null | undefined> {
     let isKnown = true;
     for (const open of this.#open) {
@@ -222,6 +233,9 @@ export class FileWatch {
     for (const release of this.#held.splice(0)) release();
   }
 
+  /**
+   * Runs an operation once the node's files are in place, and repeats it if it failed because they had just vanished.
+   */
   async #whilePresent<T>(operation: () => Promise<T>): Promise<T> {
     if (!this.#isWatching) return operation();
     await this.#awaitFiles();
@@ -321,6 +335,7 @@ export class FileWatch {
     };
   }
 
+  /** Wraps a segment's file, so that its writes wait while a lock is lost, and are recorded in `samples`. */
   #sampled(open: OpenFile, samples: WriteSamples): DiskFile {
     const { file } = open;
     const sampling =

@@ -10,7 +10,10 @@
 import type { Disk, DiskFile } from "../../runtime/index.js";
 import { DiskFullError, isDiskFull } from "../errors.js";
 
-/** The groups have their directories beside the file, and no group's name begins with an underscore. */
+/**
+ * The reserve's file name. It cannot clash with the directories of the node's groups beside it, because no group's name
+ * begins with an underscore.
+ */
 const NAME = "_reserve";
 const SEGMENT = /^wal-/;
 /** Matches the snapshots that this node takes itself. One from another node has no counter in its temporary name. */
@@ -42,8 +45,8 @@ export class Reserve {
   /** The bytes that unfinished snapshots have written, and so no longer need. */
   #snapshotBytes = 0;
   /**
-   * The appends in flight that must respect a floor, and the writes to other files that are drawing. The two kinds
-   * exclude each other, or a log could take the space that was just drawn for a snapshot.
+   * The appends in flight that must leave space for a snapshot (`logFloor`), and the writes to other files that are
+   * drawing. The two kinds exclude each other, or a log could take the space that was just drawn for a snapshot.
    */
   readonly #appends = new Set<Promise<number>>();
   readonly #drawingWrites = new Set<Promise<number>>();
@@ -163,6 +166,7 @@ export class Reserve {
     return true;
   }
 
+  /** Wraps a file, so that its writes draw from the reserve when they find no space. */
   #guarded(file: DiskFile, path: string, isExisting: boolean): DiskFile {
     const name = path.slice(path.lastIndexOf("/") + 1);
     // Until its first sync, a new segment may draw below `logFloor`, because freeing a log needs a new segment.
@@ -211,7 +215,8 @@ export class Reserve {
     if (floor() === 0) return append();
     const appendInTurn = (): Promise<number> => {
       if (this.#drawingWrites.size > 0) return Promise.allSettled(this.#drawingWrites).then(appendInTurn);
-      // The reserve first takes back the free space. Its faults are not the log's, so the write goes ahead either way.
+      // First refill the reserve up to the floor, so that the append cannot take that space. An error of the refill is
+      // no error of the log, so the append goes ahead either way.
       return track(this.#appends, this.fill(floor()).then(append, append));
     };
     return appendInTurn();

@@ -3,7 +3,7 @@
 //
 // The layout of a snapshot file:
 //
-//   header | data | frame: [metadata, checksum of the data] | length of the frame 4
+//   header | data | frame: [metadata, checksum of the data] | length of the frame (4 bytes)
 //
 // The frame is a trailer because the data is streamed to disk before its length is known.
 //
@@ -25,6 +25,7 @@ import type { IncomingChunk } from "../paging.js";
 import { BlockChecksums, DataFile, readAt } from "./snapshot-file.js";
 import type { Row, StoredSnapshot } from "../types.js";
 
+/** The trailer is encoded like a frame of the log (../format.ts), but with 0 for all that locates such a frame. */
 const TRAILER_LOCATION = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;
 
@@ -45,8 +46,8 @@ class NewSnapshot {
   }
 
   /**
-   * Creates the file with the data in `chunks`. `mark` is as in `NewFile.begin`. @throws DiskFullError after removing
-   * the file.
+   * Creates the file with the data in `chunks`. `mark` is added to its temporary name, to keep that name
+   * unique. @throws DiskFullError after removing the file.
    */
   static async write(
     directory: Directory,
@@ -71,7 +72,10 @@ class NewSnapshot {
     this.checksums.add(chunk);
   }
 
-  /** Appends the trailer, then syncs and renames the file. @throws DiskFullError; retry later. */
+  /**
+   * Appends the trailer with the engine's metadata (`about`), then syncs and renames the file. @throws DiskFullError;
+   * retry later.
+   */
   async finish(about: Row): Promise<void> {
     if (!this.#hasTrailer) {
       const frame = encodeFrames([encode([about, this.checksums.total])], TRAILER_LOCATION, checksum);
@@ -108,6 +112,7 @@ export class Snapshots {
    */
   readonly #begun = new WeakSet<SnapshotBlob>();
   readonly #scratch = new WeakSet<NewSnapshot>();
+  /** Counts the calls of `take`, to give each temporary file its own name. */
   #count = 0;
   /** The file names of superseded snapshots that have yet to be removed. */
   #old: string[] = [];
@@ -129,8 +134,9 @@ export class Snapshots {
   }
 
   /**
-   * Streams a snapshot to a temporary file for `save` to commit. A scratch file is never saved: it is pinned until its
-   * reader releases it, and then makes room for the next snapshot. @throws DiskFullError after removing the file.
+   * Streams a snapshot to a temporary file for `save` to commit. A scratch file is never saved: it is pinned, which
+   * keeps it readable, until its reader releases it. The next `take` then removes it. @throws DiskFullError after
+   * removing the file.
    */
   async take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch = false): Promise<SnapshotBlob> {
     const isSpent = (one: NewSnapshot): boolean => this.#scratch.has(one) && !one.file.isPinned;
@@ -193,7 +199,7 @@ export class Snapshots {
     // discard the file then.
     if (file === this.#incoming) this.#incoming = null;
     try {
-      // A snapshot from another server has waited in memory since its checksum was verified.
+      // A snapshot from another server may have waited in memory since its checksum was verified, so compare again.
       const isIntact = (data.checksum ??= file.checksums.total) === file.checksums.total;
       assert(isIntact, "a snapshot has changed in memory before it was stored; check this machine's memory");
       await file.finish(about);
