@@ -173,7 +173,7 @@ export class Connection implements DialOwner {
     }
   }
 
-  /** Drops the current connection, if there is one. The next one is made as after any other loss. */
+  /** Drops the current connection, if there is one. Reconnecting then works as after any other loss. */
   drop(error: Error): void {
     this.#channel?.destroy(error);
   }
@@ -205,7 +205,7 @@ export class Connection implements DialOwner {
       names === undefined
         ? new Dial(this.#target, credential as Credential, this)
         : new NamedDial(names, this.#target, credential as Credential, this);
-    // The server may be an impostor that has the withdrawn credential.
+    // If a credential is withdrawn, close the connection, because the server may be an impostor that has used it.
     this.#unfollowKeyring = this.#target.keyring.onChange((isWithdrawn) => {
       if (isWithdrawn) this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
       else this.#dial?.checkAuthority();
@@ -258,7 +258,8 @@ export class Connection implements DialOwner {
 
   /** Logs a connection failure, but not the same error again for each further attempt. */
   #report(error: Error, wasReady: boolean): void {
-    // A name often appears only once its machine has started, and resolvers alternate between two errors until then.
+    // A host name often appears in DNS only once its machine has started. Until then resolvers alternate between the
+    // two errors of `UNRESOLVED`, so those count as one kind.
     const code = (error.cause as NodeJS.ErrnoException | undefined)?.code ?? "";
     const isUnresolved = UNRESOLVED.test(code);
     const kind = isUnresolved ? "unresolved" : error.message.replace(UNRESOLVED, "");

@@ -36,9 +36,14 @@ export interface ConnectOptions extends EndpointOptions {
    * own.
    */
   isUntimed?: (method: string) => boolean;
-  /** @internal A long poll that has no RPC timeout, and during which the connection may become dormant. */
+  /**
+   * @internal A long poll that has no RPC timeout, and during which the connection may become dormant, which means that
+   * it pings far less often.
+   */
   backgroundMethod?: string;
-  /** @internal Asks for the operators' reserve if the server is at its connection limit. */
+  /**
+   * @internal If the server is at its connection limit, asks for one of the connections that it keeps for operators.
+   */
   useReserve?: boolean | undefined;
   /** Called when the main connection has become ready, and when it is lost or an attempt has failed. */
   onChange?: () => void;
@@ -153,15 +158,18 @@ const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
  * not help: nothing can overtake the kernel's send buffer, which holds megabytes on a slow link.
  *
  * Requests of one method stay in order: while a large one is in flight, small ones follow it on the bulk connection,
- * because a request that overtakes its predecessor might be rejected and resent. Calls with a hint are unordered: long
- * polls beyond their share of the main connection, and urgent calls behind a backlog, each get a further connection.
- * All connections but the main one are opened on first use.
+ * because a request that overtakes its predecessor might be rejected and resent. A call's `hint` marks it as a long
+ * poll or as urgent, and such calls are unordered. Long polls beyond their share of the main connection use a third
+ * connection, and urgent calls behind a backlog a fourth. All connections but the main one are opened on first use.
  */
 class MultiConnectionEnd implements NodeEnd {
   bootId = "";
   instanceId: InstanceId | undefined;
   clusterIdentity: string | null = null;
-  /** This keeps the name's addresses, and its place in the queue of lookups, from one attempt to the next. */
+  /**
+   * Keeps the addresses of the server's host name, and its place in the queue of DNS lookups, from one attempt to
+   * connect to the next.
+   */
   readonly dns: WatchedName | undefined;
   readonly #onChange: ConnectOptions["onChange"];
   readonly #target: DialTarget;
@@ -201,7 +209,8 @@ class MultiConnectionEnd implements NodeEnd {
   connectFor(onBehalfOf: ClaimedCaller, useReserve = false): Connection {
     const own = this.#target.limits;
     const limits = { ...own, maxInFlight: own.maxInFlight + own.maxLongPolls, connectWaitMs: own.handshakeMs };
-    // The main connection reports a peer's failure once. These would repeat it for every client.
+    // The main connection reports a peer's failure once. A forwarding connection would repeat that report for every
+    // client, so it logs nothing.
     return new Connection({ ...this.#target, limits, onBehalfOf, useReserve, logger: silentLogger }, false, NO_OWNER);
   }
 

@@ -28,7 +28,8 @@ const VALUE_BYTES = 64;
 let lastRoute = "";
 
 /**
- * Reads a request's method name. It usually equals the previous one, and reusing that string makes the lookup faster.
+ * Reads a request's route, which is its method name and follows two bytes of length. It usually equals the previous
+ * one, and reusing that string makes the lookup faster.
  */
 function routeIn(body: Buffer, end: number): string {
   let isSame = end - 2 === lastRoute.length;
@@ -187,6 +188,7 @@ export class Requests {
     }
     let route = routeIn(body, routeEnd);
     const { forwarder } = this.#sender;
+    // An addressed route begins with the mark, the id of the node that is to serve it, and a slash.
     if (forwarder !== null && route.startsWith(ADDRESS_MARK)) {
       const slash = route.indexOf("/");
       const nodeId = route.slice(1, slash);
@@ -227,6 +229,7 @@ export class Requests {
     return !memory.hasRoom(this.#holder, bytes) || !memory.calls.fits(this.#holder, REQUEST_BYTES);
   }
 
+  /** Charges the fixed heap of `count` client requests to their user. A negative count gives it back. */
   #reserveCalls(count: number): void {
     if (this.#flow !== null) this.#host.endpoint.memory.calls.change(this.#holder, count * REQUEST_BYTES);
   }
@@ -242,7 +245,7 @@ export class Requests {
     this.#wait(request, args);
     if (this.#channel.isClosed) return false;
     reservation.wait(bytes, () => {
-      // While `close` cancels one wait, the next one may get its memory.
+      // When `close` cancels one waiting request, the next may be granted the freed memory. It must not start.
       if (this.#channel.isClosed) return;
       this.#waitingForMemory.delete(request);
       request.begin?.();
@@ -250,7 +253,7 @@ export class Requests {
     return false;
   }
 
-  /** Copies a request's arguments, and sets its `begin`. */
+  /** Prepares a request to wait: copies its arguments out of the frame, and sets the `begin` that starts it later. */
   #wait(request: Request, args: Uint8Array): void {
     const copy = Uint8Array.from(args);
     const { clock } = this.#host.endpoint.runtime;

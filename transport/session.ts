@@ -61,6 +61,9 @@ export class Session implements ChannelOwner, CountedConnection {
   /** The caller's certificates, which the server has verified. */
   readonly chain: Chain;
   readonly sinceMs: number;
+  /**
+   * The caller's first message, once it has passed its checks. Its `proving` says which kind of secret the caller has.
+   */
   hello: Hello | null = null;
   isReady = false;
   /** The caller's identity, once authenticated. */
@@ -158,7 +161,7 @@ export class Session implements ChannelOwner, CountedConnection {
 
   onFrame(kind: number, id: number, body: Buffer): void {
     if (this.isReady && kind === FrameKind.request) {
-      // An empty node may have joined another cluster since the handshake.
+      // A node that had no data at the handshake may have joined another cluster since, so check again.
       const refusal = this.#instanceRefusal(this.hello as Hello) ?? this.#identityRefusal(this.hello as Hello);
       if (refusal !== null) return this.destroy(refusal);
       this.#requests ??= this.#makeRequests();
@@ -178,8 +181,9 @@ export class Session implements ChannelOwner, CountedConnection {
     const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
     const { endpoint, services, forwarding, connectionBudget } = this.#host;
     const caller = this.caller as Caller;
-    // The other node checks the claimed user, but cannot tell whether another name of the certificate has become a
-    // user's.
+    // The node that gets a forwarded request checks the claimed user. It cannot tell whether another name in the
+    // caller's certificate has become a user's. So this node vouches for a caller with such names only while its own
+    // list of users is current.
     const hasOtherNames = this.userNames.some((name) => name !== caller.name);
     const canVouch = (): boolean => !hasOtherNames || this.#host.authPolicy.users?.isCurrent?.() !== false;
     const { holder, mayUseReserve } = this;
@@ -221,8 +225,8 @@ export class Session implements ChannelOwner, CountedConnection {
       const message = `this node belongs to cluster "${clusterId}", the caller to "${hello.clusterId}"`;
       throw new RefusedError("cluster", message);
     }
-    // To a client, another cluster's node ids and users mean nothing. A peer has to authenticate first, because this
-    // node then calls it back.
+    // To a client, another cluster's node ids and users mean nothing. So a client of another cluster is refused before
+    // those are checked. Such a peer is refused only after it has authenticated, because this node then calls it back.
     const foreign = hello.role === "client" ? this.#identityRefusal(hello) : null;
     if (foreign !== null) throw foreign;
     if (hello.expectNodeId !== "" && hello.expectNodeId !== nodeId) {
@@ -260,11 +264,13 @@ export class Session implements ChannelOwner, CountedConnection {
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
   }
 
+  /** Checks a calling node's instance id, which changes with each restore from a backup (instance.ts). */
   #instanceRefusal({ role, onBehalfOf, instanceId = null }: Hello): RefusedError | null {
     const isNode = role === "peer" || onBehalfOf !== undefined;
     return isNode ? instanceRefusal(this.#host.endpoint.instanceId(), instanceId) : null;
   }
 
+  /** Checks that the caller expects this cluster's identity, which tells apart clusters that have the same name. */
   #identityRefusal({ role, onBehalfOf, protocol = 0, clusterIdentity = null }: Hello): RefusedError | null {
     const { endpoint, advertised } = this.#host;
     const own = endpoint.clusterIdentity();

@@ -9,6 +9,7 @@ import { Held, Memory } from "../limits/memory.js";
 import { Outbox } from "./outbox.js";
 import { SlowFrameDetector } from "./slow-frames.js";
 
+/** After a graceful close, the socket is destroyed if the remote side has not closed its half within this time. */
 const LINGER_MS = 1000;
 /** After reading this many bytes, a connection yields to other connections and timers. Node alone would read 2 MB. */
 const YIELD_BYTES = 256 << 10;
@@ -28,6 +29,7 @@ const ASK_DORMANT = 2;
 const GRANT_DORMANT = 3;
 /** A dormant client pings after this many intervals. An interval is at most a third of the server's idle timeout. */
 const DORMANT_PINGS = 20;
+/** The server's side stays dormant for this many idle timeouts, which is at least as long as the client's does. */
 const DORMANT_IDLE_TIMEOUTS = Math.ceil(DORMANT_PINGS / 3);
 /** The largest factor by which one ping can raise the estimated round-trip time. */
 const ROUND_TRIP_RISE = 1.05;
@@ -73,6 +75,7 @@ export class Channel {
   #drainedAtMs: number;
   /** The total time for which this process was stalled while the channel was open. */
   #stalledMs = 0;
+  /** The timer of the next idle check, or of the end of dormancy. */
   #watch: TimerHandle | undefined;
   #idleMs = Infinity;
   #pingMs: number | null = null;
@@ -195,6 +198,7 @@ export class Channel {
   }
 
   #onPing(id: number): void {
+    // The serving side is the one that checks for idleness, but sends no pings.
     const isServing = this.#watch !== undefined && this.#pingMs === null;
     const isGranted = id === ASK_DORMANT && isServing && !this.#outbox.isBlocked;
     this.send(FrameKind.pong, isGranted ? GRANT_DORMANT : id, null, null);
