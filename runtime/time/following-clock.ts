@@ -21,6 +21,7 @@ const MAX_BLOCKING_MS = 50;
  */
 const MAX_SETTLING_MS = 3000;
 
+/** A timer of the store. `at` is its due time on this clock, and `real` the real timer that runs for its delay. */
 interface Timer {
   readonly fn: () => void;
   at: number;
@@ -44,7 +45,7 @@ class FollowingClock implements Clock, FakeTime {
   /** The last reading of the fake time, and this clock's time at that reading. */
   #fakeMs = 0;
   #nowMs = 0;
-  /** How far this clock is ahead of the real one, while it follows that. */
+  /** How far this clock is ahead of the real one, while no fake timers are on. */
   #aheadMs = 0;
   #clearAlarm: (() => void) | undefined;
   /** The identity of the fake timers that were on at the test's last call. */
@@ -58,6 +59,7 @@ class FollowingClock implements Clock, FakeTime {
    * held, because they come from the settling itself.
    */
   #gate: Promise<void> | undefined;
+  /** The `resolve` functions of the gates that are still closed. They are called once the store has settled. */
   readonly #gateOpeners: (() => void)[] = [];
   /** The real time at which the oldest closed gate was closed. */
   #gatedSince = 0;
@@ -140,7 +142,8 @@ class FollowingClock implements Clock, FakeTime {
     if (followed === null && current === null) return;
     if (followed !== null) {
       const fakeMs = followed.now();
-      // node:test's reset turns the time back. Clearing one of its earlier timers would then remove another.
+      // node:test's reset turns the time back. Forget the alarm then, because clearing a timer from before the reset
+      // would remove a different timer.
       if (fakeMs < this.#fakeMs) this.#clearAlarm = undefined;
       const skippedMs = fakeMs - this.#fakeMs;
       this.#fakeMs = fakeMs;
@@ -149,6 +152,7 @@ class FollowingClock implements Clock, FakeTime {
     if (current?.identity !== followed?.identity) this.#follow(current);
   }
 
+  /** Switches to other fake timers, or back to real time if `next` is null. The clock's time never goes back. */
   #follow(next: FakeTimers | null): void {
     // Whole milliseconds keep the sums exact, so that a key expires at its very TTL.
     if (this.#followed === null) this.#nowMs = Math.ceil(this.realClock.now() + this.#aheadMs);
@@ -176,6 +180,9 @@ class FollowingClock implements Clock, FakeTime {
     this.#settle();
   }
 
+  /**
+   * Called when a timer's delay has really passed. Under fake timers, it only marks the timer as overdue for `#settle`.
+   */
   #onDelay(timer: Timer): void {
     this.#observe();
     if (this.#followed === null && !this.#isSettling) return this.#fire(timer);
@@ -213,6 +220,7 @@ class FollowingClock implements Clock, FakeTime {
     return this.realClock.now() - this.#blockingSince;
   }
 
+  /** Runs one piece of the work of settling, and schedules the next. When none is left, it sets the alarm. */
   readonly #step = (): void => {
     const work = this.#nextWork();
     this.#gate = undefined;
@@ -230,8 +238,8 @@ class FollowingClock implements Clock, FakeTime {
   };
 
   /**
-   * Work in progress goes first, so that it does not time out. Leases are renewed before the timer that would expire
-   * them.
+   * Returns the next piece of the work of settling. Work in progress goes first, so that it does not time out. Then the
+   * skip listeners renew the leases, before the timers fire that would expire them.
    */
   #nextWork(): (() => void) | undefined {
     const nowMs = this.now();
@@ -250,6 +258,7 @@ class FollowingClock implements Clock, FakeTime {
     for (const open of this.#gateOpeners.splice(0)) open();
   }
 
+  /** Sets the alarm, a fake timer, to the earliest time in `#alarms` that is still ahead. */
   #arm(): void {
     this.#disarm();
     if (this.#followed === null || this.#calledUnder !== this.#followed.identity) return;
