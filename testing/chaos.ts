@@ -1,9 +1,9 @@
 // The random fault injector (the nemesis) behind `cluster.chaos` in a `simulateStore` test.
 //
 // It plans two streams of faults, one for the servers and one for the programs under test. Each fault has a number and
-// its own random source, so that leaving some out, as shrinking does, keeps the others as they were. A fault of a
-// program usually waits for a critical moment, such as while the program holds a lock (moments.ts), and lasts a little
-// less or a little more than one of that program's TTLs or timeouts.
+// its own random source, so that leaving some out keeps the others as they were. Shrinking does that, to find the few
+// faults that a failure needs. A fault of a program usually waits for a critical moment, such as while the program
+// holds a lock (moments.ts), and lasts a little less or a little more than one of that program's TTLs or timeouts.
 
 import { forkRandom, type Clock, type Random } from "../runtime/index.js";
 import type { LinkConditions } from "../sim/internal.js";
@@ -20,8 +20,8 @@ export const APP_FAULTS: readonly FaultKind[] = ["isolateApp", "crashApp", "paus
 type Range = readonly [min: number, max: number];
 
 /**
- * The mean time between two faults is drawn for each call, because some bugs show only if faults are rare, and others
- * only if they are frequent.
+ * The mean time between two faults is drawn anew for each call of `chaos`, because some bugs show only if faults are
+ * rare, and others only if they are frequent.
  */
 const STREAMS: readonly { readonly kinds: readonly FaultKind[]; readonly meanGapMs: Range }[] = [
   { kinds: SERVER_FAULTS, meanGapMs: [2000, 6000] },
@@ -150,7 +150,10 @@ export class Chaos {
     }, waitMs);
   }
 
-  /** Programs that call other machines may use little of the store, so no fault waits for a moment that they lack. */
+  /**
+   * Returns the moments to draw from. Programs that send requests to other machines may use little of the store, so for
+   * them only the kinds of moments that have already occurred are drawn.
+   */
   #aims(): readonly (Moment | null)[] {
     const { moments } = this.#context;
     if (!moments.hasSeen("request")) return AIMS;
@@ -233,7 +236,10 @@ export function canHit(kind: FaultKind, program: Program): boolean {
   return kind !== "crashApp" || program.mayCrash;
 }
 
-/** One fault in four ignores the known deadlines, because a program may have others, such as `AbortSignal.timeout`. */
+/**
+ * Draws the length of a program's fault, usually around one of its deadlines (TTLs and timeouts). One fault in four
+ * ignores the known deadlines, because a program may have others, such as `AbortSignal.timeout`.
+ */
 function durationFor(random: Random, { calls }: Program, moment: Moment | null, leftMs: number): number {
   const known = moment === "lock" ? [...calls.ttls] : [...calls.ttls, ...calls.timeouts];
   const deadlines = known.filter((ms) => ms < leftMs);

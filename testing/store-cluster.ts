@@ -66,7 +66,10 @@ export class StoreCluster implements SimulatedCluster {
   readonly #servers: Servers;
   readonly #handles: readonly MachineHandle[];
   readonly #programs: Program[] = [];
-  /** Maps the machines and Clerks that the test holds to their members. */
+  /**
+   * Maps the machines and Clerks that the test holds to their members. A member is a server, a program or a Clerk of
+   * the test, with its name, its simulated host, and its number in the recording (`actor`).
+   */
   readonly #members = new WeakMap<object, Member>();
   readonly #moments = new Moments();
   readonly #partitions: Partitions;
@@ -116,7 +119,7 @@ export class StoreCluster implements SimulatedCluster {
     });
     const callingProgram = (): Member | undefined => this.#boots.get(this.#scopes.current.clock)?.program;
     this.#restoreConsole = recorder && context.output.copyConsole(callingProgram);
-    // A body may destructure its cluster.
+    // Bind the methods, because a test may destructure its cluster.
     for (const name of ["clerk", "spawn", "run", "machine", "leader", "partition", "heal", "chaos"] as const) {
       Reflect.set(this, name, this[name].bind(this));
     }
@@ -327,13 +330,15 @@ export class StoreCluster implements SimulatedCluster {
         host,
         sockets,
         fail: (error) => onProgramError(name, error),
-        // The test's own libraries keep their state, such as a pool of random bytes, from run to run.
+        // Note only what programs send. The test's own libraries keep their state, such as a pool of random bytes, from
+        // run to run, so the test's own bytes may differ.
         note: (data) => (program?.isService ? sent.add(name, data) : program && onSpawnSends(data)),
         beginRequest: (side, text) => calls.beginRequest(side, text),
         onRequestData: () => {
           if (program) this.#moments.requested(program);
         },
-        // The body is not under test, so it may take each read for a whole message.
+        // `chunking` splits the TCP data of programs at random. The test's own code is exempt, so it may take each read
+        // for a whole message.
         chunking: program && forkRandom(this.random, "chunking"),
         tapTo: (other) => recorder && new TcpRecorder(recorder, actor, actorOf(other)),
       };

@@ -48,7 +48,7 @@ export class Boot implements ScopeProgram {
   readonly #scope: Scope;
   readonly #process: ProgramProcess;
   readonly #loader: Loader;
-  /** What keeps the event loop from ending. */
+  /** The timers, sockets and other handles that keep the program's event loop from ending. */
   readonly #handles = new Set<object>();
   readonly #cleanUps: (() => void)[] = [];
   /**
@@ -147,7 +147,7 @@ export class Boot implements ScopeProgram {
     }
   }
 
-  /** Returns the limit of the simulator that has caused an error, if there is one. */
+  /** If an error is due to something that the simulator does not support, returns the error that says so. */
   #refusalBehind(error: unknown): unknown {
     const { code, cause } = Object(error) as NodeJS.ErrnoException;
     if (code === "EROFS") return this.#refusalBehind(cause);
@@ -166,6 +166,7 @@ export class Boot implements ScopeProgram {
     this.#context.endpoint.place.fail(error);
   }
 
+  /** Builds a view: this boot's own version of a built-in module or of a module of kvraft. */
   #viewOf(id: string, builtins: BuiltinContext): unknown {
     if (id.startsWith("node:")) return builtinView(id, builtins);
     const view = kvraftView(id, this.#context.endpoint, this.#context.store);
@@ -198,7 +199,10 @@ export class Boot implements ScopeProgram {
     return this.#context.scopes.exit(Number(this.#process.exitCode ?? 0) & 255);
   }
 
-  /** The check is an event of its own, because the promises that are settling now may start more work. */
+  /**
+   * Exits the program if no handle keeps it alive, even after "beforeExit". The check is an event of its own, because
+   * the promises that are settling now may start more work.
+   */
   #checkLoopSoon(): void {
     if (this.#isCheckDue || this.#handles.size > 0) return;
     this.#isCheckDue = true;

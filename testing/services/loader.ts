@@ -85,7 +85,10 @@ export class Loader {
     });
   }
 
-  /** An import that is compiled to `require` cannot wait, so these fakes are evaluated before such a program. */
+  /**
+   * Links the fake files that have a top-level `await`. TypeScript may compile a program's imports to `require`, which
+   * cannot wait, so these fakes are evaluated before such a program.
+   */
   #linkAwaitingFakes(): Instance[] {
     const files = [...this.#options.fakes.values()].filter((fake) => typeof fake === "string");
     return files.filter((file) => compile(file).syntax?.hasTopLevelAwait).map((file) => this.#link(file));
@@ -203,6 +206,7 @@ export class Loader {
   #linkImport(specifier: string, importer: string): Instance {
     const id = this.#resolve(specifier, importer, "import");
     const [, suffix = ""] = /^(?:[./]|file:)[^?#]*(.*)/.exec(specifier) ?? [];
+    // `isCopy` selects Node's way to import a CommonJS file (`#copyCommonJs`) over a bundler's (`#wrapCommonJs`).
     const isScript = this.#isLoaded(id) && !TYPESCRIPT.test(id) && !this.#instances.get(id)?.syntax;
     const isCopy = isScript && followsNodeRules(importer) && !this.#isFakeFile(id) && !compile(id).syntax;
     return this.#link(id, suffix, isCopy);
@@ -240,7 +244,7 @@ export class Loader {
     return isFile(id) && typeof (this.#options.fakes.get(id) ?? "") === "string";
   }
 
-  /** Node copies the exports that it finds in the source, once, when the module has run. */
+  /** Imports a CommonJS module as Node does: after it has run, the exports that its source shows are copied once. */
   #copyCommonJs({ id, getters }: Instance): undefined {
     const exports = this.#require(id);
     const holder = Object(exports) as Record<string, unknown>;
@@ -256,7 +260,10 @@ export class Loader {
     getters.set("default", () => exports);
   }
 
-  /** Serves all exports live, as a bundler does. A fake or a TypeScript file may have a default export of its own. */
+  /**
+   * Imports a CommonJS module as a bundler does: each access reads the export's current value. A fake or a TypeScript
+   * file may have a default export of its own.
+   */
   #wrapCommonJs({ id, getters }: Instance): undefined {
     const exports = this.#require(id);
     const holder = Object(exports) as Record<string, unknown>;
@@ -280,6 +287,7 @@ export class Loader {
     }
     const body = bodyIn(scope);
     callWithoutThis(scope);
+    // The compiled body is a generator. Its first step publishes the exports, and its second runs the module's code.
     const steps = body(this.#importerFor(id, instance.suffix), (published) => {
       for (const [name, get] of published) getters.set(name, get);
     });
@@ -321,6 +329,7 @@ export class Loader {
     if (reexport !== undefined) return this.#getterOf(instance, reexport);
     if (name === "default" || visited.has(instance)) return undefined;
     visited.add(instance);
+    // `stars` lists the specifiers of the module's `export * from` statements.
     return syntax.stars.map((from) => this.#getterOf(instance, { from, name }, visited)).find(Boolean);
   }
 
@@ -365,15 +374,19 @@ export class Loader {
   }
 }
 
-/** A compiled import takes the `default` of a fake only if that claims to be an ES module. */
+/**
+ * Adds `__esModule` to a fake that has a `default`. An import that TypeScript has compiled to `require` uses that
+ * export only if it sees this mark.
+ */
 function markedIfModule(exports: unknown): unknown {
   if (!Object.hasOwn(Object(exports), "default") || "__esModule" in (exports as object)) return exports;
   return new Proxy(exports as object, { get: (target, key) => key === "__esModule" || Reflect.get(target, key) });
 }
 
 /**
- * A call through `with` passes the scope as `this`, and Node passes undefined. So if an imported function uses `this`,
- * each lookup copies it to the variable outside the scope, and `Symbol.unscopables` sends the lookup on to that.
+ * Makes imported functions get undefined as `this`, as in Node. A compiled module finds its imports in a `with` scope,
+ * and a call through `with` would pass that scope as `this`. So if an imported function uses `this`, each lookup copies
+ * it to the variable outside the scope, and `Symbol.unscopables` sends the lookup on to that variable.
  */
 function callWithoutThis(scope: object): void {
   const setters = Reflect.get(scope, SETTERS) as Record<string, (value: unknown) => void>;
