@@ -1,9 +1,10 @@
 // The shard map records which group has each shard of a sharded store. It is kept in an ordinary key/value store, and
 // this file has the layout of its keys, and the conditional writes that change them.
 //
-// A configuration is a goal, and a placement is a fact: the owner and the epoch that clients may use, and the target of
-// a move that has begun. One `list` reads all that a client or a mover needs, at one revision. Every write compares the
-// versions that it was based on, so movers and controllers need no lock.
+// A configuration is a goal, and a placement is a fact: the owner and the epoch (the version of ownership) that clients
+// may use, and the target of a move that has begun. A mover is a task that carries out the moves (mover/mover.ts). One
+// `list` reads all that a client or a mover needs, at one revision. Every write compares the versions that it was based
+// on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
 import { KVClerk } from "../kvraft/internal.js";
@@ -139,8 +140,8 @@ export const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.str
 export const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
 
 /**
- * Adds the fate of a shard's move to the problem that a mover has reported. `goal` is the group that should have the
- * shard.
+ * Adds the state of a shard's move to the problem that a mover has reported: that it was cancelled, or can no longer
+ * be. `goal` is the group that should have the shard.
  */
 function problemOf({ cancelled, phase }: StoredPlacement, goal: string | null, reported: string | null): string | null {
   if (cancelled?.to === goal) return `${reported ?? cancelled.reason} (the last move was cancelled)`;
@@ -204,7 +205,10 @@ export interface MapClerk
 
 export class ShardMap {
   readonly clerk: MapClerk;
-  /** The record of each move as this object last tried to write it. It saves a read while the shard is frozen. */
+  /**
+   * Each moving shard's placement, as this object last tried to write it. A compare-and-swap tries this value first,
+   * which saves a read while the shard is frozen and its calls wait.
+   */
   readonly #records = new Map<number, string>();
 
   constructor(clerk: MapClerk) {
@@ -256,15 +260,16 @@ export class ShardMap {
   }
 
   /**
-   * Stores new addresses of a group that has left the configuration in `state`. Returns false if there is a newer one.
+   * Stores new addresses of a group that has left the configuration in `state`. Returns false if there is a newer
+   * configuration.
    */
   readdress(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<boolean> {
     return this.#write([unchanged(CONFIG_KEY, state)], [put(DEPARTED + group.name, withoutIdentity(group))], options);
   }
 
   /**
-   * Records the identity of a group's cluster, or that it has none. Returns false if that or the configuration has
-   * changed since `state`.
+   * Records the identity of a group's cluster, or that it has none. Returns false if the identity or the configuration
+   * has changed since `state`.
    */
   identify(state: ShardMapState, { name, clusterIdentity }: ShardGroup, options: CallOptions): Promise<boolean> {
     const key = IDENTITIES + name;
@@ -305,7 +310,8 @@ export class ShardMap {
   }
 
   /**
-   * Publishes a live move, whose target has the whole shard. Returns false if the move has left "copying" or has ended.
+   * Publishes a live move, whose target has the whole shard, so that it can no longer be cancelled. Returns false if
+   * the move has left "copying" or has ended.
    */
   publish(placement: Placement, options: CallOptions): Promise<boolean> {
     return this.#decide(placement, () => ({ phase: "published" }), options);
@@ -348,8 +354,8 @@ export class ShardMap {
   }
 
   /**
-   * Changes the record of the move from `epoch` by compare-and-swap. The first write that `change` returns is that of
-   * the record. Returns false if the move has ended, or `change` returns null.
+   * Changes the stored placement of a shard that is moving from `epoch`, by compare-and-swap. The first write that
+   * `change` returns must be the put of that placement. Returns false if the move has ended, or `change` returns null.
    */
   async #changeMove(
     { shard, epoch }: Placement,

@@ -2,8 +2,9 @@
 // cluster version 2 on.
 //
 // A routed call wraps an ordinary write or query, and names a shard and its epoch, which rises with every move of the
-// shard. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the
-// numbering of `OpKind` and `QueryKind`, and are part of the log format.
+// shard. The other kinds come from the mover, the task that moves shards between groups. It reads an *export*, the
+// shard as one byte stream, from the owner, and installs it in parts at the target. Each may be repeated by any mover
+// at any time. The kinds continue the numbering of `OpKind` and `QueryKind`, and are part of the log format.
 
 import { isBytes, isCount } from "../runtime/index.js";
 import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
@@ -34,7 +35,10 @@ export type RepairCommand =
   /** Ends the watches and paged reads that a diverged replica may have served up to the entry `index`. */
   | readonly [kind: typeof RepairKind.recall, index: number, revisions: Revisions];
 
-/** The revision of each store of a replica. The plain store's shard is null. */
+/**
+ * The revision of each store of a replica. The shard is null for the plain store, which has the keys of an unsharded
+ * group.
+ */
 export type Revisions = readonly (readonly [shard: number | null, revision: number])[];
 
 export function isRepairCommand(command: readonly unknown[]): command is RepairCommand {
@@ -145,7 +149,10 @@ export const ExportQueryAt = { shard: 1, epoch: 2, offset: 3, maxBytes: 4 } as c
 export const Outcome = {
   /** The command has taken effect, now or earlier. */
   done: "done",
-  /** The group does not serve the shard at this epoch. If the map has published the epoch, it never will again. */
+  /**
+   * The group does not serve the shard at this epoch. If the epoch came from the map, the group will never serve it
+   * again.
+   */
   moved: "moved",
   /** A key of the call belongs to another shard. */
   misplaced: "misplaced",
@@ -180,7 +187,11 @@ export type ExportPart = readonly [
 ];
 export const ExportPartAt = { source: 0, bytes: 1, isLast: 2, checksums: 3 } as const;
 
-/** A shard passes through these states in a group, in this order, within one epoch. It may skip some. */
+/**
+ * A shard passes through these states in a group, in this order, within one epoch. It may skip some. It is "arriving"
+ * while its parts come in, and "installed" when it is whole but not yet activated. A "frozen" shard keeps its data, but
+ * takes no calls. Of one that is "gone", only the epoch remains.
+ */
 export type ShardState = "arriving" | "installed" | "serving" | "frozen" | "gone";
 
 /** One shard in a group, as its leader reports it. */
@@ -194,7 +205,8 @@ export interface ShardReport {
   /** The part of `bytes` that lies on V8's heap. Default: all. */
   readonly heapBytes?: number;
   /**
-   * Both sizes in a group at cluster version 4 or later. If this is set, the two above are those at earlier versions.
+   * The shard's sizes in a group at cluster version 4 or later. If this is set, `bytes` and `heapBytes` above are its
+   * sizes at earlier versions.
    */
   readonly packed?: { readonly bytes: number; readonly heapBytes: number };
   /**
@@ -295,8 +307,8 @@ function hasFields(what: unknown, kinds: Fields): boolean {
 }
 
 /**
- * Checks all but the inner call. Routed calls bypass the tables, whose indirect calls would take longer than the
- * checks.
+ * Checks all but the inner call. Routed calls bypass the tables of fields above, whose indirect calls would take longer
+ * than the checks.
  */
 function isRouted(what: unknown): what is Routed<unknown> {
   if (!Array.isArray(what) || what[0] !== ShardKind.routed || what.length !== 4) return false;

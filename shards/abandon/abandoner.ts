@@ -96,6 +96,7 @@ export class Abandoner {
       const { shard } = fate.placement;
       const owner = groups.get(fate.to);
       const placement = state.placements[shard] as Placement;
+      // The fence has raised the epoch of a refilled shard to `floor`. Any other change means that the plan is stale.
       const isPlanned = placement.epoch === (fate.kind === "refill" ? floor : fate.placement.epoch);
       const isPlaced =
         isPlanned &&
@@ -135,8 +136,8 @@ export class Abandoner {
   }
 
   /**
-   * Reads the map, and checks that it is still this command's turn: throws BUSY if a later one has fenced the group. If
-   * both went on, they would fence each other forever.
+   * Reads the map, and checks that it is still this command's turn: throws BUSY if a later command has fenced the
+   * group. If both went on, they would fence each other forever.
    */
   async #readInTurn(group: ShardGroup, floor: number): Promise<ShardMapState> {
     const state = await this.#map.read(this.#call);
@@ -147,6 +148,7 @@ export class Abandoner {
   /** Takes the last steps of a move whose target has the whole shard. The mover would wait for the lost owner first. */
   async #complete(state: ShardMapState, placement: Placement): Promise<void> {
     const { shard, epoch, phase } = placement;
+    // A move without a phase froze the shard first. Its target already serves, so only the map must change.
     if (phase === undefined) return void (await this.#map.finish(placement, undefined, this.#call));
     await this.#map.publish(placement, this.#call);
     const now = (await this.#map.read(this.#call)).placements[shard] as Placement;
@@ -158,6 +160,7 @@ export class Abandoner {
     await this.#map.finish(placement, "published", this.#call);
   }
 
+  /** Stops a shard's reads and writes at its owner, and returns the function that reads its data from there. */
   async #freeze(state: ShardMapState, { shard, owner, epoch }: Placement): Promise<Read> {
     const group = owner as ShardGroup;
     await this.#groups.submit(group, [ShardKind.freeze, [state.store.id, group.name], shard, epoch], this.#request);
@@ -165,7 +168,7 @@ export class Abandoner {
       this.#groups.query(group, [ShardKind.export, shard, epoch, offset, maxBytes], this.#request);
   }
 
-  /** Returns false if the source has changed, or the target has a newer copy. */
+  /** Copies a shard to the group `to`. Returns false if the copy was interrupted, or that group has a newer copy. */
   async #install(state: ShardMapState, to: ShardGroup, shard: number, epoch: number, read: Read): Promise<boolean> {
     const member = [state.store.id, to.name] as const;
     const { shards, partBytes, clusterVersion = 0 } = await this.#groups.enroll(state, to, this.#request);

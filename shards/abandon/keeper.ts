@@ -16,8 +16,8 @@ import { keyOf, Records } from "./records.js";
 
 const REQUEST_MS = 5000;
 /**
- * The time between the starts of two rounds. A request to a silent group takes longer, and is answered as soon as it
- * returns.
+ * The time between the starts of two rounds. A round that waits for a silent group takes longer. Its pending request is
+ * answered as soon as that group is back.
  */
 const ROUND_MS = 1000;
 
@@ -33,7 +33,7 @@ export interface KeeperOptions extends ShardOptions {
 /** The keeper sends nothing and sets no timer while the map has no record of an abandoned group. */
 export class AbandonKeeper {
   readonly #options: KeeperOptions;
-  /** The keys of the records that are being followed. */
+  /** The map has one record (an `Abandonment`) per abandoned group. These are the keys of those with a running loop. */
   readonly #followed = new Set<string>();
   #state: ShardMapState | undefined;
 
@@ -70,12 +70,14 @@ export class AbandonKeeper {
     }
   }
 
+  /** Cleans the groups that a record lists as `unchecked`, and removes those that are clean from the list. */
   async #round(groups: Groups, state: ShardMapState, record: Abandonment): Promise<void> {
     const { map, signal } = this.#options;
     const limits = { signal, timeoutMs: REQUEST_MS };
     const { name: lost } = record.group;
     const members = groupsOf(state);
-    // Another cluster may have joined under the name, once the command has finished.
+    // The abandon has finished if no shard is left at the lost group, or if another cluster has joined under its name.
+    // Until then, only the lost group is checked.
     const isFinished = placementsAt(state, lost).length === 0 || state.config.groups.some(({ name }) => name === lost);
     const check = async (name: string): Promise<string[]> => {
       const group = name === lost ? record.group : members.get(name);
@@ -99,6 +101,7 @@ export class AbandonKeeper {
     const { store, placements } = map;
     // This group has been abandoned too, so it keeps its data. The round for its own record freezes its copies.
     if (!isAbandoned && (isHalfAbandoned(map, group.name) || !groupsOf(map).has(group.name))) return false;
+    // The cluster at these addresses is not this group. So it has no copy, but an abandoned group may yet return.
     if (member?.[ShardMemberAt.store] !== store.id || member[ShardMemberAt.name] !== group.name) return !isAbandoned;
     const stale = shards.filter(
       ({ shard, epoch, state }) => state !== "gone" && epoch < (placements[shard]?.epoch ?? 0),

@@ -22,16 +22,17 @@ export type Fate =
   | { readonly kind: "refill"; readonly placement: Placement; readonly to: string }
   /** The shard was leaving the lost group, and its target has all of it. The move is completed. */
   | { readonly kind: "complete"; readonly placement: Placement }
-  /** A live move was bringing the shard to the lost group. Its owner resumes. */
+  /** A live move, which copies while the owner serves, was bringing the shard to the lost group. The owner keeps it. */
   | { readonly kind: "cancel"; readonly placement: Placement }
   /**
-   * A move below cluster version 3 was bringing the shard to the lost group. Its owner cannot resume. A third group
-   * gets the owner's copy.
+   * A move below cluster version 3 was bringing the shard to the lost group. Such a move cannot be cancelled. A third
+   * group gets the owner's copy.
    */
   | { readonly kind: "divert"; readonly placement: Placement; readonly to: string }
   /** The other end of the shard's move may have the only copy, and does not reply. */
   | { readonly kind: "undecided"; readonly placement: Placement; readonly other: string };
 
+/** The disk space to reserve for one shard at the group `to`. */
 interface Claim {
   readonly shard: number;
   readonly bytes: number;
@@ -56,6 +57,7 @@ export function placementsAt({ placements }: ShardMapState, name: string): Place
 
 /** Returns whether a group has been given up, but the command has ended before all its shards had new owners. */
 export function isHalfAbandoned(state: ShardMapState, name: string): boolean {
+  // The command first raises the lost shards to the epoch in its record (the fence), and then gives them away.
   const fences = (state.abandoned ?? []).flatMap(({ group, epoch }) => (group.name === name ? epoch : []));
   return state.placements.some(({ owner, epoch }) => owner?.name === name && fences.includes(epoch));
 }
@@ -80,12 +82,14 @@ export function planAbandon(
   const shards = [...left.shards];
   const fates = placementsAt(state, name).map((placement): Fate => {
     const { shard, owner, epoch, to, phase } = placement;
+    // The shard was moving to the lost group. Only a live move has a `phase`.
     if (owner !== null && owner.name !== name) {
       if (phase !== undefined) return { kind: "cancel", placement };
       const size = reports.get(owner.name)?.shards.find((each) => each.shard === shard && each.epoch === epoch);
       if (size === undefined) return { kind: "undecided", placement, other: owner.name };
       return { kind: "divert", placement, to: targets.choose(shard, size, owner.name) };
     }
+    // The shard was moving away from the lost group.
     if (to !== null && to.name !== name && phase !== "cancelled") {
       const report = reports.get(to.name);
       // Sending the shard elsewhere would cancel the move, and with it what may be the only copy.
@@ -104,6 +108,7 @@ export function planAbandon(
   };
 }
 
+/** Returns whether a move's target has all of the shard. The target's copy has the epoch after the owner's. */
 function isWholeCopy(copy: ShardReport, { shard, epoch }: Placement): boolean {
   return copy.shard === shard && copy.epoch === epoch + 1 && (copy.state === "installed" || copy.state === "serving");
 }
@@ -146,13 +151,15 @@ class Targets {
   }
 
   /**
-   * Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError
+   * Chooses a group with room for a shard, and deducts the shard from its capacity. It prefers the shard's group in the
+   * configuration, and then the group with the fewest shards.
+   * @throws MoveBlockedError
    */
   choose(shard: number, size: Size, except: string | null): string {
     const { keys, historyBytes = 0 } = size;
     const sizeAt = (name: string): Size => countedBy(this.#reports.get(name), size);
     const others = this.#groups.filter(({ name }) => name !== except);
-    // An install also frees the disk space of the parts that an interrupted one has left.
+    // An install also frees the disk space of the parts that an interrupted install has left.
     const diskBytesAt = (name: string): number =>
       sizeAt(name).bytes + historyBytes - (this.#reportAt(name, shard)?.bytes ?? 0);
     const roomy = others.filter((group) => {

@@ -1,12 +1,15 @@
 // Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which orders the
 // calls on each key, also those of transactions, and enforces their deadlines, as in any store. Each group is reached
-// through a further `Client`.
+// through a further `Client`. A `Relay` tracks one call, and its `inner` call is the one at the group. A `Target` is a
+// group that has been called. A placement is the map's entry for a shard: its owner, and its epoch, which rises with
+// every move.
 //
 // Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has
-// answered `moved`. A timeout is no such proof. A query may go anywhere at any time. In order: a client's writes to one
-// shard form a queue. Once the shard has moved, later writes wait until all earlier ones have their replies, and the
-// refused ones are then sent again in order. A group that has refused a published epoch refuses it forever, so no later
-// write can have been applied there.
+// answered `moved`. A timeout is no such proof. A query may go anywhere at any time.
+//
+// In order: a client's writes to one shard form a queue. Once the shard has moved, the queue is *held*: later writes
+// wait until all earlier ones have their replies, and the refused ones are then sent again in order. A group that has
+// refused an epoch from the map refuses it forever, so no later write can have been applied there.
 
 import { GroupLeftError } from "../../kvraft/internal.js";
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
@@ -62,6 +65,7 @@ export class Router implements CallRouter {
   #storeId: string | undefined;
   #waitingTicks = 0;
   #timer: TimerHandle | undefined;
+  /** The callbacks of all inner calls. An inner call's options object is its relay. */
   readonly #ends: Pick<Call, "resolve" | "reject"> = {
     resolve: (result, inner) => this.#onResult(inner?.options as Relay, result),
     reject: (error, inner) => this.#onError(inner?.options as Relay, error),
@@ -102,6 +106,7 @@ export class Router implements CallRouter {
       this.#unplaced.add(relay);
       this.#directory.refresh();
     }
+    // A `goesFirst` query must not see its client's later writes. From here on, only its shard's queue delays them.
     if (call.options.goesFirst === true) call.owner.onRouted();
   }
 
@@ -154,6 +159,7 @@ export class Router implements CallRouter {
     return typeof place === "number" ? place : (this.#options.shardOf ?? hashFolder)(place, this.shardCount as number);
   }
 
+  /** Finds a call's shard, and sends or queues the call. */
   #place(relay: Relay): void {
     const { call } = relay;
     const shard = (relay.shard = this.#shardAt(relay.place));
@@ -163,6 +169,7 @@ export class Router implements CallRouter {
     const queue = (relay.queue = getOrMake(queues, shard, newQueue));
     queue.relays.add(relay);
     const placement = this.#usable(shard);
+    // A write may follow those in flight only if it goes to the same owner, under the same epoch.
     const mayFollow = !queue.isHeld && (queue.inFlight === 0 || queue.epoch === placement?.epoch);
     if (call.isCommand && mayFollow && placement !== undefined) return this.#send(relay, placement);
     queue.isHeld = true;
@@ -241,8 +248,8 @@ export class Router implements CallRouter {
 
   #onError(relay: Relay, error: Error): void {
     const target = this.#leaveTarget(relay);
-    // The next call connects anew. A map without identities does not show that another cluster has joined under the
-    // group's name.
+    // Close a refused link, so that the next call connects anew. Another cluster may have joined under the group's
+    // name, which the map shows only if it records the clusters' identities.
     if ((error as Partial<KvraftError>).code === "REFUSED" && target.relays.size === 0) this.#closeTarget(target);
     if (error === RECALLED) this.#resend(relay);
     else this.#end(relay, error);
@@ -271,7 +278,7 @@ export class Router implements CallRouter {
     fail(relay.call, error);
   }
 
-  /** Forgets a call that is with no group, and lets the commands behind it go. */
+  /** Forgets a call that is not in flight at any group, and lets the commands behind it go. */
   #finish(relay: Relay): void {
     const { queue } = relay;
     if (this.#unplaced.size + this.#waiting.size > 0 && !this.#unplaced.delete(relay)) this.#waiting.delete(relay);
@@ -319,6 +326,8 @@ export class Router implements CallRouter {
     const fences = (this.#directory.view?.abandoned ?? []).filter(({ group }) => group.name === target.link.name);
     const isAbandoned = (sent: number, placement: Placement | undefined): boolean =>
       fences.some(({ epoch }) => sent <= epoch && epoch <= (placement?.epoch ?? 0));
+    // Queries and unsent writes go to the new owner. A sent write may have been applied, so it waits for its reply. It
+    // fails once its group is abandoned, or left the store `inDoubtMs` ago.
     for (const { call, inner, shard, epoch } of target.relays) {
       if (inner === undefined || placements[shard]?.epoch === epoch) continue;
       if (!call.isCommand || !inner.wasSent) endEarly(inner, () => RECALLED);

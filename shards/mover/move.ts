@@ -1,5 +1,6 @@
 // The steps that move one shard from its owning group to a target group: check the target, record the move in the shard
-// map, copy, freeze, copy the rest, publish. Dropping a copy is separate.
+// map, copy, freeze, copy the rest, publish (decide for the target). The mover drops the old copy later. A shard's
+// epoch is the version of its ownership, and the target gets the next one.
 //
 // Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the
 // owner serves, and can be cancelled until it is published; a compare-and-swap in the map decides between cancelling
@@ -63,8 +64,8 @@ export interface MoveContext {
 
 /**
  * A live move is cancelled if its target leaves a request unanswered for this long. While the shard serves, the target
- * has time for an election. Each cancellation in a row doubles both times up to the limit, so that a move over a slow
- * link ends too.
+ * has time for an election. Each cancellation in a row doubles this timeout and the shorter one for a frozen shard, up
+ * to the limits below, so that a move over a slow link finishes too.
  */
 const SERVING_TIMEOUT_MS = 5000;
 const FROZEN_TIMEOUT_MS = 1500;
@@ -128,12 +129,14 @@ export class Move {
   /** Goes as far as the map that it was given allows. The caller then reads the map again. @throws MoveBlockedError */
   async run(): Promise<void> {
     const { phase, to } = this.#placement;
+    // Only a live move has a `phase`. Without one, `to` is null until the map has recorded the move.
     if (phase === "published") return this.#activate();
     if (phase === "cancelled") return this.#resume();
     if (phase === "copying") return this.#runLive();
     return to === null ? this.#begin() : this.#runFrozen(await this.#enroll());
   }
 
+  /** Checks that the shard fits its target, records the move in the map, and runs it. */
   async #begin(): Promise<void> {
     const { cancellations, clock, map } = this.#context;
     const { shard, owner } = this.#placement;
@@ -211,6 +214,8 @@ export class Move {
     // A part that is not full shows the end of the export, so both groups must mean the same size.
     const partBytes = Math.min(source.partBytes, target.partBytes);
     const copy = this.#copyTo({ ...target, partBytes }, true);
+    // An earlier try may have frozen the shard. One part then shows whether the target can continue that try's copy: if
+    // so, `copy.offset` skips ahead. An offset within the first part means that the copy has started over.
     let result = await (this.#isFrozen ? copy.step() : copy.catchUp());
     if (result === "caughtUp" && !this.#isFrozen) {
       // A shard may have outgrown its target during a long copy.
@@ -371,6 +376,7 @@ export class Move {
     return true;
   }
 
+  /** Prepares a copy. Its `attempt` is above the target's last one, so it may replace the parts of an earlier copy. */
   #copyTo(target: GroupReport, isLive: boolean): Copy {
     const { shard, epoch } = this.#placement;
     const to = this.#to;
@@ -428,7 +434,7 @@ export class Move {
     }
   }
 
-  /** Returns the group of a request that was already pending at the previous call, if there is one. */
+  /** Returns the group of a request that was already pending when this method was last called, if there is one. */
   silentGroup(): ShardGroup | undefined {
     const silent = [...this.#requests].find(({ isSlow }) => isSlow);
     for (const request of this.#requests) request.isSlow = true;

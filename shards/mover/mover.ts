@@ -28,8 +28,8 @@ export interface MoverOptions {
   /** Called with each state of the map that the mover has read. A background mover reads it after every change. */
   readonly onState?: ((state: ShardMapState) => void) | undefined;
   /**
-   * The mover ends once this configuration or a later one is current, and throws if a move is blocked. Without it, the
-   * mover runs until it is aborted, and records the problems of blocked moves in the map.
+   * The mover ends once this configuration or a later one is current, and throws if a move is blocked. Without `until`,
+   * it is a *background mover*: it runs until it is aborted, and records the problems of blocked moves in the map.
    */
   readonly until?: number | undefined;
 }
@@ -189,7 +189,7 @@ export class Mover {
 
   // ---- jobs ---------------------------------------------------------------------------------------------------------
 
-  /** Starts and aborts jobs. Returns true if a mover with a goal has reached it. */
+  /** Starts and aborts jobs. Returns true if the mover has reached the configuration `until`, and may end. */
   #reconcile(state: ShardMapState): boolean {
     const { cancellations, disputes, groups, map, reservations } = this.#context;
     const { until, runtime } = this.#options;
@@ -245,7 +245,9 @@ export class Mover {
       const to = targetOf(state, placement);
       if (to === null) return [];
       const pair = `${owner?.name ?? ""} ${to.name}`;
-      // Abandoning a group takes back even a published move, whose job would wait for that group forever.
+      // An abandon (giving a group up as lost) cancels even a move that was decided for that group. The move's job
+      // would wait for the group forever. So its key includes the abandon's epoch, and the changed key replaces the
+      // job.
       const fences = state.abandoned?.flatMap((each) => (each.group.name === to.name ? each.epoch : []));
       const key = JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement), ...(fences ?? [])]);
       const work: Work = (job) => (job.move = new Move(this.#context, state, placement, to, job.stop.signal)).run();
@@ -270,6 +272,7 @@ export class Mover {
     } catch (error) {
       const isHopeless = this.#options.until !== undefined || failures >= MAX_DROP_FAILURES;
       if (!isHopeless || isMember || !(error instanceof KvraftError)) throw error;
+      // The group has left, and the drop keeps failing. Hide the leftover until the group joins again.
       return map.shelve(leftover, { signal });
     }
     await map.forget(leftover, { signal });
@@ -308,7 +311,7 @@ export class Mover {
     }
   }
 
-  /** Reports a move's problem once, until it has another. */
+  /** Reports a move's problem, unless it is the one that was reported last. */
   #report(job: Job, problem: string): void {
     const { move, stop } = job;
     if (move === undefined || job.problem === problem) return;

@@ -1,10 +1,11 @@
 // The state machine of a key/value group that can hold shards. Until the group is enrolled or given a map, it is the
 // plain `KvStore`, with the same results and snapshots. After that the plain store stays empty, and each shard is a
-// whole `KvStore` in a slot.
+// whole `KvStore` in a slot. A slot also has the shard's epoch, which rises with every move, and its `ShardState`
+// (protocol.ts). To enroll is to become a member of a sharded store. The map says which group has each shard.
 //
 // Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved`
-// then stays in the client's session like any other, and a retry of a write that was applied before the freeze gets its
-// first result.
+// then stays in the client's session like any other, and a retry of a write that was applied before the shard stopped
+// serving gets its first result.
 
 import { Internal, type Steps } from "../../runtime/index.js";
 import { highestNumberOf, isRefusal, isShardKind, KvStore, OpAt, OpKind, Refused } from "../../kvraft/internal.js";
@@ -77,7 +78,7 @@ export class GroupStore extends KvStore {
     return this.#slots.get(MAP_SHARD)?.store?.view.items.countIn(PROBLEMS, prefixEnd(PROBLEMS)) ?? 0;
   }
 
-  /** Whether the plain store has keys, or leases that are not dedicated to one. */
+  /** Whether the plain store has keys, or leases that are not dedicated to a single key. */
   get hasPlainData(): boolean {
     return this.size > 0 || this.leases.sharedCount > 0;
   }
@@ -107,8 +108,8 @@ export class GroupStore extends KvStore {
   }
 
   /**
-   * A store counts its bytes by the cluster version, so all replicas must tell their shards of a new one at the same
-   * entry.
+   * Tells the shards' stores the cluster version ("rules"). The version decides how a store counts its bytes, so all
+   * replicas must do this at the same entry.
    */
   #passOn(clusterVersion: number): void {
     if (clusterVersion === this.#shardsVersion) return;
@@ -154,6 +155,7 @@ export class GroupStore extends KvStore {
   }
 
   *#applyAdmin(op: AdminCommand, context: WriteContext): Steps<InstallResult | Refusal> {
+    // A plain write has reached a sharded group.
     if (!isShardKind(op[0])) return [Refused.sharded, 0, 0];
     if (op[0] === ShardKind.createMap) return yield* this.#createMap();
     if (op[0] === ShardKind.enroll) {
@@ -244,11 +246,13 @@ export class GroupStore extends KvStore {
     // Neither may an install replace the only copy: one that is serving, or the source of this very move.
     if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
     let arrival = slot?.epoch === epoch ? slot.arrival : undefined;
+    // `source` identifies the owner's byte stream. Another stream must begin at offset 0, with a higher `attempt`.
     if (arrival?.source !== source) {
       if (offset > 0 || attempt <= (arrival?.attempt ?? 0)) return Outcome.superseded;
       arrival = new Arrival(attempt, source);
       this.#set(shard, { epoch, state: "arriving", arrival });
     }
+    // A numeric result tells the mover the offset of the part to send next.
     if (offset !== arrival.received) return arrival.received;
     let restored: RestoredState | null = null;
     try {
@@ -280,6 +284,7 @@ export class GroupStore extends KvStore {
     return slot.state === "arriving" ? Outcome.conflict : Outcome.done;
   }
 
+  /** Lets the owner serve again, under a new epoch, after a move was cancelled. */
   #resume(shard: number, epoch: number): Outcome {
     const slot = this.#slots.get(shard);
     if (slot !== undefined && slot.epoch > epoch) return Outcome.done;

@@ -1,6 +1,10 @@
 // Handles the requests of one server in a group with shards, outside the replicated state machine. It passes a routed
 // call (an ordinary call wrapped with its shard and epoch) to the `StoreHost` that serves its shard, and any other call
-// to the plain host that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
+// to the plain host that it wraps, or denies it once the group is sharded. It also exports the shards that are moving:
+// it serves their data to the mover, in parts.
+//
+// "Plain" means unsharded. A slot is the group's state of one shard, and a frozen shard has stopped serving for a move.
+// The service calls the methods under "requests", which the interface `Host` describes.
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -67,6 +71,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly #group: GroupStore;
   readonly #options: KVServerOptions;
   readonly #report: () => GroupReport;
+  /** The results with which this replica has ended watches, because its state has diverged from the others'. */
   readonly #recallResults = new WeakSet<object>();
   #confirmations: Confirmations | undefined;
   #recaller: Recaller | undefined;
@@ -116,6 +121,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
    */
   #recall(index: number, revisions: Revisions): void {
     const atMs = this.#options.runtime.clock.now();
+    // The revisions that the diverged replica had reached. They may be ahead of this replica's.
     const wrong = new Map(revisions);
     for (const [shard, store] of this.#stores()) {
       const { revision } = store;
@@ -154,6 +160,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     for (const streams of this.#retired.values()) streams.stop();
   }
 
+  /** Follows a change of the slots: it closes the hosts of shards that no longer serve, and opens those of new ones. */
   onSlots(changed?: Slot, old?: Slot): void {
     const { slots, isSharded } = this.#group;
     if (changed?.state === "frozen") this.#confirmations?.onFrozen(changed.store as KvStore);
@@ -193,6 +200,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   // ---- requests -----------------------------------------------------------------------------------------------------
 
+  /** Denies the plain calls of a request, once the group is sharded. */
   screen(list: readonly unknown[]): readonly Denial[] | null {
     if (!this.#group.isSharded || !list.some(isPlain)) return null;
     const { enrollment, slots } = this.#group;
@@ -209,12 +217,13 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
     if (wait !== null || this.#plain.log.wallClocks === undefined) return wait;
-    // Every shard is asked, so that they catch up at the same time.
+    // Ask every shard's host, even after one has returned a promise, so that their waits run at the same time.
     for (const op of ops)
       if (op?.[0] === ShardKind.routed) wait = this.#hostedAt(op)?.host.admit([op[RoutedAt.inner]]) ?? wait;
     return wait;
   }
 
+  /** Adds a time stamp to each routed write that sets a TTL, and the owner to each routed grant of a lease. */
   annotate(ops: readonly AnyOp[], caller: Caller | undefined): readonly AnyOp[] {
     const plain: readonly AnyOp[] = this.#plain.annotate(ops as readonly (WriteOp | null)[], caller);
     if (!plain.some(needsAnnotation)) return plain;
@@ -314,6 +323,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return needsVote && supports(this.#plain.log.clusterVersion(), "confirmedMoves") ? this.#confirmations : undefined;
   }
 
+  /** Delays the read of a part while the other replicas must first confirm the export (confirmations.ts). */
   #prepareExport([, shard, epoch, offset, maxBytes, needsVote]: ExportQuery): Promise<unknown> | null {
     const store = this.#exportable(shard, epoch)?.store;
     const confirmations = this.#confirmationsIf(needsVote);
