@@ -57,6 +57,7 @@ export class BareOperator implements Operator, ClusterObserver {
     for (const change of this.#plan.changes) this.#sim.clock.setTimeout(() => this.#request(change), change.atMs);
   }
 
+  /** Returns the newest target that a server knows. Each server learns of a target only after its `lagMs`. */
   desiredAt(server: number): DesiredMembers | null {
     const knownUntilMs = this.#sim.clock.now() - (this.#plan.lagMs?.[server] ?? 0);
     return this.#targets.findLast(({ atMs }) => atMs <= knownUntilMs)?.list ?? null;
@@ -64,7 +65,7 @@ export class BareOperator implements Operator, ClusterObserver {
 
   writing({ write }: ClusterEventOf<"writing">): void {
     for (const [i, row] of write.rows.entries()) {
-      // A Paxos vote has its ballot in front of the entry.
+      // The entry's type is counted from the end of the row, because a Paxos vote has its ballot in front.
       if (row === undefined || fieldsOf(row).at(-2) !== EntryType.members) continue;
       this.#lastChangeIndex = Math.max(this.#lastChangeIndex, write.firstIndex + i);
     }
@@ -82,7 +83,9 @@ export class BareOperator implements Operator, ClusterObserver {
     if (!this.#isOver && !this.#attempt(change)) this.#sim.clock.setTimeout(() => this.#request(change), LOOK_MS);
   }
 
-  /** Returns false if the change must wait. */
+  /**
+   * Makes a change, or skips it if it does not apply. Returns false if it must wait. A `server` of null is the leader.
+   */
   #attempt(change: MemberChange): boolean {
     const { cluster, hub } = this.#sim;
     const machine = change.server === null ? this.#sim.leader() : cluster.machine(change.server);
@@ -165,6 +168,7 @@ export class BareOperator implements Operator, ClusterObserver {
     }, afterMs);
   }
 
+  /** Whether the committed members may still include the disk that was destroyed. */
   #isReplacing(): boolean {
     const gone = this.#destroyed;
     if (gone === null) return false;
@@ -174,7 +178,10 @@ export class BareOperator implements Operator, ClusterObserver {
     return false;
   }
 
-  /** Whether no step is in flight or can still be taken, and a majority of the voters knows that without `victim`. */
+  /**
+   * Whether the members have stopped changing: every server knows the target, and a majority of the voters, not
+   * counting `victim`, has committed it.
+   */
   #isAtRest(victim: KvMachine): boolean {
     // The cluster version rises only while all members answer, and the members change only after that.
     const isUpgraded = (id: number): boolean => this.#sim.cluster.machine(id).kv?.versions.cluster === CLUSTER_VERSION;

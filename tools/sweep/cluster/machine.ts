@@ -99,7 +99,7 @@ export class KvMachine extends Machine {
     this.#context = context;
   }
 
-  /** Whether the server is admitted and still has all that it acknowledged, on disk if it is down. */
+  /** Whether the cluster has admitted the server, and it still has all that it acknowledged, on disk if it is down. */
   get isWhole(): boolean {
     return !this.isRetired && !this.#isStruck && this.#context.program?.isLetIn(this.number) !== false;
   }
@@ -282,6 +282,8 @@ export class KvMachine extends Machine {
     if (this.boot !== boot) return;
     const { hub, onError, program } = this.#context;
     const codes = [error, error.cause].map((one) => (one as { code?: string } | undefined)?.code);
+    // `isLoss`: the start was refused because of the removed files. `isCured`: it was refused because the option to
+    // replace them is no longer needed. `isCurable`: a whole node's error says how to recover.
     const isLoss = this.hasLostFiles && LOSS_CODES.some((code) => codes.includes(code));
     const isCured = this.hasLostFiles && CURED.test(error.message);
     const isDisk = codes.includes("DISK_FAILED") || codes.includes("DISK_FULL");
@@ -345,6 +347,9 @@ export class KvMachine extends Machine {
 
   // ---- instrumentation ----------------------------------------------------------------------------------------------
 
+  /**
+   * Reports each step of the consensus core, and each effect that leaves it. `steps` and `releases` name these events.
+   */
   #watchLog(boot: number): Watch {
     const { hub, onCore, runtime } = this.#context;
     const { number: server } = this;
@@ -455,6 +460,7 @@ export class KvMachine extends Machine {
     };
   }
 
+  /** Charges the simulated processor for applying an entry: a fixed time, and more for the size of its values. */
   #work(entryMs: number, entry: KvEntry): void {
     let length = 0;
     for (const batch of batchesIn<WriteOp>(entry))

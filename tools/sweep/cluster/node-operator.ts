@@ -40,8 +40,9 @@ function connectOperator(sim: OperatedCluster, program: Program): MemberCommands
 }
 
 /**
- * Runs the `member replace` that a waiting node logs. A node can wait to be added even in a plan with fixed members.
- * That happens if it was replaced before, and then crashes early in its next start with `replaceLostData`.
+ * Runs the `member replace` command that a waiting node asks for in its log messages. A node can wait to be added even
+ * in a plan with fixed members. That happens if the node was replaced before, and then crashes early in its next start
+ * with `replaceLostData`.
  */
 export async function replaceWaitingNode(sim: OperatedCluster, program: Program, server: number): Promise<void> {
   const commands = connectOperator(sim, program);
@@ -63,7 +64,7 @@ export class NodeOperator implements Operator {
   readonly #commands: MemberCommands;
   /** Resolves when the last requested change has been accepted or given up. */
   #queue: Promise<void> = Promise.resolve();
-  /** The incarnations whose removal the cluster has accepted, and whose disks are intact. */
+  /** The incarnations (a server on one disk) whose removal the cluster has accepted, and whose disks are intact. */
   readonly #removed = new Set<string>();
   #incarnations: number;
   #isOver = false;
@@ -113,6 +114,7 @@ export class NodeOperator implements Operator {
       isMade = await this.#call(() => commands.remove(server), { final: ["NO_MAJORITY"] });
       if (isMade) this.#removed.add(incarnation);
     } else {
+      // A "replace" hands the member's place to the server `by`. A "wipe" replaces it by itself, on an empty disk.
       const by = change.type === "replace" ? change.by : server;
       const isLost = (change.type === "wipe" || change.isDead) && (await this.#destroy(machine, by));
       if (change.type === "wipe" && !isLost) return;
@@ -157,8 +159,8 @@ export class NodeOperator implements Operator {
   }
 
   /**
-   * Returns whether the cluster has accepted a call. Beyond the chaos phase, it repeats only a call that is needed or
-   * in doubt.
+   * Returns whether the cluster has accepted a call. After the chaos phase, it repeats a call only if the run needs it,
+   * or an earlier attempt may have been applied.
    */
   async #call(call: () => Promise<unknown>, { joiner, isNeeded = false, final = [] }: CallRules): Promise<boolean> {
     let isInDoubt = false;
@@ -186,8 +188,8 @@ export class NodeOperator implements Operator {
   }
 
   /**
-   * Waits until all groups of all members have the desired members. Unless `isNeeded`, it gives up with the chaos
-   * phase.
+   * Waits until all Raft groups on all nodes have the desired members. Unless `isNeeded`, it gives up when the chaos
+   * phase ends, and returns no members.
    */
   async #rest(isNeeded: boolean): Promise<MembersReport["members"]> {
     while (this.#goesOn(isNeeded)) {

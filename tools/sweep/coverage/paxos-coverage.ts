@@ -1,5 +1,9 @@
 // Detects the marks of Paxos, such as dueling proposers, in the events of one simulated run. A mark is a named rare
-// state; the sweep (the randomized fault simulation) counts the seeds that reach it.
+// state; the sweep (the randomized fault simulation) counts the seeds that reach it. ../marks.ts describes each mark.
+//
+// An instance is a log index. A server's `term` is its ballot, and an entry's `term` is the ballot that first
+// proposed it. A probe is a pre-vote. A new leader finds the instances up to `chosenBefore` already chosen, and
+// proposes those up to `recoveredTo` again.
 
 import {
   votesIn,
@@ -21,6 +25,7 @@ interface Acceptor {
   commitIndex: number;
   /** The ballot that was last handed to the storage. */
   promised: number;
+  /** Whether that ballot is not durable yet. */
   promiseInFlight: boolean;
   /** Its votes as they were handed to the storage, by instance. */
   readonly votes: Map<number, Vote>;
@@ -88,6 +93,7 @@ export class PaxosCoverage extends Coverage {
     }
   }
 
+  /** `led` is the last ballot in which this server has led. */
   #voteMarks({ votes }: Acceptor, led: number, { ballot, entry, instance }: InstanceVote): void {
     const before = votes.get(instance);
     votes.set(instance, { ballot, entry });
@@ -123,6 +129,7 @@ export class PaxosCoverage extends Coverage {
     const before = this.roleMarks(server, role, term, input);
     if (role === "candidate" && term > before.term) {
       if (this.hasOther(server, "candidate")) this.mark("duelingProposers");
+      // `handover` is set while a leader transfers leadership to this server.
       if (state.handover !== 0) this.mark("takeOverAsked");
     }
     if (role === "leader" && before.role !== "leader") {
@@ -179,6 +186,7 @@ export class PaxosCoverage extends Coverage {
       this.mark(ballot > term && from <= log.lastIncludedIndex ? "probeRefusedGone" : "probeRefused");
     } else if (!granted) this.mark(ballot < term ? "promiseRefusedOld" : "promiseRefusedSticky");
     else if (!probe && !isWritten) this.mark("promiseRepeated");
+    // `next` is the instance at which the votes continue in a further reply, or 0.
     if (next !== 0) this.mark("promiseInParts");
   }
 

@@ -43,6 +43,7 @@ export interface Known extends Stored {
   readonly etcdVersion: number;
 }
 
+/** A lease of the model. It never expires by itself: only a command in the log ends it. */
 interface Lease {
   readonly ttlMs: number;
   /** Whether the lease was made for a single key's TTL, and so ends with its last key. */
@@ -65,6 +66,7 @@ interface Copy {
 
 type Context = Pick<ApplyContext, "limits"> & { readonly rules?: number };
 
+/** The changes of the command that is being applied. They become a `Revision` unless they are empty. */
 type Draft = { before: Map<string, Known | null>; after: Map<string, Known | null> };
 
 /**
@@ -156,7 +158,10 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return typeof result === "number" ? this.#answerTo(op, result) : result;
   }
 
-  /** The result names the revision that the write created or found, and the effect only if nothing else reveals it. */
+  /**
+   * Builds a write's result from its `effect`, such as a key's version or a count. Most results are just the store's
+   * revision. A delete or touch that found no key returns the negated revision.
+   */
   #answerTo(op: WriteOp, effect: number): WriteResult {
     switch (op[0]) {
       case OpKind.grant:
@@ -185,7 +190,8 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   /**
-   * Counts the other waiters in a lock's queue: keys whose part after its name has no "/" and does not begin with ".".
+   * Counts the other waiters in a lock's queue: the keys with the prefix `line` whose remainder has no "/" and does not
+   * begin with ".".
    */
   #othersIn(line: string, key: string): number {
     const inLine = [...this.items.keys()].filter(
@@ -298,6 +304,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return true;
   }
 
+  /** Returns the key's version, which is negated if a putIf has failed. A range delete returns its number of keys. */
   #write(op: SimpleOp): number | Refusal {
     const item = this.items.get(op[OpAt.key]);
     switch (op[0]) {
@@ -388,6 +395,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     this.#draft = { before: new Map(), after: new Map() };
   }
 
+  /** Whether a range still has `count` keys, none of which was modified after `revision`. */
   #isUnchanged([prefix, , count, revision, from, to]: RangeCondition): boolean {
     const found = this.at(this.revision, prefix).filter(({ key }) => this.#isBetween(key, from, to));
     return found.length === count && found.every(({ modified }) => modified <= revision);

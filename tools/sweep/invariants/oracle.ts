@@ -1,5 +1,6 @@
 // The Raft oracle: it observes every event of a simulated run, and reports each violated invariant. A boot is one run
-// of a server's process. A slot numbers a server on one disk, because a wiped server counts as a new voter.
+// of a server's process. A slot numbers a server on one disk, because a wiped server counts as a new voter. Sets of
+// voters are bit masks of slots. An entry of members is a log entry that changes the cluster's membership.
 
 import { decodeMembers, entryOf, EntryType, HeadAt, type Entry, type MemberList } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
@@ -11,6 +12,7 @@ import { describeMembers, isSameMembers } from "./members.js";
 import type { ClusterEventOf } from "../observer.js";
 import type { Invariant } from "../invariant-list.js";
 
+/** The first entry that any server has written with a given index and term. */
 interface KnownEntry {
   readonly term: number;
   readonly type: number;
@@ -47,6 +49,7 @@ const SLOTS = 64;
 
 const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, role: "follower", state: null });
 
+/** Returns whether the candidate's log is at least as up to date as the voter's (§5.4.1), by their disks. */
 function isUpToDate(candidate: DurableState, voter: DurableState): boolean {
   const lead = (candidate.termAt(candidate.lastIndex) ?? 0) - (voter.termAt(voter.lastIndex) ?? 0);
   return lead > 0 || (lead === 0 && Math.max(0, candidate.lastIndex) >= voter.lastIndex);
@@ -59,11 +62,13 @@ function isUpToDate(candidate: DurableState, voter: DurableState): boolean {
  */
 export class Oracle extends LogOracle {
   readonly #boots: Boot[];
+  /** The leader of each term. */
   readonly #leaders = new Map<number, number>();
   /** The candidate to which each vote was sent, keyed by term * SLOTS + the voter's slot. */
   readonly #votes = new Map<number, number>();
-  /** For each server, the candidates of the votes that it has granted but not yet sent. */
+  /** For each server, the votes that it has granted but not yet sent: the candidate, by the id of its request. */
   readonly #askers: readonly Map<number, number>[];
+  /** By index: one entry for each term that has been written there. */
   readonly #entries: KnownEntry[][] = [];
   /** The entries of members that leaders have appended, in index order. */
   readonly #changes: Change[] = [];
@@ -99,6 +104,7 @@ export class Oracle extends LogOracle {
   writing({ server, write }: ClusterEventOf<"writing">): void {
     this.disk(server).pending.push(write);
     const { firstIndex } = write;
+    // Index 0 means that the write changes no entries.
     if (firstIndex === 0) return;
     const entries = write.rows.map(entryOf);
     const { state } = this.#boot(server);
@@ -125,6 +131,7 @@ export class Oracle extends LogOracle {
   durable({ server, write }: ClusterEventOf<"durable">): void {
     const durable = this.disk(server);
     const cutTo = Math.min(durable.lastIndex, this.maxCommitted);
+    // The committed entries on this disk that the write may replace. They must still be there afterwards.
     const held: number[] = [];
     for (let index = write.firstIndex || Infinity; index <= cutTo; index++) {
       if (durable.termAt(index) === (this.committed[index - 1] as Committed).term) held.push(index);
@@ -220,6 +227,7 @@ export class Oracle extends LogOracle {
     if (log.lastIndex === lastIndex) return;
     const last = this.#lastChange(state);
     const list = decodeMembers(log.entryAt(log.lastIndex).data);
+    // A leader may change the members only after it has committed an entry of its term, and the previous change.
     const isSettled = this.committed[commitIndex - 1]?.term === term && (last?.index ?? 0) <= commitIndex;
     this.members.checkChange(server, last?.list ?? this.members.first, list, isSettled);
     this.#changes.push({ index: log.lastIndex, term, list });
@@ -248,6 +256,7 @@ export class Oracle extends LogOracle {
     }
   }
 
+  /** `from` is the follower whose reply the leader has just handled, or -1. */
   #checkLeader(server: number, boot: Boot, state: RaftState, from: number): void {
     const { term, log } = state;
     if (boot.leads !== term) this.#checkNewLeader(server, state);
@@ -284,6 +293,7 @@ export class Oracle extends LogOracle {
       const among = describeMembers(members);
       this.fail("electorate", `server ${server} leads term ${term} with ${bits(votes)} durable votes, among ${among}`);
     }
+    // The new leader must have the last entry that was committed in an earlier term.
     let index = this.maxCommitted;
     while (index > 0 && (this.committed[index - 1] as Committed).inTerm >= term) index--;
     if (index > log.lastIncludedIndex && log.termAt(index) !== (this.committed[index - 1] as Committed).term) {
@@ -364,6 +374,7 @@ export class Oracle extends LogOracle {
 
   // ---- outgoing messages --------------------------------------------------------------------------------------------
 
+  /** Checks a message when it really leaves the server, which may be later than the step that produced it. */
   released({ server, effect, state }: ClusterEventOf<"released">): void {
     // Requests and replies are checked separately, because V8's inline caches handle four object shapes but not eight.
     if (effect.type === "send") this.#checkRequest(server, effect.message);

@@ -1,5 +1,9 @@
 // The Paxos oracle: it observes every event of a simulated run, and reports each violated invariant. A boot is one run
 // of a server's process. A stop sign is an entry that changes the members, after which its ballot may propose nothing.
+//
+// An instance is a log index. The code shares Raft's names: a server's or a disk's `term` is its promised ballot, and
+// `disk.termAt` is the ballot of a vote. An entry's `term` is its author, the ballot that first proposed it. A disk has
+// only a snapshot of the instances before `base`. A probe is a pre-vote, which promises nothing.
 
 import { decodeMembers, EntryType, HeadAt, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
@@ -134,7 +138,9 @@ export class PaxosOracle extends LogOracle {
     this.#promises.set(ballot, (this.#promises.get(ballot) ?? 0) | this.members.bit(server));
   }
 
-  /** P2c: below a chosen value's ballot anything may have been proposed; above it, nothing else. */
+  /**
+   * Records a proposal. Once a value is chosen, no higher ballot may propose another one (P2 in "Paxos Made Simple").
+   */
   #propose({ ballot, entry, instance }: InstanceVote, who: string): Proposal {
     const proposals = (this.#proposals[instance] ??= new Map());
     let proposal = proposals.get(ballot);
@@ -178,11 +184,13 @@ export class PaxosOracle extends LogOracle {
     return (this.#stops.findLast((stop) => stop < to) ?? 0) > from;
   }
 
+  /** Records a durable vote, and the value as chosen if the vote completes a majority. */
   #vote(server: number, vote: InstanceVote): void {
     const { ballot, entry, instance } = vote;
     const proposal = this.#propose(vote, `server ${server} has voted for`);
     proposal.voters |= this.members.bit(server);
     if (!this.members.isQuorum(this.members.committedAt(instance - 1), proposal.voters)) return;
+    // A ballot chooses nothing beyond a stop sign, because the later instances belong to other members.
     if (this.#hasStopBetween(this.#ballots.get(ballot)?.from ?? instance, instance)) return;
     const known = this.chosen[instance];
     if (known !== undefined && !isSame(known.entry, entry)) {
@@ -270,7 +278,10 @@ export class PaxosOracle extends LogOracle {
     }
   }
 
-  /** Phase 1b: all votes in lower ballots, beyond what the acceptor knows to be chosen. */
+  /**
+   * A promise (phase 1b) must report all the acceptor's votes in lower ballots, beyond its commit index. If `next` is
+   * not 0, the votes from that instance on come in a later reply.
+   */
   #checkVotesTold(
     server: number,
     ballot: number,
@@ -306,6 +317,7 @@ export class PaxosOracle extends LogOracle {
     if (this.#hasStopBetween(commitIndex, chosenBefore + 1)) {
       this.fail("ballotMembers", `leader ${server} of ballot ${term} skips chosen members that it has not learned`);
     }
+    // The leader believes that the instances up to `chosenBefore` were chosen under earlier leaders.
     for (let i = commitIndex + 1; i <= chosenBefore; i++) {
       if (this.chosen[i] === undefined) {
         this.fail("committedChosen", `leader ${server} of ballot ${term} wrongly treats instance ${i} as chosen`);

@@ -25,6 +25,7 @@ interface Size {
   readonly servers: readonly number[];
   readonly mapServers: readonly number[];
   readonly movers: readonly number[];
+  /** The number of changes of the configuration: joins, leaves and moves. */
   readonly changes: Range;
   /** The operations of each ordinary client. */
   readonly operations: Range;
@@ -70,8 +71,8 @@ interface Setting {
   readonly size: Size;
   readonly chaosMs: number;
   /**
-   * The fraction of an ordinary plan's faults that each group gets. With all of them in every group, few moves would
-   * end.
+   * The fraction of an ordinary plan's faults that each group gets. With all those faults in every group, few moves
+   * would finish.
    */
   readonly faultRate: number;
   readonly hasClockFaults: boolean;
@@ -90,7 +91,9 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const chaosMs = shape.int(...size.chaosMs);
   const count = pick(shape, size.shards);
   const others = pick(shape, size.groups);
+  // Group 0 keeps the shard map: in an unsharded store ("plain"), as its only shard ("own"), or beside data ("member").
   const map = pick(shape, ["plain", "own", "own", "member"] as const);
+  // "coordinated" adds workers and watchers to the clients. "full" gives the groups tiny size limits.
   const load = pick(shape, ["plain", "plain", "plain", "coordinated", "coordinated", "full"] as const);
   const setting = {
     size,
@@ -180,8 +183,8 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
 }
 
 /**
- * Generates the ordinary sweep's clients, and gives each operation a folder. Pipelined ones often stay in the previous
- * folder.
+ * Generates the ordinary sweep's clients, and gives each operation a folder. An operation often keeps the folder of the
+ * previous one, so that pipelined operations share a shard.
  */
 function generateLoad(random: Random, { chaosMs, size }: Setting, folders: readonly string[]): ClientPlan[] {
   const count = pick(random, [1, 2, 2]);
@@ -355,7 +358,10 @@ function generateStrikes(random: Random): Strike[] {
   });
 }
 
-/** Generates the groups of an older cluster version, the damaged parts, and the loss of a target. */
+/**
+ * Generates the groups that stay at cluster version 2 (`holds`), the bit flips in parts of a copy (`damages`), and the
+ * permanent loss of a move's target (`destruction`).
+ */
 function generateDisasters(
   random: Random,
   others: number,

@@ -1,5 +1,6 @@
 // The oracle (invariant checker) of a simulated sharded store. A slot is a group's state of one shard, and a mark is a
-// rare state that is counted for coverage.
+// rare state that is counted for coverage. A shard's epoch rises with every move. A move copies the shard in parts, and
+// `ShardState` (shards/protocol.ts) describes the states of a copy, from "arriving" to "gone".
 //
 // It checks the invariants on committed state. A group's committed state is that of the first replica
 // to apply each entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows
@@ -54,15 +55,16 @@ class Ledger {
   readonly copies = new Map<number, Copy>();
   /** A summary of all slots after each entry. */
   readonly summaries = new Map<number, string>();
-  /** The history that the first replica had of each frozen shard, by shard and epoch. */
+  /** The size of the history that the first replica had of each frozen shard, by shard and epoch. */
   readonly histories = new Map<string, number>();
   lastApplied = 0;
-  /** The commands of the next entry that a replica has executed. */
+  /** How many commands of the next entry the furthest replica has executed. */
   commands = 0;
   isOff = false;
 }
 
 export class ShardOracle {
+  /** For each shard, the reference model that its writes are checked against. */
   readonly models: readonly ShardModel[];
   readonly #groups: readonly Ledger[];
   readonly #context: OracleContext;
@@ -194,6 +196,7 @@ export class ShardOracle {
       );
   }
 
+  /** Follows the install of a part that ends at the offset `end`. A result equal to `end` asks for the next part. */
   #onPart(group: number, shard: number, epoch: number, end: number, result: unknown): void {
     const copy = this.copiesOf(group).get(shard);
     if (result === Outcome.superseded) this.#context.mark("attemptSuperseded");
@@ -219,6 +222,7 @@ export class ShardOracle {
       if (known?.epoch === slot?.epoch && known?.state === slot?.state && attempt === (known?.attempt ?? 0)) continue;
       if (slot === undefined) return this.#failOwner(shard, `${name} has forgotten its epoch`);
       const { epoch, state, store } = slot;
+      // The group already had the current epoch. If it begins to serve again, a move was cancelled.
       const isOwner = known?.epoch === model.epoch;
       copies.set(shard, { epoch, state, attempt, parts: 1 });
       this.#context.note(
@@ -268,6 +272,7 @@ export class ShardOracle {
 
   // ---- owners -------------------------------------------------------------------------------------------------------
 
+  /** At most one group may serve a shard, and a running group must have all of it at its current epoch. */
   #checkOwner(shard: number): void {
     const { epoch } = this.models[shard] as ShardModel;
     const serving = this.#groups.filter(({ copies }) => copies.get(shard)?.state === "serving");
@@ -314,6 +319,7 @@ export class ShardOracle {
 
   // ---- coverage -----------------------------------------------------------------------------------------------------
 
+  /** Marks a retried write that gets its first result from the session, although the shard no longer serves here. */
   #markRetries({ copies }: Ledger, entry: Entry<unknown>, results: Results): void {
     for (const [b, batch] of batchesIn(entry as Entry<ShardCommand>).entries()) {
       const own = entry[0] === EntryKind.bundle ? (results?.[b] as Results) : results;

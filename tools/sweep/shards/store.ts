@@ -1,6 +1,6 @@
 // The groups of a simulated sharded store. Each group is an ordinary `SimulatedCluster` with its own network, faults
-// and consensus oracle. A client has a host in each network. Its host in group 0 stands for the process: if that
-// crashes or pauses, so do the others.
+// and consensus oracle. A client has a host in each network. Its host in group 0 stands for the process: if that host
+// crashes or pauses, so do the client's other hosts.
 //
 // The plan is the run's JSON description, an oracle checks invariants, a nemesis injects faults, and a mark is a rare
 // state that is counted for coverage.
@@ -160,6 +160,7 @@ export class ShardedStore {
 
   #endsOf(group: number, client: number, boot: number, tap: Tap = (send) => send()): ClientEnd[] {
     const process = this.home.cluster.client(client);
+    // A reply reaches only the run of the process (the boot) that asked, and waits at its `gate` during a pause.
     const deliver = (act: () => void): void => {
       if (process.boot === boot) (process.gate ?? ((now) => now()))(act);
     };
@@ -183,6 +184,7 @@ export class ShardedStore {
     );
   }
 
+  /** Returns whether this run gives a reason for a client's error, which is then no violation. */
   #explains(error: unknown): boolean {
     if (error instanceof StoreFullError || error instanceof ValueTooLargeError) return this.hasLimits;
     if (!(error instanceof GroupLeftError && this.hasLeft)) return false;
@@ -234,6 +236,7 @@ export class ShardedStore {
     const limits = (this.#isCalm ? undefined : planned?.[number]) ?? NO_LIMITS;
     const { valueBytes, stateBytes, keys } = limits;
     const nowMs = this.home.clock.now();
+    // A hold keeps the group at cluster version 2.
     const isHeld = this.plan.holds?.some((hold) => hold.group === group && nowMs < hold.untilMs) === true;
     let server: ShardServer | undefined;
     /** The index of a snapshot that was restored before `startShardServer` returned. */
@@ -313,6 +316,7 @@ export class ShardedStore {
     }
   }
 
+  /** Switches a move's target off for good, unless it is group 0, which has the map, or it has a whole shard. */
   #destroy(number: number): void {
     const copies = number > 0 ? [...this.oracle.copiesOf(number).values()] : [];
     if (number <= 0 || this.group(number).isOff) return;

@@ -36,7 +36,7 @@ export interface Models {
   /** The smallest limit on a reply. A watch is told that a larger revision is compacted. Default: no limit. */
   readonly maxReplyBytes?: number;
   of(key: string): StoreModel;
-  /** The invariants under which a violation is reported instead of the usual ones. */
+  /** Maps an invariant to another one, under which its violations are reported instead. */
   readonly rules?: Readonly<Partial<Record<Invariant, Invariant>>>;
 }
 
@@ -51,6 +51,7 @@ export class Coordination implements WorkloadContext {
   readonly clock: Clock;
   readonly model: StoreModel;
   readonly transfers = new Transfers();
+  /** Resolves when the clients must stop pausing between their tasks. `isCalm` is true from then on. */
   readonly hurried: Promise<void>;
   readonly #sim: SimulatedCluster;
   readonly #models: Models;
@@ -147,6 +148,7 @@ export class Coordination implements WorkloadContext {
     }
   }
 
+  /** Checks a list against the model. `before` is the store's revision when the client asked for it. */
   checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void {
     const { store } = this.modelOf(prefix);
     const { before, revision, entries } = found;
@@ -161,6 +163,11 @@ export class Coordination implements WorkloadContext {
     this.fail("lists", `"${prefix}" at ${revision} shows ${own[place] ?? "nothing"} in place of ${expected[place]}`);
   }
 
+  /**
+   * Checks the answer that revision `from` is compacted, and that the history begins at `oldest`. That is allowed if
+   * the revision before `oldest` is too large for a reply, if the server may lack history for another known reason, or
+   * if keeping that revision would exceed `historyBytes`.
+   */
   checkCompacted(who: string, prefix: string, from: number, oldest: number): void {
     const { store } = this.modelOf(prefix);
     const { historyBytes, maxReplyBytes = Infinity } = this.#models;

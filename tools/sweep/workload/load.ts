@@ -33,7 +33,10 @@ export class Load {
   #lastOpened = 0;
   #opened = 0;
   #allowsLocks = false;
-  /** The manual operations. Each promise resolves when its operation is done. */
+  /**
+   * The manual operations, which come from interventions and not from the clients' plans. Each promise resolves when
+   * its operation is done.
+   */
   readonly byHand: Promise<void>[] = [];
   readonly #keysByHand = new Set<string>();
   /** Operations that were invoked and have not ended, for reports. */
@@ -154,7 +157,7 @@ class Client {
   /** Keys are partitioned among the Clerks, so that writes to one key keep their order. */
   #clerks: readonly Clerk[] = [];
   #process: number;
-  /** The newest version it has seen of each key. */
+  /** The version of each key that this client has last seen. A putIf expects it. */
   readonly #versions = new Map<string, number>();
   #opens: Open[] = [];
   #pipelined: Promise<void>[] = [];
@@ -259,6 +262,7 @@ class Client {
     }
   }
 
+  /** Makes an operation's call. A `timeoutMs` of 0 means no limit. With `byAbort`, a signal enforces the limit. */
   async #call(open: Open, version: number, clock: Clock): Promise<HistoryValue | undefined> {
     const { operation } = open;
     const { kind, key, timeoutMs, byAbort, before = "", ttlMs = 0 } = operation;
@@ -307,9 +311,13 @@ class Client {
     }
   }
 
-  /** The body of a transaction. It notes its steps before committing, in case the outcome is unknown. */
+  /**
+   * The body of a transaction: it reads `key` and `to`, writes `to`, and deletes `key` if that is another key. It notes
+   * these steps ("r" for read, "w" for write) before committing, in case the outcome is unknown.
+   */
   async #move(tx: Transaction, open: Open): Promise<readonly HistoryStep[]> {
     const { key, value, to = key } = open.operation;
+    // The body has run before, so this is a retry after a conflict.
     if (open.steps !== undefined) this.#load.allowLocks();
     open.steps = [];
     const read = async (one: string): Promise<HistoryStep> => ["r", one, this.#check(one, await tx.get(one)) || null];

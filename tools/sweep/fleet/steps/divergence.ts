@@ -4,7 +4,8 @@
 // from another.
 //
 // A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. The canary is the key of that write.
+// `Site` is one cluster. The canary is the key of that write. A replica is *wrong* if it has the misapplied value, and
+// *right* otherwise.
 
 import { poll } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";
@@ -28,9 +29,10 @@ const ignore = (): void => {};
 export const diverge: Step = {
   fits: (site, fleet) =>
     site.members.length + fleet.pool.free.length >= MIN_VOTERS &&
+    // A held cluster stays at cluster version 2.
     site.store.sites.every(({ isHeld }) => !isHeld) &&
     folderIn(fleet, site) !== undefined,
-  // The step takes machines at any time.
+  // The step may need a free machine at any time, so no other step may run meanwhile.
   claims: wholeFleet,
   async run(site, context) {
     const { fleet, random } = context;
@@ -61,6 +63,8 @@ function folderIn(fleet: Fleet, { members, store }: Site): string | undefined {
 async function misapply(site: Site, context: StepContext, canary: Canary, wrong: readonly Service[]): Promise<void> {
   const { fleet, random } = context;
   const { store } = site;
+  // The circumstances: `source` is the wrong replica that may lead, `away` a right one that misses the write, and
+  // `target` the cluster to which the key's shard moves. With `returnsFirst`, `away` is back before that move.
   const source = pick(random, wrong);
   const others = site.members.filter((member) => !wrong.includes(member));
   const away = chance(random, 0.45) ? pick(random, others) : undefined;
@@ -117,6 +121,7 @@ async function addDespiteConflict(site: Site, context: StepContext, canary: Cana
   await add.run(site, context).finally(() => added.abort());
 }
 
+/** Returns whether all scheduled faults have ended, and the nodes have had time to reconnect. */
 const isQuiet = ({ calmAtMs, clock, reconnectMs }: Fleet): boolean =>
   calmAtMs === 0 || calmAtMs + reconnectMs < clock.now();
 
@@ -190,6 +195,7 @@ async function settle(fleet: Fleet, site: Site, canary: Canary): Promise<boolean
   }
 }
 
+/** Returns whether every voter is rebuilding or sees a conflict, and at least one is rebuilding or is a copy. */
 function needsOperator(fleet: Fleet, { voters }: Site): boolean {
   const replicas = voters.map((voter) => fleet.pool.machineOf(voter).node?.groupOf("kv").integrity.status());
   const isStuck = replicas.every((each) => each?.isRebuilding || each?.comparison?.verdict === "conflict");

@@ -1,7 +1,9 @@
 // The step in which repairs, moves and abandons run on disks of the size that docs/operate/sizing.md asks for.
 //
 // A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. The reserve is disk space that a node sets aside.
+// `Site` is one cluster. The reserve is disk space that a node sets aside. An abandon gives a lost shard group's shards
+// to other groups. "The values" are the test data that this step writes, and "the programs" are the run's other
+// clients.
 
 import type { Clerk } from "../../../../kvraft/internal.js";
 import { Internal } from "../../../../runtime/index.js";
@@ -62,7 +64,8 @@ export function onSizedDisks(steps: readonly Step[]): Step {
 }
 
 /**
- * The target must stay writable while the move lacks room, and the move must finish once the operator has made room.
+ * Moves a shard to a cluster whose disks are too small for it. That cluster must stay writable while the move lacks
+ * room, and the move must finish once the operator has made room.
  */
 async function moveToSmallDisks(site: Site, { fleet }: StepContext, disks: SizedDisks, shard: number): Promise<void> {
   const { store, name } = site;
@@ -148,9 +151,9 @@ class SizedDisks {
   }
 
   /**
-   * Returns the room for two of the peers' largest snapshot, if that exceeds `bytes`, and otherwise 0. A peer that has
-   * freed earlier data has a larger disk in effect, and may keep a long history in its snapshot. A replacement must
-   * hold that (docs/operate/members.md).
+   * Returns twice the size of the peers' largest snapshot, if that exceeds `bytes`, and otherwise 0. A peer that has
+   * freed earlier data has a larger disk in effect, and may keep a long history in its snapshot. The disk of a replaced
+   * node must hold that snapshot (docs/operate/members.md).
    */
   #roomForLargerPeers({ site }: Service, bytes: number): number {
     const statuses = site.members.map((peer) => this.#fleet.pool.machineOf(peer).node?.status());
@@ -158,6 +161,10 @@ class SizedDisks {
     return neededBytes > bytes ? neededBytes : 0;
   }
 
+  /**
+   * Keeps a disk limited until `lift`. The limit grows by the files that await the operator (`keptBytes`), and by the
+   * room that a damaged node needs for its peers' snapshots (`peerBytes`).
+   */
   async #keepLimit(member: Service, bytes: number): Promise<void> {
     const machine = this.#fleet.pool.machineOf(member);
     const { faults } = machine.disk;
