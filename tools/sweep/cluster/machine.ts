@@ -45,7 +45,7 @@ const DIRECTORY = "/data";
 /** The error codes with which storage refuses to open when files are missing. */
 const LOSS_CODES = ["DATA_LOST", "CORRUPT_LOG", "WRONG_DIRECTORY"];
 /** Matches the message with which a node reports that no files are missing any more. */
-const CURED = /start this node without it/;
+const CURED = /start this node without this setting/;
 
 export interface MachineContext extends MembersContext {
   readonly runtime: SimRuntime;
