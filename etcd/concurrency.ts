@@ -3,7 +3,8 @@
 // A contender puts the key `NAME/LEASE`, with the lease id in hex. The key with the lowest creation revision under
 // `NAME/` holds the lock, and every other contender waits until its predecessor is deleted. The locks of the Clerk
 // (kvraft's own client) are queues under `locks/` in the same order, so Clerks and etcd's clients exclude each other.
-// Unlike the Clerk (`isInQueue`), etcd counts every key under the prefix, including nested locks.
+// Unlike the Clerk, etcd counts every key under the prefix as a contender, including those of nested locks.
+// `untilConfirmed` waits until the node knows that its copy of the users is current (confirmation.ts).
 
 import { onAbort } from "../runtime/index.js";
 import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
@@ -108,6 +109,7 @@ function isSameWrite(kv: M.KeyValue, other: M.KeyValue | undefined): boolean {
   return other !== undefined && kv.modRevision === other.modRevision && bytesOf(kv).equals(bytesOf(other));
 }
 
+/** Serves an Observe stream, which sends each new leader of the election that its first request names. */
 function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): Inbound<M.LeaderRequest> {
   const stop = new AbortController();
   let hasBegun = false;
@@ -178,6 +180,7 @@ class Queues {
         mayRemove ||= predecessor !== undefined;
         if (call.signal.aborted) throw cancelledError();
         if (predecessor === undefined) return { key, lease, created, joined, acquired };
+        // Wait until the predecessor's key or the contender's own is deleted, and then look again.
         const deletes = [predecessor.key, key].map((each) => ({ key: each, filters: [FilterType.noPut] }));
         await this.#nextEvents(deletes, acquired.revision as number, call, call.signal);
       }
@@ -225,8 +228,8 @@ class Queues {
   }
 
   /**
-   * Yields the leader of an election, and then each new value or leader. It skips those that are gone before it gets to
-   * them.
+   * Yields the leader of an election, and then each new value or leader. It skips leaders that are gone again before it
+   * has read them.
    */
   async *leaders(name: ByteString, call: Call, signal: AbortSignal): AsyncGenerator<M.LeaderResponse> {
     const queue = queueOf(name);
@@ -268,7 +271,8 @@ class Queues {
       return await new Promise((resolve, reject) => {
         const send = ({ canceled, cancelReason, compactRevision = 0, events = [] }: M.WatchResponse): boolean => {
           if (events.length > 0) resolve(events);
-          // The caller reads again, which would time out during a long rebuild.
+          // The watch was compacted, so the caller will read again. Wait until the state is readable, because that read
+          // would time out while a diverged replica is being rebuilt.
           else if (compactRevision > 0) this.#replica.server.whenReadable(() => resolve([]));
           else if (canceled === true) reject(failure(cancelReason || "lost watcher waiting for delete"));
           return events.length === 0;

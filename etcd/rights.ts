@@ -67,7 +67,10 @@ export interface Login {
   readonly names?: readonly string[];
 }
 
-/** The parts of a node that all callers' rights share. There is no confirmation in a cluster without users. */
+/**
+ * The parts of a node that all callers' rights share. `confirmation` tells whether the node's copy of the users is
+ * known to be current. A cluster without users has none.
+ */
 export interface RightsHost {
   readonly replica: Replica;
   readonly host: AuthHost;
@@ -122,6 +125,10 @@ export class CallerRights implements Rights {
     if (this.#login.user !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
   }
 
+  /**
+   * Checks that the caller has `right` on every key of a lease, and that the lease's owner may write the keys that are
+   * about to be attached to it (`attaching`).
+   */
   checkLease(right: Right, id: Int64, call: Call, attaching: readonly ByteString[] = []): Promise<void> | undefined {
     if (id === 0 || this.#host.users === null) return undefined;
     this.#checkSecret();
@@ -212,6 +219,7 @@ export class CallerRights implements Rights {
     return now !== undefined && this.#hasSecretOf(now) ? now : undefined;
   }
 
+  /** Whether the secret with which the caller has logged in is still valid in the user's present record. */
   #hasSecretOf(now: AuthUser): boolean {
     const own = this.#login.verifier ?? this.#login.user?.verifier ?? null;
     if (own === null || own === now.verifier) return own === now.verifier;

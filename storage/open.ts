@@ -49,7 +49,8 @@ export interface StorageOptions extends Partial<StorageLimits> {
   /** @internal Keeps old entries and large snapshots out of memory. */
   paging?: PagingOptions | undefined;
   /**
-   * @internal Stores what must be durable before a snapshot is. @throws DiskFullError, after which it is called again.
+   * @internal Called before each snapshot is saved, to store whatever must become durable first. @throws DiskFullError,
+   * after which it is called again.
    */
   lineageBarrier?: () => Promise<void>;
 }
@@ -162,6 +163,7 @@ async function recover(
   }
   // All checks have passed. Only from here on does recovery modify an existing log.
   const removed = await removeObsolete(directory, found);
+  // Leftovers are segments before a break in the log that the snapshot covers. They are renamed, not deleted.
   const setAside = found.leftovers.map(segmentName);
   if (setAside.length > 0) await directory.moveAside(setAside, KEPT_PREFIX.leftover);
   const last = segments.at(-1) as Found<ScannedSegment>;
@@ -173,6 +175,7 @@ async function recover(
   // write.
   if (last.number > witness.newest || salt !== (witness.salt ?? salt)) await witness.note(last.number, salt);
   const wal = new Wal(directory, tools, log, file);
+  // A sealed log has no write that is not followed by a proof that it was durable (log/replay.ts).
   wal.isSealed = unsealedFrom(last.content as ScannedSegment) === null;
   // The log ends in the middle of a snapshot's installation. Record whether that snapshot reached the disk.
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
@@ -208,8 +211,8 @@ function pagingOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
 function foreignSegmentIn({ segments }: Survey, witness: LogWitness): CorruptLogError | null {
   const segment = segments.find(({ number }) => number === witness.newest)?.content;
   if (!segment || segment.salt === (witness.salt ?? segment.salt)) return null;
-  // A rotation that is repeated on a full disk creates its segment again, and may be interrupted before it has noted
-  // the new salt.
+  // A segment with only its first record is exempt. A rotation that is repeated on a full disk creates its segment
+  // again, and may be interrupted before the witness has the new salt.
   if (segment.frames.length === 1 && segment.tail === null) return null;
   return new CorruptLogError(segment.file, 0, "its header is that of another log");
 }

@@ -1,13 +1,13 @@
 // Converts a store's keys and undo log to etcd's form: every version of a key, in the order of the revisions.
 //
-// The undo log is walked backwards from the current keys. What it leaves is the state at the compaction mark, the
-// oldest revision in the file. etcd lets a watch start at the mark itself, so the mark is a revision whose changes are
-// all known, and its deletes are kept too.
+// The undo log is walked backwards from the current keys. Undoing its changes gives the state at the compaction mark,
+// the oldest revision in the file. etcd lets a watch start at the mark itself, so the mark is a revision whose changes
+// are all known, and its deletes are kept too.
 //
-// The file's history begins after any revision that etcd cannot represent, such as a Clerk's transaction that writes a
-// key twice. The file stores each append as a whole value, so its history is also cut if appends would add more than 64
-// MiB. If the history lacks even the last revision, etcd continues one revision later. A watch from the last revision
-// then ends as compacted, instead of missing that revision's deletes.
+// The file's history begins after any revision that etcd cannot represent, such as a transaction of kvraft's own client
+// (the Clerk) that writes a key twice. The file stores each append as a whole value, so its history is also cut if
+// appends would add more than 64 MiB. If the history lacks even the last revision, etcd continues one revision later. A
+// watch from the last revision then ends as compacted, instead of missing that revision's deletes.
 //
 // A store that was restored with `--keep-revisions` is written with etcd's original compacted revision, unless it has
 // compacted or lost history since.
@@ -35,7 +35,7 @@ export interface Revisions {
 
 /** The changes that have been undone. It refers to their items by number, so that none is copied to the heap. */
 class Undone {
-  /** The number of each changed key's state at the mark. */
+  /** For each changed key, the number (see `keep`) of its item at the mark. */
   readonly atMark = new PackedMap();
   /** Two numbers for each version, newest first: the index of its change, and the number of its item. */
   readonly versions = new NumberList();
@@ -95,6 +95,8 @@ export class FrozenKeys {
   *revisions(): Generator<void, Revisions> {
     const undone = new Undone();
     const mark = yield* this.#undo(undone);
+    // `state` collects the items as they were at the mark, and `revisions` the revision of each, by which they are
+    // sorted.
     const state = new ItemRefs();
     const revisions = new NumberList();
     const add = (item: Item): void => {

@@ -11,7 +11,7 @@ import type { Protocol } from "./protocols.js";
 import type { Message } from "./schema.js";
 import { countElements, SLICE_WORK, type Slices } from "./slices.js";
 
-/** A stream that has queued this many bytes is behind. */
+/** A stream that has queued this many bytes is behind: `send` returns false, and `onDrain` follows later. */
 const HIGH_WATER_BYTES = 256 << 10;
 /**
  * An estimate of the memory that a queued buffer, or an element of a message that awaits encoding, takes besides its
@@ -52,10 +52,12 @@ export class Outbox {
   #pooled = 0;
   /** Whether a write is in flight or `#pump` is scheduled. */
   #isBusy = false;
+  /** Whether the response's headers have been sent. */
   #hasBegun = false;
   /** Whether a large message has been partly written. */
   #isInsideMessage = false;
   #isBehind = false;
+  /** "ending" means that the response ends once the queued messages have been written. */
   #state: "open" | "ending" | "ended" = "open";
   #error: EtcdError | undefined;
 
@@ -67,7 +69,10 @@ export class Outbox {
     this.#owner = owner;
   }
 
-  /** Queues a message, and returns false if the client is behind. A large one is charged with `maxBytes` at most. */
+  /**
+   * Queues a message, and returns false if the client is behind. A large message is not encoded yet, so its memory is
+   * estimated, at `maxBytes` at most.
+   */
   send(message: object, maxBytes: number): boolean {
     const encoded = this.#protocol.encode(this.#method, message);
     const wasEmpty = this.bytes === 0;

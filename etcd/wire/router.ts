@@ -162,7 +162,10 @@ export class Router {
     return `unknown host name ${JSON.stringify(name.slice(0, 100))}; use this node's IP address or its advertised URL`;
   }
 
-  /** `?serializable=true` is etcd's liveness probe. It must pass without a majority, which no restart brings back. */
+  /**
+   * `?serializable=true` is etcd's liveness probe. It must pass without a majority, because a failed probe restarts the
+   * node, and that would not bring the majority back.
+   */
   async #replyHealth(link: Link, query: URLSearchParams): Promise<void> {
     const isHealthy =
       query.get("serializable") === "true"
@@ -228,14 +231,15 @@ export class Router {
 
   /**
    * Delays a stream's admission until the node has a leader. etcd's clients end a watch for good at "no leader", and
-   * the watches of a closing leader reconnect just while it transfers its leadership.
+   * when a leader shuts down, its watches reconnect just while the cluster has none.
    */
   #afterElection(identify: () => Rights | PendingRights): PendingRights {
     const { hasLeader, leaderWaitMs: timeoutMs = 0 } = this.#leadership;
     return async (signal) => {
       const isElected = await poll(this.#host.clock, { intervalMs: LEADER_POLL_MS, timeoutMs, signal }, hasLeader);
       if (!isElected) throw etcdError("noLeader");
-      // The verdict from before the wait may be stale: the token may have ended, or the store may have been sharded.
+      // Identify the caller again, because during the wait its token may have become invalid, or the store may have
+      // been sharded.
       const rights = identify();
       return typeof rights === "function" ? rights(signal) : rights;
     };
@@ -256,6 +260,7 @@ export class Router {
     const host = this.#host;
     const { headers } = link;
     const isLogin = method.isPublic;
+    // `holder` is the name under which the call counts against the shared limits.
     const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
     if (!isLogin && !connection.hasAuthenticated) this.#connections.authenticate(connection, holder);
     if (

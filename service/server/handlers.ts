@@ -119,6 +119,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     // Only the oldest request of a pipeline is retried.
     if ((write.oldestSeq ?? firstSeq) !== firstSeq) return proceed(write);
     const count = slots.length;
+    // A gap is a null slot, which stands for a command that its caller has cancelled.
     let gaps = 0;
     for (const slot of slots) if (slot === null) gaps++;
     const known = this.#inFlight.get(session);
@@ -150,13 +151,17 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       }
     }) ?? proceed(write);
 
-  /** The leader or the caller's permissions may change while the host holds a write. */
+  /**
+   * Lets the host delay a write. Access is checked again afterwards, because the leader or the caller's permissions may
+   * have changed.
+   */
   readonly #admit: Step<Write<C>> = (write, proceed) => {
     const held = this.host.admit?.(write.calls);
     if (!held) return proceed(write);
     return held.then(() => this.#checkAccess(write, () => this.#admit(write, proceed)), this.#onError);
   };
 
+  /** Notes which user the session belongs to, and lets the host amend the commands before they enter the log. */
   readonly #annotate: Step<Write<C>> = (write, proceed) => {
     this.#registrar.shares.note(write.session, write.token, write.caller?.name ?? "");
     const calls = this.host.annotate?.(write.calls, write.caller) ?? write.calls;
@@ -186,7 +191,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       write.oldestSeq === undefined
         ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots])
         : this.#sequencer.add(write);
-    // A new leader may have screened the request before it had applied the entry that makes the service refuse it.
+    // Run `#screen` again. A new leader may have let the request pass before it had applied the entry that makes the
+    // service refuse such calls.
     return proposed.then((reply) => this.#screen(slots) ?? this.#registrar.withReleaseRequest(reply));
   }
 

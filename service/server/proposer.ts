@@ -48,6 +48,7 @@ export class Proposer<C, R> {
   #settingsTerm = 0;
   #settingsVersion = 0;
   #settingsAtMs = 0;
+  /** The last term in which this leader has made sure that the entries of earlier leaders are applied. */
   #caughtUpTerm = 0;
   #catchingUp: Promise<unknown> | undefined;
   /** The latest time seen in the log, and the local time at which it was seen. */
@@ -78,8 +79,8 @@ export class Proposer<C, R> {
   }
 
   /**
-   * Like `propose`, for the commands of clients, which also wait while the log is at its bound. Other entries overtake
-   * them.
+   * Like `propose`, for the commands of clients, which also wait at the `gate` while the log has reached its size bound
+   * (compaction.ts). Other entries overtake them.
    */
   proposeCommands<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> {
     const gate = this.#rsm[Internal.gate];
@@ -97,6 +98,7 @@ export class Proposer<C, R> {
     this.#refreshSettings(true);
     const before = rsm.pending.entries;
     const applied = rsm.submit(entry);
+    // `submit` has appended the entry only if one more entry is pending now.
     if (rsm.pending.entries > before)
       return applied.then(onResults, (error: unknown) => replyToError(this.#log, error));
     applied.catch(() => {});
@@ -150,7 +152,8 @@ export class Proposer<C, R> {
     const textOf = (limits: StateLimits): string => JSON.stringify(writtenLimits(limits));
     for (let isWoken = false; ;) {
       if (this.#log.getState().term !== this.#caughtUpTerm) await this.#catchUp();
-      // A caller of `drained` must submit an entry, because that wakes the next one.
+      // A caller of `drained` must submit an entry, because that wakes the next caller. So after such a wait
+      // (`isWoken`), submit even if the limits are already in force.
       if (!isWoken && textOf(this.limits) === textOf(this.#options.state.limits)) return;
       try {
         await this.#submitSettings();

@@ -82,13 +82,14 @@ export class QueryHandler<Q, A> {
 
   /**
    * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases
-   * to expire. Null means that they must go through `handle`.
+   * to expire. It returns null, or resolves to null, if the queries must go through `handle` instead.
    */
   handleEarly(read: Read<Q>): Promise<Reply | null> | null {
     const leader = this.#leader;
     const answer = (): Reply | null => {
       if (!leader.isReady() || leader.authorize(read) !== null) return null;
       const results = read.calls.map((query) => leader.host.answerEarly?.(query));
+      // `open` has the positions of the queries that get no result here.
       const open = results.flatMap((result, i) => (result === undefined ? i : []));
       // The client resends each unanswered query as a long poll, where it holds up no other.
       if (read.isLongPoll && open.length > 0) return null;
@@ -119,6 +120,7 @@ export class QueryHandler<Q, A> {
     const leader = this.#leader;
     const before = workDone();
     const retry = (): Reply | Promise<Reply> => leader.authorize(read) ?? this.handle(read);
+    // If the host must first prepare for these queries, it returns a promise, and the request is then handled anew.
     const prepared = leader.host.prepare?.(read.calls)?.then(() => leader.whenReadable(retry));
     this.#slices.charge(REPLY_WORK + read.calls.length + workDone() - before);
     return prepared ?? (read.isLongPoll ? this.#answerLongPoll(read) : this.#answerAll(read));
@@ -145,8 +147,8 @@ export class QueryHandler<Q, A> {
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     return result.then((late): Reply | Promise<Reply> => {
       if (late === ASK_AGAIN) return [Status.retry, this.#leader.id];
-      // A recall only cancels the client's watches, because this replica has diverged. It shows no data, so it need not
-      // wait.
+      // A recall is a result that cancels the client's watches, because this replica has diverged. It shows no data, so
+      // it need not wait until the state is readable.
       if (this.#leader.host.isRecall?.(late) === true) return this.#replyAfterWriters(late);
       // The caller may lose its permissions while a long poll waits.
       return this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late));

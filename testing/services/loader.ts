@@ -52,6 +52,7 @@ interface Instance {
   readonly requested: Map<string, Instance>;
   /** Evaluates its own code. */
   run(): Promise<unknown> | undefined;
+  /** "linked" means that none of its code has run yet. An object holds the error that its evaluation has thrown. */
   state: "linked" | "evaluating" | "evaluated" | { readonly error: unknown };
   /** Set while it, or a module that it imports, waits at a top-level `await`. */
   waiting?: Promise<unknown> | undefined;
