@@ -61,7 +61,9 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       members: {
         endOf: listed ? endOf : (member) => fromMembersVersion(node.clusterView, endOf(member)),
         incarnation: identity.memberIncarnation,
-        // A node that replaces its lost data learns only from its peers whether it will be added again.
+        // Whether the node must wait until a member list names its incarnation, the id of its data directory. This can
+        // be a function, because a node that replaces its lost data learns only from its peers whether it will be added
+        // again.
         isJoining: needsListing(identity.state) || (() => needsListing(identity.state) || isFenced()),
       },
       admission,
@@ -89,6 +91,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   started.raft[Internal.preferredLeaders] = config.preferredLeaders ?? [];
   if (options.awaitsShards === true) started.kv?.awaitShards();
   const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
+  // A `maxRaftState` of -1 turns snapshots off. If none was given, a small store also takes early snapshots.
   const isByDefault = (given ?? options.maxRaftState) === undefined;
   return node.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);
 }
@@ -103,7 +106,8 @@ function fromMembersVersion(view: ClusterView, end: ClientEnd): ClientEnd {
 }
 
 /**
- * A program gets an event of an unlisted group only if it fails, and no listed group has failed with the same error.
+ * Returns the listener of the hidden system group. A program gets only the event of that group's failure, and only if
+ * no listed group has failed with the same error.
  */
 function unlistedListener({ events, listed }: GroupParts): GroupListener {
   return {

@@ -22,7 +22,7 @@ export interface FirstState {
   /** The last index in the snapshot, or 0 if there is none, and its term. */
   readonly index: number;
   readonly term: number;
-  /** Returns the snapshot's bytes. It is called once for each node. */
+  /** Returns the snapshot's bytes. It is called once for each node of the new cluster. */
   readonly snapshot: () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
   /** The entries behind the snapshot. Their terms never fall. */
   readonly entries: readonly BackupEntry[];
@@ -84,6 +84,7 @@ function compacted(
   sessions: { snapshot(): Iterable<Uint8Array> },
   state: () => Iterable<Uint8Array>,
 ): FirstState {
+  // A snapshot has a header, the client sessions, and the state machine's chunks. This header lists no sessions.
   const { header } = unlessMalformed(name, () => splitSessions(sessions.snapshot()));
   function* chunks(): Generator<Uint8Array> {
     yield header;
@@ -101,6 +102,7 @@ const endOf = ({ name, index, entries }: BackupGroup): Parameters<typeof compact
   lastIndex: index + entries.length,
 });
 
+/** Returns one chunk's frame, without the magic and the end mark that `joinChunks` puts around a snapshot. */
 const frameOf = (chunk: Uint8Array): Uint8Array[] => joinChunks([chunk]).slice(1, -1);
 
 /** Like `joinChunks`, but holds only one chunk at a time. */
@@ -170,7 +172,7 @@ export function jobsOf(store: Entries): Job[] {
 export const progressKeysOf = (jobs: readonly Job[]): Set<string> =>
   new Set(jobs.map(({ name }) => JOBS + name + PROGRESS_KEY));
 
-/** Keeps the users of the system group, and forgets the members that it wants, which are those of the old cluster. */
+/** Keeps the users of the system group, and drops its desired members, which are those of the old cluster. */
 export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {
   const system = new SystemState();
   const sessions = await replay(group, new Sessions(system));

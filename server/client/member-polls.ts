@@ -1,5 +1,5 @@
-// Keeps a remote client's list of the cluster's members up to date, for discovery.ts. A node answers such a long poll
-// when its list differs from the client's.
+// Keeps a remote client's list of the cluster's members up to date, for discovery.ts. The client sends a long poll over
+// a link, which holds its connections to one address. The node answers when its list differs from the client's.
 
 import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
@@ -25,10 +25,10 @@ export class MemberPolls {
   readonly #onReply: (link: Link, reply: Membership | null) => void;
   /** The links with a poll in flight, and those that wait for a timer before the next one. */
   readonly #busy = new Map<Link, TimerHandle | undefined>();
-  /** The boot ids of the nodes whose release has no long poll for the members. */
+  /** The boot ids (the random ids of their processes) of the nodes whose release has no long poll for the members. */
   readonly #withoutPoll = new Set<string>();
   #links: readonly Link[] = [];
-  /** The link that was polled last outside a change. */
+  /** The link that was polled last while the members were not changing. */
   #polled: Link | undefined;
   #changingUntilMs = -Infinity;
   /**

@@ -44,10 +44,12 @@ export function memoryOf(
   return { heapBytes, memoryBytes: maxMemoryBytes ?? memoryBytes };
 }
 
+/** Returns one group's share of V8's heap. The heap's fractions above apply to this share. */
 function shareOf({ groups }: Config, { heapBytes = Infinity }: Heap): number {
   return Math.max(heapBytes - RESERVED_BYTES, heapBytes / 4) / Math.max(1, groups.length);
 }
 
+/** Returns one group's share of the memory that the node may use. */
 function memoryShareOf({ groups, maxMemoryBytes }: Config, { memoryBytes = Infinity }: Heap): number {
   const bytes = maxMemoryBytes ?? memoryBytes;
   return Math.max(bytes - RESERVED_MEMORY_BYTES, bytes / 2) / Math.max(1, groups.length);
@@ -65,7 +67,8 @@ function stateByMemory(config: Config, heap: Heap, heapLimit: number): number {
 
 /**
  * Returns `maxMemoryBytes` for a node that gets one of `parts` equal parts of the machine's memory, or undefined if
- * that is not known. It is never too little for the state that the node's heap can hold.
+ * that is not known. The part is raised, as far as the memory goes, until it covers the state that the node's heap can
+ * hold.
  */
 export function partOfMemory({ heapBytes = 0, memoryBytes }: Heap, parts: number): number | undefined {
   const forHeap = (heapBytes * STATE_FRACTION) / MEMORY_FRACTION + RESERVED_MEMORY_BYTES;
@@ -105,6 +108,7 @@ export function withRoomForUncounted(
   limits: StateLimits,
   { bytes, uncountedBytes = 0 }: Pick<KVServerStatus, "bytes" | "uncountedBytes">,
 ): StateLimits {
+  // Only the default limits bound the heap.
   const isDefault = limits.heapBytes !== undefined;
   if (!isDefault || bytes < MIN_FULLNESS * limits.stateBytes) return limits;
   const counted = Math.round(bytes / (bytes + uncountedBytes) / LIMIT_STEP) * LIMIT_STEP;
@@ -112,8 +116,8 @@ export function withRoomForUncounted(
 }
 
 /**
- * Returns the memory that a group's keys share with a history beyond its limit. A high `maxStateBytes` does not raise
- * it.
+ * Returns the memory budget of a group whose history may outgrow `historyBytes`. That excess shares the budget with the
+ * keys. A high `maxStateBytes` does not raise the budget.
  */
 export function historyBudgetOf(config: Config, heap: Heap): Pick<Retention, "bytes" | "heapBytes" | "historyBytes"> {
   const {
@@ -132,7 +136,7 @@ export interface MemoryCapacity {
   readonly historyBytes: number;
 }
 
-/** A `maxStateBytes` counts only as far as the memory and the heap go. */
+/** Returns the node's capacity. A configured `maxStateBytes` counts only as far as the memory and the heap go. */
 export function memoryCapacityOf(config: Config, heap: Heap): MemoryCapacity {
   const { stateBytes, heapBytes = stateBytes, historyBytes = 0 } = stateLimitsOf(config, heap);
   const count = Math.max(1, config.groups.length);
@@ -143,7 +147,9 @@ export function memoryCapacityOf(config: Config, heap: Heap): MemoryCapacity {
   };
 }
 
-/** Returns what the node's own memory holds of one group: the default limits, or more if `maxStateBytes` says so. */
+/**
+ * Returns how much of one group the node's own memory can hold: the default limits, or more if `maxStateBytes` says so.
+ */
 export function groupCapacityOf(config: Config, heap: Heap): MemoryCapacity {
   const given = memoryCapacityOf(config, heap);
   const byDefault = memoryCapacityOf({ ...config, maxStateBytes: undefined }, heap);

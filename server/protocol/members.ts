@@ -66,7 +66,7 @@ export interface MembershipSource {
   onMembership?(listener: () => void): () => void;
 }
 
-/** Sees the polls of each client, which it knows by the remote address of the connection. */
+/** Tracks which list of members each client has. A client is identified by the remote address of its connection. */
 export interface PollObserver {
   /**
    * `proven` is the current list if the poll shows that the client has it. Returns the list that the client is known to
@@ -116,7 +116,8 @@ export function makeMembersService(source: MembershipSource, node?: PolledNode):
     const digest = digestOf(current);
     const holdMs = holdMsFor(clients?.() ?? 0, isUntimed === true);
     const acknowledged = observer?.onPoll(address, sent === digest ? current.members : undefined, holdMs - POLL_MS);
-    // A client of 0.2.0 sends no digest. It has this node's last reply, or else has just asked for the list.
+    // A client of release 0.2.0 sends no digest. Assume that it has this node's last reply, or else has just asked for
+    // the list.
     const known = sent ?? digestOf({ ...current, members: acknowledged ?? current.members });
     const reply = (): Membership => {
       const list = List();

@@ -22,7 +22,9 @@ export interface UserKeeperOptions {
   readonly connectTo: (group: ShardGroup) => KvClient;
   /** Returns the users of the map's cluster, with a linearizable read. */
   readonly users: () => Promise<UserTable>;
-  /** Returns the sealed signing keys of the nodes' earlier secrets, on which the secrets of older users rest. */
+  /**
+   * Returns the encrypted signing keys of the nodes' earlier secrets. Older users recognize the nodes by those keys.
+   */
   readonly retiredKeys: () => readonly Uint8Array[];
   /** Returns the indexes of this node's log of the users, which show whether a change is in flight. */
   readonly usersLog: () => LogPositions | undefined;
@@ -37,9 +39,10 @@ interface LogPositions {
 
 const isWriting = (log: LogPositions | undefined): boolean => log !== undefined && log.lastIndex > log.appliedIndex;
 
+/** A shard group whose users this task compares. */
 interface Followed {
   readonly client: KvClient;
-  /** The users of both clusters at the last comparison, as text, and since when they have been so. */
+  /** The users of both clusters at the last comparison, as text, and since when that text has been the same. */
   lastSeen?: { readonly text: string; readonly sinceMs: number };
 }
 
