@@ -117,9 +117,12 @@ class Run {
   readonly #plan: Plan;
   readonly #options: RunOptions;
   readonly #coverage: Coverage;
+  /** Compares the run's costs, such as messages and latency, with the plan's limits. */
   readonly #budget: Budget;
   #sim: SimulatedCluster | null = null;
+  /** The ordinary clients, whose history is checked for linearizability. */
   #load: Load | null = null;
+  /** The further clients that use locks, watches and transactions, if the plan has any. */
   #coordination: Coordination | null = null;
   #upgrades: Upgrades | null = null;
   #violation: Violation | null = null;
@@ -181,6 +184,7 @@ class Run {
     // The remaining operations only prove liveness, so the pauses between them are skipped.
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
+    // Whole nodes must all be admitted first. Then the majority `core` is healed, and the others stay faulty.
     await sim.gather();
     sim.settle(sim.core);
     if (plan.hidesLeader === true) hideLeader(sim);
@@ -189,6 +193,7 @@ class Run {
       () => load.oldestCallAtMs,
     );
     await working;
+    // These are the operations that a user has started by hand.
     for (const done of load.byHand) await done;
     hub.emit("phase", { phase: "reading" });
     await load.readAll();
@@ -201,6 +206,7 @@ class Run {
     if (plan.clocks !== undefined) await checkNodeClocks(sim, plan.clocks);
   }
 
+  /** Waits for the end of the chaos phase. With `lagMs`, the majority must then have applied all older commits. */
   async #chaos(sim: SimulatedCluster): Promise<void> {
     const { clock, plan } = sim;
     const { chaosMs, core, limits } = plan;
@@ -216,6 +222,7 @@ class Run {
     }
   }
 
+  /** The leak check: waits until the healed servers hold no resource that they no longer need, or fails the run. */
   async #checkLeftOver(sim: SimulatedCluster): Promise<void> {
     const { clock, cluster, plan } = sim;
     const machines = sim.core.servers.map((server) => cluster.machine(server));
@@ -224,10 +231,11 @@ class Run {
     // stream. The leader drops such a stream only after a timeout.
     let streamsEndAt = hasWatches() ? clock.now() + STREAM_TIMEOUT_MS : undefined;
     while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(LOOK_MS);
-    // The copies that a client has resent may still be queued on a thin link, and each of them is logged.
+    // Requests that a client has resent may still be queued on a slow link, and each of them will add to the log.
     const copiesMs = plan.hidesLeader === true ? forwardingMs(plan) : 0;
     for (let covered = -1, until = 0; ;) {
-      // Slow snapshots may follow one another, and each leaves its predecessor to be removed.
+      // `covered` grows with each snapshot. The deadline then starts anew, because the previous snapshot has yet to be
+      // removed.
       const before = covered;
       covered = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
       if (covered > before) until = clock.now() + LEFT_OVER_MS + cleanUpMs(plan) + copiesMs;
@@ -240,6 +248,7 @@ class Run {
     }
   }
 
+  /** Reports what the run still waits for when its time after healing is up. `late` begins the message. */
   #tooLate(sim: SimulatedCluster, load: Load, late: string): void {
     const [waiting] = load.open.values();
     const missing = this.#coordination?.missing ?? null;

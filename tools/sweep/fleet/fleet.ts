@@ -18,15 +18,17 @@ import { Pool } from "./pool.js";
 const LIVENESS_MS = 45_000;
 /** On slow disks it may take this many syncs more. The longest waits are for commands that move several shards. */
 const LIVENESS_SYNCS = 150;
+/** On slow disks, `AFTERMATH_MS` is extended by this many syncs. */
 const AFTERMATH_SYNCS = 20;
 /**
- * A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is
- * stale.
+ * A command may fail for this long after a fault has ended or a node has stopped. That leaves time for an election, a
+ * reconnection, and the refresh of a stale status.
  */
 const AFTERMATH_MS = 8000;
 const RECONNECT_MS = 3000;
 /** The time of day at which a run begins. It makes revisions as large as in a real restore. */
 const EPOCH_MS = Date.UTC(2030, 0, 1);
+/** The polling interval of `until`. */
 const LOOK_MS = 50;
 const RETRY_MS = 300;
 
@@ -62,7 +64,7 @@ export class Fleet {
   violation: Violation | null = null;
   /** Resolves at the first violation, which ends the run. */
   readonly broken: Promise<void>;
-  /** The number of notes so far. */
+  /** The number of calls of `note`, each of which is one line of the run's log. */
   events = 0;
   /** The time at which the last fault that has been scheduled ends. */
   calmAtMs = 0;
@@ -207,8 +209,8 @@ export class Fleet {
 
   /**
    * Runs a command as the command line does, with a client of its own, and repeats it if a fault makes it fail. `act`
-   * may report its progress, which explains a command that never ends. If it uses `signal`, it is also interrupted at
-   * any step.
+   * may report its progress, which explains a command that never ends. If `act` uses `signal`, the run may also
+   * interrupt it midway.
    */
   async command<T>(
     site: Site,

@@ -1,5 +1,6 @@
 // Generates a fleet's plan from a seed: the JSON description of a simulated run with several clusters, an operator's
-// procedures ("steps") and the faults during each. A held cluster is pinned to cluster version 2.
+// procedures ("steps") and the faults during each. A held cluster is pinned to cluster version 2. A store has one
+// cluster, its `home`, and further `groups` if it is sharded. Its programs are simulated applications.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";
@@ -12,6 +13,7 @@ import type { ProgramPlan, StepPlan, StorePlan } from "./plan.js";
 const CLOCK_WINDOW_MS = 8000;
 /** A step's faults begin within this time, which is about as long as a member change takes. */
 const FAULT_WINDOW_MS = 1000;
+/** `generateFaults` leaves this much time free at both ends of its window. A step's faults are shifted back by it. */
 const FIRST_FAULT_MS = 100;
 const LARGE_LOG_BYTES = 1 << 20;
 /** The operator's commands have their default timeouts, which a resolver that stays slow would exceed. */
@@ -38,7 +40,7 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     electionTimeout: pick(random, [500, 1000, 1000]),
     maxRaftState: pick(random, [2000, 2000, LARGE_LOG_BYTES]),
     verifyInterval: pick(forkRandom(root, "verify"), [1000, 3000, 8000]),
-    // Packets are lost only during a fault, because TCP turns it into delays that are close to an election timeout.
+    // Packets are lost only during a fault, because TCP turns a loss into delays that are close to an election timeout.
     network: { ...generateNetwork(forkRandom(root, "network")), loss: 0, slow: 0 },
     disk: { ...generateDisk(forkRandom(root, "disk")), slowRate: 0 },
     stores,
@@ -47,7 +49,8 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     ...(clocks && { clocks }),
     ...(chance(lasting, 0.15) && { slowSyncMs: pick(lasting, [400, 700, 1100]) }),
   };
-  // A node that pages a tiny log takes no early snapshots.
+  // An early snapshot is one that a node takes to shorten its next replay. It needs the large log, because a node that
+  // keeps only part of a tiny log in memory takes none.
   return plan.maxRaftState === LARGE_LOG_BYTES && chance(lasting, 0.5) ? { ...plan, earlySnapshots: true } : plan;
 }
 
@@ -94,7 +97,8 @@ function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[]
       faults: chance(own, faultRate) ? generateStepFaults(own, hasEtcd) : [],
     };
   });
-  // A rotation concerns the whole fleet, so it comes in addition to the steps of the single clusters.
+  // A rotation of the nodes' secret concerns the whole fleet, so it comes in addition to the steps of the single
+  // clusters.
   const rotation = forkRandom(random, "rotation");
   if (!chance(rotation, 0.15)) return steps;
   const faults = chance(rotation, faultRate) ? generateStepFaults(rotation, hasEtcd) : [];
@@ -103,8 +107,8 @@ function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[]
 }
 
 /**
- * Picks up to three of the faults that an ordinary plan would have, and for etcd's clients those that make followers
- * stale.
+ * Picks up to three of the faults that a run of a single cluster would have. If a program uses etcd's API, which reads
+ * from followers, it adds faults that make followers stale.
  */
 function generateStepFaults(random: Random, hasEtcd: boolean): Fault[] {
   const context = {

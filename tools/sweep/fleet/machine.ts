@@ -110,7 +110,9 @@ export class FleetMachine extends Machine {
       if (secrets !== this.secrets) node.reload(this.secrets);
       this.node = node;
       const { heapsMib, fail, settings } = this.#context;
+      // An early snapshot shortens the next replay of the log. A run is too short for one unless it is hastened.
       if (settings.maxRaftState === undefined) hastenEarlySnapshots(node.groupOf("kv").kv);
+      // Fails the run if the node keeps leading under size limits that its heap, or a majority's, cannot hold.
       watchLimits(node, heapsMib, process, (message) => fail("invariant", `in ${service.site.name}, ${message}`));
       node.on("error", onError);
       node.on("removed", ({ reason }) => {
@@ -142,12 +144,17 @@ export class FleetMachine extends Machine {
     });
   }
 
+  /**
+   * Handles a node's exit with an error. An expected error leads to a restart. If the operator has removed files, the
+   * error must advise a recovery, which is then followed. Any other exit is a violation.
+   */
   #onError(service: Service, error: Error): void {
     const codes = [error, error.cause].map((each) => (each as { code?: string } | undefined)?.code);
     if (codes.includes("REMOVED")) return this.#onRemoved(service, error.message);
     this.#context.note(`${nameOf(service)} exits: ${error.message}`);
     this.crash(false);
     if (codes.includes("DISK_FAILED") || codes.includes("DISK_FULL")) return this.#startSoon();
+    // With `replaceLostData`, a node that has lost files gets its data from its peers at its next start.
     if (codes.includes("FILES_GONE") && service.settings.replaceLostData === true) return this.#startSoon();
     // Damage in data that a node has yet to apply stops it. The next start repairs that, as it does any damage.
     const [, causeCode] = codes;

@@ -2,7 +2,9 @@
 // random settings, clients and faults. The seed may then select a scenario (a variant of that plan), membership
 // changes, an upgrade or a further load.
 //
-// Faults strike for `chaosMs`. Then a majority, the `core`, is healed and must make progress.
+// Faults strike for `chaosMs`. Then a majority, the `core`, is healed and must make progress. Each other server keeps a
+// `fate`: it is dead, cut off, deaf (it can only send) or mute (it can only receive). A load is a set of clients of one
+// kind, such as those of etcd's API.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
@@ -61,6 +63,7 @@ function generateScenarios(root: Random, seed: number, scenario: ScenarioName | 
  * members change.
  */
 function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: ScenarioName | "general" | undefined): Plan {
+  // The scenario "changing" always changes the members. With these others, the seed decides.
   const isOpen = scenario === undefined || scenario === "general" || scenario === "etcd";
   const isLong = plan.chaosMs >= 4 * ordinary.chaosMs && plan.core === ordinary.core;
   const isSuited = plan === ordinary || isLong || hasCoordination(plan);
@@ -90,6 +93,7 @@ function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: Scena
   };
 }
 
+/** Turns the ordinary plan into a scenario, or adds a scale load. Returns `ordinary` itself if it does neither. */
 function generateKind(
   root: Random,
   ordinary: Plan,
@@ -100,7 +104,10 @@ function generateKind(
   return plan === ordinary && scenario === undefined ? withScaleLoad(root, plan) : plan;
 }
 
-/** In half of the plans, results include revisions. Scenarios that test behaviour under load keep their load. */
+/**
+ * In half of the plans, results include revisions. Some operations then become multi-key or TTL operations, unless the
+ * plan measures lag or throughput.
+ */
 function generateRevisions(random: Random, plan: Plan): Plan {
   if (chance(random, 0.5)) return plan;
   const { lagMs, leastBytesPerMs } = plan.limits;

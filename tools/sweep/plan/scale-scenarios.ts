@@ -1,5 +1,8 @@
 // Generates the scale loads of a plan (the JSON description of one simulated run). These are small versions of
 // workloads that are hard on a store at scale, such as many equal TTLs or a long lock queue. scale.ts has their format.
+//
+// An ordinary plan has only random faults, which end at `chaosMs`, and a few clients of single keys. A burst is a group
+// of calls that are made together.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { FOLLOWER_READ_FAULTS, generateFaults, type Fault } from "./faults.js";
@@ -79,7 +82,10 @@ export function keepsClockRates({ kind }: Fault): boolean {
   return kind !== "clockRate" && kind !== "clockJump";
 }
 
-/** Corrects the wall clocks of the expiry load. If the members change, one wrong clock may become a majority. */
+/**
+ * Removes the wall-clock errors from the expiry load. It is for plans whose members change, in which the server with
+ * the wrong clock could become a majority.
+ */
 export function withRightClocks(plan: Plan): Plan {
   const { expiryLoad } = plan;
   if (expiryLoad?.downtime === undefined) return plan;
@@ -205,6 +211,7 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
   const watches = Array.from({ length: random.int(2, 5) }, timed);
   const keepsAll = chance(random, 0.7);
   const context = { servers: plan.servers, chaosMs, leaseReads: false, spare: [] };
+  // These faults keep entries from a follower, which serves etcd's reads meanwhile.
   const held = generateFaults(random, context, FOLLOWER_READ_FAULTS);
   const watcher = { prefix: SHARED_KEYS, hearsProgress: true, paceMs: 0, isFromStart: true, breaks: [] };
   return {
@@ -228,7 +235,8 @@ function addPopularLoad(random: Random, plan: Plan): Plan {
   const clerks = random.int(2, 3);
   const timeoutRate = pick(random, [0, 0, 0.15]);
   const burst = (): PopularCall[] => {
-    // Most bursts have only a few kinds of calls, because one that has to wait would hide a fast path of the others.
+    // Most bursts have only a few kinds of calls. A call that the Clerk must send in its turn delays the later ones,
+    // which would then not test the Clerk's shortcuts for a popular key.
     const reads = ["get" as const, ...POPULAR_READS.filter(() => chance(random, 0.4))];
     const mainWrite = pick(random, ["put", "put", "increment", "append"] as const);
     const writes = [mainWrite, mainWrite, ...POPULAR_WRITES.filter(() => chance(random, 0.3))];

@@ -1,6 +1,8 @@
 // A scenario is a variant of a plan (the JSON description of one simulated run) that aims at one kind of bug: a long
 // run, a fault-free one with limits on latency, an overloaded one, and so on. generate.ts makes the ordinary plan from
-// which each is derived. Faults strike during the chaos phase, which lasts `chaosMs`.
+// which each is derived. Faults strike during the chaos phase, which lasts `chaosMs`. Then the servers in `core` are
+// healed. A plan's `limits` are bounds that the run must keep, such as `elections: 0`, whereas `kv.limits` bound the
+// size of the store. plan.ts describes each field.
 
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
@@ -100,6 +102,7 @@ function makeLong(random: Random, plan: Plan): Plan {
 function makeCalm(random: Random, plan: Plan): Plan {
   const chaosMs = random.int(4000, 5000);
   const { disk, kv, limits, network, servers } = plan;
+  // "renew" replaces a client and abandons its calls, which would waste work.
   const canWaitForever = ({ kind }: Operation): boolean => kind !== "renew";
   const handOvers = Array.from({ length: random.int(0, 2) }, (_, i): Fault => {
     return { kind: "transfer", atMs: 2500 + 700 * i, forMs: 0, server: random.int(0, servers - 1) };
@@ -195,8 +198,8 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
     workers: generateWorkers(forkRandom(random, "workers"), chaosMs),
     watchers: generateWatchers(forkRandom(random, "watchers"), chaosMs),
     faults: faults.filter(({ kind }) => hasClocks || (kind !== "clockRate" && kind !== "clockJump")),
-    // The first reply has no deadline here. When the first worker gets its answer, both ordinary clients may still be
-    // waiting at a server that does not answer.
+    // The first reply after healing has no deadline here (`firstAnswerMs`). When a client of locks or transactions (a
+    // worker) gets its answer, both ordinary clients may still be waiting at a server that does not answer.
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
   };
 }

@@ -1,6 +1,9 @@
 // The format of the sharded part of a plan (the JSON description of one simulated run). The map says which group owns
 // each shard. A mover is a process that copies shards between groups, in "parts". ../shards/ generates and runs such
 // plans.
+//
+// In a move (`MOVE_STEPS`), the map records it, the source freezes the shard, the target installs the copy, the map
+// publishes the new owner, and the source drops its copy.
 
 import { allOf, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
 import { fault } from "./faults.js";
@@ -38,14 +41,14 @@ const moverFault = allOf({
 });
 export type MoverFault = Of<typeof moverFault>;
 
-/** A background mover follows the map as a node's does. Any other calls `resume` again and again. */
+/** A background mover follows the map, like the mover in a real node. Any other mover keeps calling `resume`. */
 const mover = allOf({ isBackground: boolean, faults: listOf(moverFault, "faults") });
 export type MoverPlan = Of<typeof mover>;
 
 /**
  * A fault that is aimed at a move. It hits the source or the target when the `nth` part of any copy is committed, or
- * the `nth` record, freeze or install. `fault.atMs` is the delay after that. Servers that the group does not have are
- * left out.
+ * when a move is recorded, frozen or installed for the `nth` time. `fault.atMs` is the delay after that. Servers that
+ * the group does not have are left out.
  */
 const strike = allOf({
   at: oneOf(["recorded", "frozen", "part", "installed"]),
@@ -68,8 +71,9 @@ const damage = allOf({ on: oneOf(["export", "install"]), nth: integer(1) });
 export type Damage = Of<typeof damage>;
 
 /**
- * At the `nth` such step, the target of a move is destroyed for good, unless it holds the map or a whole shard. The
- * operator lets it leave at once, or with `waits` only after the movers have cancelled its moves by themselves.
+ * At the `nth` occurrence of the step `at`, the target of a move is destroyed for good, unless it holds the map or a
+ * whole shard. The operator lets it leave at once, or with `waits` only after the movers have cancelled its moves by
+ * themselves.
  */
 const destruction = allOf({ at: oneOf(["recorded", "frozen", "part"]), nth: integer(1), waits: boolean });
 

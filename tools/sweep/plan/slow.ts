@@ -8,17 +8,22 @@ import { MIN_LEADER_MS } from "./scale.js";
 import { RangeAt } from "./shape.js";
 import type { Task } from "./workers.js";
 
+/** The fraction of the plans that become slow. */
 const SHARE = 0.15;
 const SYNC_MS = [400, 700, 1100, 3000];
-/** Every operation takes seconds, whose heartbeats are costly to simulate. So each client has only a few operations. */
+/**
+ * Every operation takes seconds, and the heartbeats of that time are costly to simulate. So each client has only a few
+ * operations.
+ */
 const MAX_OPERATIONS = 10;
-// A step is a sync and two round trips.
+// The times below are counted in steps. A step is a slow sync and two slow round trips.
 /** The next piece of work must finish within this many more steps. It may need a restart, an election and an expiry. */
 const PROGRESS_STEPS = 40;
 /**
  * A lease must outlast its own grant and an election, and a leader must get to write checkpoints of the running TTLs.
  */
 const LEASE_STEPS = 8;
+/** The run ends with a load of calls at a steady rate. It lasts this many steps, with `ROUNDS_PER_STEP` in each. */
 const STEADY_STEPS = 16;
 const ROUNDS_PER_STEP = 4;
 const CLEAN_UP_STEPS = 20;
@@ -46,7 +51,7 @@ export function withSlowness(plan: Plan): Plan {
   };
 }
 
-/** Extends the leases that clients renew. Of the keys' TTLs, only those grow that must outlast several leaders. */
+/** Extends the leases that clients renew. A key's TTL is extended only if it is meant to outlast several leaders. */
 function withLongerLeases(plan: Plan, byMs: number): Plan {
   const { chaosMs, expiryLoad, jobLoad, queueLoad, workers } = plan;
   const longer = <T extends { readonly ttlMs: number }>(part: T): T => ({ ...part, ttlMs: part.ttlMs + byMs });
@@ -64,8 +69,8 @@ function withLongerLeases(plan: Plan, byMs: number): Plan {
 }
 
 /**
- * Makes a group read as a node does. The processes that move shards poll the groups. If those reads went through the
- * log, they alone would overload the disks.
+ * Makes a group serve reads through a read barrier instead of its log, as a real node does. The processes that move
+ * shards poll the groups. If those reads went through the log, they alone would overload the disks.
  */
 function withBarrierReads<T extends GroupPlan>(group: T): T {
   return { ...group, kv: { ...group.kv, readMode: "barrier" } };

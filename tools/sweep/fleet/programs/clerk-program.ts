@@ -11,7 +11,9 @@ import { APP_PREFIX, Program, THINK_MS } from "./program.js";
 
 const LOCK = `${APP_PREFIX}locks/one`;
 const LOCK_TTL_MS = 3000;
+/** On slow disks, the lock's TTL is extended by this many syncs. */
 const LOCK_TTL_SYNCS = 8;
+/** The program reads its key after this many appends. */
 const READ_EVERY = 3;
 
 /** A program with one client for its whole life. It never gets another address, and its calls have no timeout. */
@@ -94,7 +96,11 @@ export class ClerkProgram extends Program {
     this.checkRead(await clerk.get(this.key), readAtMs);
   }
 
-  /** Returns false for the errors that the manual announces for a call made at `sinceMs`, and throws any other. */
+  /**
+   * Returns false if kvraft's manual allows this error for a call made at `sinceMs`, and otherwise throws it.
+   * `restores` is the number of restores from a backup that the client had seen by then. `wasLost` says whether the
+   * key's shard has been lost with its group since.
+   */
   #excuse(error: unknown, sinceMs: number, restores = this.#restores, wasLost = false): false {
     const isRestored = wasLost || restores < this.store.restores;
     if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error)))
@@ -125,7 +131,10 @@ export class ClerkProgram extends Program {
     }
   }
 
-  /** Takes the store's lock once. Its token must be new, and above all that were handed out before the call. */
+  /**
+   * Takes the store's lock once. The fencing token must be new, and above all tokens that were handed out before the
+   * call.
+   */
   async #lock(): Promise<void> {
     const { ledger } = this.store;
     const { highestToken } = ledger;

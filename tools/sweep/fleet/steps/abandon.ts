@@ -29,8 +29,10 @@ export const abandonGroup: Step = {
     const { fleet, programs, random, involved } = context;
     const { store, name } = site;
     const { clock, pool } = fleet;
+    // The lost shards come back from an earlier backup, from a new one, or empty.
     const old = chance(random, 0.5) ? store.backup : null;
     const backup = chance(random, 0.5) ? (old ?? (await takeBackup(context, store))) : null;
+    // The step's random faults hit only the surviving clusters.
     involved.splice(0, involved.length, ...store.sites.filter((other) => other !== site));
     await programs.served(store);
     if (chance(random, 0.7)) await beginMove(fleet, site, random);
@@ -42,6 +44,7 @@ export const abandonGroup: Step = {
     for (const member of members) pool.stop(member, true);
     const doomed = await doomedShards(fleet, site);
     for (const shard of doomed) store.lostUntilMs.set(shard, Infinity);
+    // The ledger records the applications' writes. In these shards, only writes from before the backup must survive.
     store.ledger.restore(backup?.beganAtMs ?? -Infinity, (key) => doomed.includes(shardOf(key, store.plan.shards)));
     const options = { abandon: true, ...(backup && { from: backup.bytes }) };
     await abandon(fleet, site, options, random);
@@ -83,6 +86,7 @@ async function beginMove(fleet: Fleet, site: Site, random: Random): Promise<void
  */
 async function doomedShards(fleet: Fleet, { store, name }: Site): Promise<number[]> {
   const { placements } = await fleet.command(store.home, "shards", ({ shards }) => shards.controller().state());
+  // A move that copies while the owner serves has a `phase`, and cannot be cancelled once that is "published".
   return placements.flatMap(({ shard, owner, to, phase }) =>
     owner?.name === name || (to?.name === name && (phase === undefined || phase === "published")) ? shard : [],
   );

@@ -1,7 +1,9 @@
 // The steps that back a store up, and restore it for real or as a trial.
 //
 // A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
+// `Site` is one cluster. A store's `home` is the cluster to which clients connect, and its `guests` are its further
+// users. `involved` lists the clusters that the step's random faults hit. `programs.served` waits until each simulated
+// application has made a new write.
 
 import { posix } from "node:path";
 
@@ -89,8 +91,8 @@ export const restore: Step = {
     const taken = store.backup !== null && chance(random, 0.7) ? store.backup : await takeBackup(context, store);
     await programs.served(store);
     const known = store.home.addresses;
-    // The machine that the store keeps is a voter's. A client follows a restore only to an address that it has
-    // verified, and it may not have reached a new learner yet.
+    // `kept` is a machine that the restored store reuses, so that clients can find it. It must be a voter's: a client
+    // follows a restore only to an address that it has verified, and may not have reached a new learner yet.
     const kept = chance(random, 0.7) ? pool.machineOf(pick(random, store.home.voters)) : undefined;
     for (const member of store.sites.flatMap(({ members }) => members)) {
       pool.stop(member, chance(random, 0.5));
@@ -98,6 +100,7 @@ export const restore: Step = {
     }
     // Retired nodes of the store must be stopped too: they may be the cluster from before an earlier restore.
     for (const machine of pool.free) if (machine.service?.site.store === store) machine.stop(false);
+    // The ledger records the applications' writes. Only those from before the backup must survive.
     store.ledger.restore(taken.beganAtMs);
     store.restores++;
     // A group that joined after the backup is no part of the restored store.

@@ -5,7 +5,8 @@
 //
 // A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
 // `Site` is one cluster. The canary is the key of that write. A replica is *wrong* if it has the misapplied value, and
-// *right* otherwise.
+// *right* otherwise. Replicas compare their hashes, and one that differs from the majority is *rebuilt*: it gets
+// another replica's state. A folder is the part of a key before its first "/", which decides the key's shard.
 
 import { poll } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";
@@ -105,8 +106,8 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
 }
 
 /**
- * Adds a node. If it copies a wrong leader's state, the comparison may find no majority. The node then
- * catches up once the operator lets a right replica lead.
+ * Adds a node. If it copies a wrong leader's state, the comparison may find no majority. In that case the new node
+ * catches up only once the operator lets a right replica lead.
  */
 async function addDespiteConflict(site: Site, context: StepContext, canary: Canary): Promise<void> {
   const { fleet } = context;
@@ -183,7 +184,7 @@ async function settle(fleet: Fleet, site: Site, canary: Canary): Promise<boolean
   for (let hadConflict = false; ; hadConflict = true) {
     let areEqual = false;
     await fleet.until("damageRepaired", async () => {
-      // A rebuild that a conflict holds up needs only the right leader.
+      // A rebuild that a conflict holds up can go on as soon as a right replica leads.
       if (needsOperator(fleet, site)) await lead(fleet, chosen());
       areEqual = new Set(valuesOf()).size === 1;
       if (!areEqual && !needsOperator(fleet, site)) return `${canary.key} is ${valuesOf().join()}`;
@@ -195,7 +196,10 @@ async function settle(fleet: Fleet, site: Site, canary: Canary): Promise<boolean
   }
 }
 
-/** Returns whether every voter is rebuilding or sees a conflict, and at least one is rebuilding or is a copy. */
+/**
+ * Returns whether every voter is rebuilding or sees a conflict, and at least one is rebuilding or has a state that was
+ * copied from another replica.
+ */
 function needsOperator(fleet: Fleet, { voters }: Site): boolean {
   const replicas = voters.map((voter) => fleet.pool.machineOf(voter).node?.groupOf("kv").integrity.status());
   const isStuck = replicas.every((each) => each?.isRebuilding || each?.comparison?.verdict === "conflict");

@@ -15,7 +15,7 @@ import { foldersOf } from "../verdict.js";
 import { refusalOf, VALUE } from "./space.js";
 import { wholeFleet, type Step, type StepContext } from "./step.js";
 
-/** This many values outweigh the smallest reserve, so one more copy of them does not fit. */
+/** This many values are larger than the smallest reserve, so a surplus copy of them would not fit on the disk. */
 const VALUES = 25;
 const DATA_BYTES = VALUES * VALUE.length;
 /** The programs add at most this much history during the step. */
@@ -26,7 +26,9 @@ const STATE_FACTOR = 3;
 const GROUPS = 2;
 /** This much space holds the smallest reserve and a small state, but not the values. */
 const SMALL_BYTES = 1_200_000;
+/** The polling interval. The step also waits this long for a node to notice the size of its disk. */
 const LOOK_MS = 500;
+/** A move to disks that are too small is left to try for this long. */
 const MOVE_MS = 3000;
 
 /** Returns a step that runs one of `steps`, or a move that does not fit, and then checks that the store can write. */
@@ -121,8 +123,8 @@ async function withClerk(fleet: Fleet, { store }: Site, use: (clerk: Clerk) => P
 }
 
 /**
- * Limits the disks of members. As the manual asks, the operator makes room for the files that only an operator may
- * delete.
+ * Limits the disks of members. As the manual asks, the operator makes room for the damaged files that a node has set
+ * aside, and that only an operator may delete.
  */
 class SizedDisks {
   readonly #fleet: Fleet;
@@ -174,7 +176,7 @@ class SizedDisks {
     this.#limited.add(member);
     while (this.#limited.has(member)) {
       const { isDamaged = false, keptFiles, reserveBytes = 0 } = machine.node?.status() ?? {};
-      // A node that waits to be replaced has yet to rename its files.
+      // A damaged node has yet to set its files aside, so `keptFiles` does not count them.
       const waitingBytes = isDamaged ? machine.disk[Internal.usedBytes] - reserveBytes : 0;
       keptBytes = Math.max(keptBytes, waitingBytes, keptFiles?.operatorBytes ?? 0);
       if (isDamaged) peerBytes = Math.max(peerBytes, this.#roomForLargerPeers(member, bytes));
