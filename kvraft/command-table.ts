@@ -1,6 +1,8 @@
 // A table of the store's commands (commands.ts), from which validation, permissions and version checks read. A row has
 // all facts about one kind of command, apart from its effect (store/writer.ts). A new kind does not compile without its
 // row.
+//
+// A command is a tuple that begins with its kind. `SINCE` maps a feature to the cluster version that introduced it.
 
 import { isCount } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
@@ -28,6 +30,7 @@ interface Facts<Op> {
   readonly keysAt: readonly number[];
   /** The lowest cluster version in which every node accepts it. */
   readonly minVersion: (op: Op) => number;
+  /** The keys that it reads and writes, for permission checks. */
   readonly touches: (op: Op) => Touched;
   /** Whether a node with a full disk refuses it. */
   readonly addsData: (op: Op) => boolean;
@@ -63,6 +66,7 @@ const versionForTtl = (ttlMs: number): number => (ttlMs > MAX_V1_TTL_MS ? SINCE.
 /** A transaction's result has a number for each write. */
 const MAX_SMALL_STEPS = 16;
 
+// The groups of facts that several rows share.
 const ONE_KEY = {
   keysAt: [OpAt.key],
   touches: writesKey,
@@ -83,6 +87,7 @@ const PUT = {
 };
 const SIMPLE = { ...ONE_KEY, ...NO_TTL, places: ANYWHERE, minVersion: fromTheStart };
 const OF_LEASE = { ...NO_KEY, ...NO_TTL, places: NO_STEP, servesLock: always, hasSmallResult: always };
+/** The commands that only a leader proposes. No client may send them. */
 const OF_LEADER = {
   ...NO_KEY,
   ...NO_TTL,
@@ -99,7 +104,8 @@ const OF_ETCD = {
   isValid: isEtcdOp,
   keysAt: [],
   minVersion: () => SINCE.etcdApi,
-  // A node checks these for its etcd clients. Any other caller needs the right to every key.
+  // A node checks the permissions of its etcd clients itself. Any other caller needs the right to every key, which is
+  // what the empty prefix means.
   touches: () => ({ read: [""], write: [""] }),
   // etcd's clients build their locks from plain transactions.
   servesLock: always,

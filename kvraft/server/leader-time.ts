@@ -12,11 +12,11 @@
 // From cluster version 4 on, a leader counts downtime again after a suspend of its machine, and when wall clocks that
 // were behind at its start have been corrected. At any other time, setting a wall clock changes no TTL.
 //
-// If most wall clocks are behind after downtime, no key is lost. The downtime counts once a lag of over a second is
-// corrected under the same leader, or else with the next downtime. If they are ahead after downtime, keys lose that
-// much time. If they are behind at a write, its deadline is too early, so the first downtime after the correction can
-// end the key. If they are ahead at a write, that key counts less downtime. A correction of the followers' clocks can
-// take a minute to reach new deadlines.
+// If most wall clocks are behind after downtime, no key is lost. The downtime still counts later: when the clocks are
+// corrected, if they were over a second behind and the leader is the same, and otherwise with the next downtime. If
+// they are ahead after downtime, keys lose that much time. If they are behind at a write, its deadline is too early, so
+// the first downtime after the correction can end the key. If they are ahead at a write, that key counts less downtime.
+// A correction of the followers' clocks can take a minute to reach new deadlines.
 
 import type { WallClocks } from "../../service/internal.js";
 import type { ConfirmedTime, Stamp } from "../stamps.js";
@@ -32,8 +32,8 @@ export class LeaderTime {
   /** When this leader last counted downtime, on its monotonic clock. */
   countedAt: number;
   /**
-   * The result of that count, if the wall clocks gave one: the wall-clock time minus the TTL clock, and the latest
-   * start of a TTL to which the downtime applies.
+   * The result of that count, or undefined if the wall clocks gave none. It is a pair. The first number is the
+   * wall-clock time minus the TTL clock. The downtime applies only to the TTLs that had started by the second number.
    */
   confirmed: ConfirmedTime | undefined;
   readonly #leases: Leases;
@@ -101,8 +101,8 @@ export class LeaderTime {
   }
 
   /**
-   * Whether an inherited TTL starts in the future, because its shard has lost the TTL clock in a group below cluster
-   * version 3.
+   * Whether a TTL from an earlier term seems to start in the future. That happens if its shard has passed through a
+   * group below cluster version 3, which does not keep the TTL clock.
    */
   hasLostClock({ epoch }: Granted): boolean {
     return (ttlStartOf(epoch) ?? 0) > this.#ttlClockMs;

@@ -4,6 +4,9 @@
 // The leader reads a queue once, when its first waiter subscribes, and then follows it through the store's dispatcher
 // of watches (store/watches/fanout.ts). New keys always have the highest creation revision, so insertion order is queue
 // order. A long queue is read in slices from a copy-on-write view, and its changes wait until that is done.
+//
+// A wait queue is the set of keys under a lock's prefix, and its first `permits` keys hold the lock. A `LockWaiter` is
+// one client's subscription, on its watch stream, to the fate of its key.
 
 import {
   charge,
@@ -42,6 +45,7 @@ const MAX_KEYS_AT_ONCE = 1024;
 class QueueIndex implements Subscriber {
   readonly prefix: string;
   readonly permits: number;
+  /** The first revision whose changes the index needs from the dispatcher. */
   next = 0;
   /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
   readonly waiters = new KeyMap<LockWaiter[]>();
@@ -99,6 +103,7 @@ class QueueIndex implements Subscriber {
     this.#admit();
   }
 
+  /** The dispatcher has skipped a revision with too many changes, so the queue is read again. */
   onTooLarge(): void {
     this.#load();
   }
@@ -275,6 +280,7 @@ export class LockWaiter implements Subscription {
     return weightOf(this.#key);
   }
 
+  /** Joins the queue's index, or replies at once if the wait is over. Returns the cost, counted as bytes of events. */
   catchUp(): number {
     this.#stream.lagging.delete(this);
     const { store } = this.#stream.host;

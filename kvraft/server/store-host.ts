@@ -10,6 +10,9 @@
 //
 // If a read is at an earlier revision and the key's TTL has been replaced since, `remainingMs` is that of the present
 // TTL.
+//
+// A *probe* is a `changes` query from revision 0, by which a client learns the next revision and whether there are
+// watch streams. A *dedicated* lease (`isOwn`) belongs to one key, such as a key with a TTL.
 
 import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
@@ -52,7 +55,7 @@ import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.j
  * service/client/batcher.ts.
  */
 const IDLE_POLL_MS = 2000;
-/** The saved history is decoded this long after a start, by when a short program has ended. */
+/** The history from a snapshot is decoded this long after a start, so that a short-lived program never pays for it. */
 const DECODE_DELAY_MS = 100;
 /**
  * After a recall (a diverged replica's notice that it may have served wrong data), the long polls of the diverged
@@ -128,7 +131,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.streams.closeAll();
   }
 
-  /** Ends as compacted the watches whose polls are waiting, and returns the results of those polls. */
+  /** Ends the watches whose polls are waiting with the result "compacted", and returns the results of those polls. */
   endWatches(): object[] {
     const compacted: Compacted = [this.store.revision + 1];
     this.store.watchers.completeAll(compacted);
@@ -165,8 +168,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   /**
    * Holds the read of a key whose TTL is overdue, and returns null for any other key. The read takes effect right after
-   * the deletion, so it does not see a write that its client has sent meanwhile. If the watch ends in any other way, as
-   * it does after a few seconds and on a change of leader, the client asks again.
+   * the deletion, so it does not see a write that its client has sent meanwhile. The read waits on an internal watch of
+   * the key. If that watch ends without the deletion, as it does after a few seconds and on a change of leader, the
+   * client asks again.
    */
   #awaitExpiry(key: string, missingAt: (revision: number) => QueryResult): Promise<QueryResult> | null {
     if (!this.#expiry.holdsReads) return null;
@@ -238,12 +242,14 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those.
+   * Returns a promise if writes have to wait for a new leader to delete the keys whose TTL has run out. The leader
+   * knows those keys only once it has applied all earlier entries.
    */
   admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
     return this.log.wallClocks === undefined ? null : (this.log.catchUp() ?? this.#expiry.untilCaughtUp(ops));
   }
 
+  /** Adds the leader's timestamp to each write that sets a TTL, and the caller as the owner of each new lease. */
   annotate(ops: readonly (WriteOp | null)[], caller: Caller | undefined): readonly (WriteOp | null)[] {
     const stamped = ops.some(setsTtl) ? ops.map((op) => this.stamped(op)) : ops;
     const hasOwners = this.log.hasOwners && supports(this.log.clusterVersion(), "leaseOwners");

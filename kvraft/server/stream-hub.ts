@@ -5,7 +5,8 @@
 // yields to the event loop after each slice. One timer answers idle polls and closes the streams that no client polls
 // any more.
 //
-// Watches that resume after a failover may fill twice `maxWatches`.
+// A stream's `epoch` is a random id, by which a client notices that its stream was lost and created again. `Shares`
+// counts what each user holds of a limit. Watches that resume after a failover may fill twice `maxWatches`.
 
 import {
   fitsReserve,
@@ -113,7 +114,8 @@ export class StreamHub implements StreamHost {
   readonly #ready = new Set<ServerStream>();
   readonly #urgent = new Set<ServerStream>();
   /**
-   * If the urgent streams have used up a slice, the next one goes by the order of `#ready`, so that no stream starves.
+   * Whether the urgent streams have used up the last slice. The next slice then follows the order of `#ready`, so that
+   * no stream starves.
    */
   #hasBypassedAll = false;
   /** Closed streams whose subscriptions are not all detached yet. */
@@ -261,8 +263,9 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * Ends a watch that a diverged replica may have fed. The store's last recall names the revisions that are in doubt. A
-   * new watch may begin right after the recalled revisions, because that is where a new list of an idle store leads.
+   * Ends a watch that a diverged replica may have fed. Such a replica issues a *recall*, which names the revisions that
+   * are in doubt. A new watch may begin right after those revisions, because a client that has just listed an idle
+   * store starts there. A resumed watch may not.
    */
   #endIfRecalled(stream: ServerStream, watch: Subscription, from: number, isResumed: boolean): void {
     const { recall } = this.store[Internal.hooks];

@@ -14,6 +14,11 @@
 // writes wait until then. From version 4 on, it catches up again whenever it finds more downtime (leader-time.ts), and
 // after its process was paused.
 //
+// The *lease clock* is the replicated time for which the cluster has had a leader, and a *checkpoint* is a log entry
+// that advances it. The *TTL clock* also counts the time without a leader (*downtime*). A *stamp* is a reading of the
+// TTL clock together with the wall-clock time. A *renewal* is a lease's first keep-alive in a term, which is logged.
+// `deadlines.ending` has the leases whose expiry has been proposed.
+//
 // For example, a key is due at 10 s. The timer fires then and proposes its expiry, which deletes the key one sync
 // later.
 // - If the disks stall, the timer is still on time, so calls go on. From 12 s on, reads of that key wait (`isOverdue`).
@@ -52,7 +57,10 @@ export interface LeaseExpiryOptions {
    * called once a leader has leases. Default: false.
    */
   readonly isFenced?: () => boolean;
-  /** Within a paused transaction, a lease may be missing that its rollback brings back. */
+  /**
+   * Says when no entry is half applied. During a paused transaction a lease may be missing, and yet return with a
+   * rollback.
+   */
   readonly replica: ReadableState;
   /** Undefined if the store has no users. */
   readonly writers?: Writers | undefined;
@@ -68,7 +76,7 @@ export interface LeaseExpiryOptions {
  */
 const BATCH_KEYS = 1000;
 const V1_BATCH_KEYS = 100;
-/** Batches grow up to this if writers add more leases in one trip through the log than those in flight could end. */
+/** Batches grow up to this size if writers add leases faster than the batches in flight can expire them. */
 const MAX_BATCH_KEYS = 16_000;
 const BATCH_PAUSE_MS = 5;
 const MAX_BATCHES_IN_FLIGHT = 4;
@@ -180,6 +188,7 @@ export class TermExpiry {
     const hasStampedTtls = leases.ttlClock.leases > 0 && supports(clusterVersion(), "ttlDowntime");
     if (!hasPolled && wallClocks !== undefined && hasStampedTtls)
       return void wallClocks.poll().then(() => this.#begin(true));
+    // Leases without keys are ended if their owners may no longer write.
     if (writers !== undefined) {
       const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
       void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
@@ -201,7 +210,8 @@ export class TermExpiry {
       }
       yield 1;
     }
-    // A renewal moves a TTL to the lease clock.
+    // These TTLs seem to start in the future, because their shard has lost its TTL clock in a group below cluster
+    // version 3. A renewal makes them count by the lease clock instead.
     for (const { id } of ttlsWithLostClock) {
       this.#renewals.add(id);
       yield 1;
@@ -209,6 +219,7 @@ export class TermExpiry {
     yield* this.#reorderTtls();
   }
 
+  /** Moves deadlines earlier by the downtime that was just counted. It yields its work as `#inherit` does. */
   *#countDowntime(time: LeaderTime): Generator<number> {
     for (const lease of this.#options.leases().objects.slice()) {
       const deadline = time.countedDeadlineOf(lease);
@@ -253,6 +264,7 @@ export class TermExpiry {
     this.#holdIfOverdue();
   }
 
+  /** Makes calls wait again if a lease was due by the end of the last pause or downtime. */
   #holdIfOverdue(): void {
     if (!this.isCaughtUp || !this.#hasOverdue) return;
     this.#catchingUp = undefined;
@@ -332,7 +344,9 @@ export class TermExpiry {
     return Math.min(this.deadlines.next, ...this.#batches);
   }
 
-  /** Whether any lease may be overdue. A mass expiry holds no reads, because they could wait for all of it. */
+  /**
+   * Whether reads must check `isOverdue`. During a mass expiry they do not, because a read could wait for all of it.
+   */
   get holdsReads(): boolean {
     return !this.#hasBacklog && this.lagMs > READ_GRACE_MS;
   }

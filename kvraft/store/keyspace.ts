@@ -6,6 +6,9 @@
 // collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would
 // change their result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same
 // way.
+//
+// A wait queue is the set of keys under a lock's prefix. A *dedicated* lease (`isOwn`) belongs to one key, and ends
+// with it. A method that returns `Steps` is a generator, which yields where the server may pause it.
 
 import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { supports, type ApplyContext } from "../../service/internal.js";
@@ -65,8 +68,8 @@ export class Keyspace {
   }
 
   /**
-   * Changes to the byte order of cluster version 2. It visits only the keys whose form changes. Garbage keeps its form,
-   * because in cluster version 1 it holds no leases.
+   * Changes to the byte order of cluster version 2. It visits only the keys whose form changes. Garbage keeps its old
+   * form. That is safe, because in cluster version 1 no lease still lists a deleted key.
    */
   *upgradeInSteps(): Steps {
     const keys = this.#version1Keys?.values() ?? [];
@@ -239,12 +242,12 @@ export class Keyspace {
     }
   }
 
-  /** Undoes the steps of a refused transaction, and brings back the leases that ended with them. */
+  /** Undoes a refused transaction by its undo log, `steps`, and brings back the leases that it has ended. */
   *rollBack(steps: readonly Step[], clusterVersion: number): Steps {
     if (steps.some(isRemoval)) yield* this.collectAll();
     // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1
-    // revives only the leases that ended before the rollback. That loses the lease, but all version 1 replicas must
-    // behave alike.
+    // revives only the leases that ended before the rollback. So it loses such a dedicated lease, but all version 1
+    // replicas must behave alike.
     const revivable = supports(clusterVersion, "leaseClock") ? null : this.leases.ended();
     const restore = (item: Item): void => {
       if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);

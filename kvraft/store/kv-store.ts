@@ -62,6 +62,7 @@ interface StoreHooks {
   onRestore?: () => void;
   /** Called when a command compares a key's text with a damaged copy of it (damaged-text.ts). */
   onDamagedCopy?: ((key: string) => void) | undefined;
+  /** Gets the changes of each revision. */
   listener?: StoreListener | undefined;
   /**
    * The last recall: a diverged replica's notice that ends the watches and scans which it has served. The store was
@@ -69,7 +70,7 @@ interface StoreHooks {
    * writes that the others refused. A later recall has a higher `index`.
    */
   recall?: { readonly index: number; readonly revision: number; readonly served: number; readonly atMs: number };
-  /** Set it before the first restore. */
+  /** Says how much history this replica keeps, and for how long. Set it before the first restore. */
   retention?: Retention | undefined;
 }
 
@@ -94,7 +95,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   #keys = new Keyspace();
   #history = new History();
   #writer = this.#writerAt(0);
-  /** The last whole revision. The writer's is ahead of it while a command is paused. */
+  /** The last revision that is completely applied. The writer's revision is ahead of it while a command is paused. */
   #revision = 0;
   readonly #savedHistoryBytes: number | (() => number);
   readonly #maxReplyBytes: number;
@@ -362,7 +363,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     });
   }
 
-  /** Hands a revision to the history and the watches, and empties `steps`. Returns the rest of that work, if any. */
+  /**
+   * Hands a revision's undo log, `steps`, to the history and the watches, and empties it. If that may take long, it
+   * returns a generator that does the work, and that yields where the server may pause it.
+   */
   #commit(steps: Step[], { limits }: WriteContext): Steps | undefined {
     const retention = this.#isHistoryLasting ? this.#hooks.retention : undefined;
     const spare = retention ? spareBytes(retention, this.#keys, this.#clusterVersion, this.#history) : 0;

@@ -4,8 +4,9 @@
 // otherwise becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the
 // history, in which servers may differ. `context.rules` is the cluster version, or 0 for a write of release 0.1.
 //
-// A command runs in steps, between which the server may pause it. A command that command-table.ts marks as quick runs
-// without pauses.
+// A command runs as a generator (`Steps`), which yields where the server may pause it. `#steps` is something else: the
+// undo log. *Garbage* is the items of a large delete, which are freed later (keyspace.ts). A command that
+// command-table.ts marks as quick runs without pauses.
 //
 // An Append ends here. Its session caches the result, and on the leader service/server/rsm.ts hands that to the waiting
 // handler, whose reply resolves the Clerk's promise.
@@ -55,7 +56,7 @@ import { appended, isStoredText, toStored, type StoredValue } from "./items/stor
 import { applyTransaction, type TransactionWrite } from "./transactions.js";
 
 type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
-/** A write of one key, whose work its own size bounds if the store has no garbage. */
+/** A write of one key. If the store has no garbage, its work is bounded by the size of the write. */
 type KeyWrite = Exclude<SimpleOp, DeleteRange> | Increment | Touch;
 type Increment = Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
 type Touch = Extract<WriteOp, { readonly 0: typeof OpKind.touch }>;
@@ -217,6 +218,7 @@ export class Writer {
 
   #touch([, key, lease, ttlMs]: Touch, context: WriteContext): ResultOf<Touch> | Refusal {
     const item = this.#keys.items.get(key);
+    // A negated revision tells the client that the key is absent.
     if (item === undefined) return 0 - this.#revision;
     const result = this.#putFor(key, item.value, { lease, ttlMs, isRenewed: false }, context);
     return typeof result === "number" ? this.#revision : result;
@@ -375,6 +377,8 @@ export class Writer {
     const { leases } = keys;
     if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
     const item = keys.items.get(key);
+    // A lease that counts by the clock of TTLs is packed into a page. Any other is an object, which needs room on the
+    // heap.
     const isObject = isRenewed || leases.ttlClock.epoch === undefined;
     const refusal = isObject ? leaseObjectRefusalOf(keys, item, context) : null;
     if (refusal !== null) return refusal;
@@ -407,7 +411,7 @@ export class Writer {
     if (item !== undefined) return this.#change(item, own, bytes, context, lease);
     const version = this.#keys.deletedVersion + 1;
     const modified = context.rules === 0 ? 0 : revision;
-    // Snapshots of cluster version 1 cannot store the base.
+    // Snapshots of cluster version 1 cannot store the base, which is the key's version before its creation.
     const base = supports(context.rules, "etcdApi") ? version - 1 : 0;
     this.#keys.add({ key, value: own, bytes, version, base, created: modified, modified, lease });
     return version;

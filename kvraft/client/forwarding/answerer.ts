@@ -1,5 +1,9 @@
 // Step 3 of read forwarding (read-forwarding.ts), by which a Clerk answers a read from the results of its own earlier
-// writes. A key is *busy* from when a read has to wait for such writes until all its calls have their results.
+// writes. A key is *busy* from when a read has to wait for such writes until all its calls have their results. A `Step`
+// is one call on that key. Its `ending` is its result or error, which the caller gets only when it is *delivered*.
+//
+// A read takes the newest of three states of the key: that after the last write, that of the probe, and that of a
+// logged get. If the newest state lacks the value, a *lookup* fetches it from the store's history.
 
 import { watchDeadline } from "../../../runtime/index.js";
 import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";

@@ -1,5 +1,7 @@
 // Step 2 of read forwarding (read-forwarding.ts). A *logged get* is a read that goes through the log as a transaction,
-// and so reveals a key's value between two pending writes of one Clerk.
+// and so reveals a key's value between two pending writes of one Clerk. A `Step` is one call on that key. The *probe*
+// of step 1 is one query that reads the key for all waiting reads. A read that is not forwarded is sent *in its turn*,
+// after the earlier writes have finished.
 //
 // The result of a logged get is lost if the session
 // expires during an outage, or if another client grows the value beyond 1 MiB meanwhile. If the history has dropped the
@@ -13,7 +15,9 @@ import { sizeOf } from "../arguments.js";
 import { revealsValue, stateOfRow, type KeyState } from "./key-state.js";
 import { isError, type Host, type LoggedGet, type Step } from "./step.js";
 
-/** Sessions cache the result of a logged get. So the read of a larger value is sent in its turn instead. */
+/**
+ * The size limit of a logged get, whose result the servers cache in the session. A larger value is read in its turn.
+ */
 const MAX_LOGGED_GET_BYTES = 4096;
 /** A Clerk remembers this many keys with large values, so that it does not fetch them for probes that cannot help. */
 const MAX_LARGE_KEYS = 256;
@@ -96,7 +100,8 @@ export class LoggedGets {
   /** Submits a logged get at the place of a read that needs one. Returns false if the read must be sent instead. */
   provide({ call }: Step, need: Need): boolean {
     if (this.#meets(need)) return true;
-    // A logged get would wait for a transaction's function, which a read must not.
+    // A claim is a running transaction's place in the order of calls. A logged get behind it would wait for the
+    // transaction's function, and a read must not wait for that.
     if (this.isTooLarge(need) || this.#host.control.followsClaim(call)) return false;
     this.#latest = this.#submit(call, need.bytes);
     return true;

@@ -1,5 +1,8 @@
 // `Clerk.every`: a periodic job that several processes share, like a distributed cron. The processes queue on a lock,
 // and its holder runs the job and stores its progress in the key `every/NAME/.last`. `JobRunner` is one process's part.
+//
+// The holder polls the wall clocks of the other processes (poll.ts). Its time is *confirmed* if a majority of at least
+// two processes agrees with it. Until then, the job's first period is a guess that a later majority may overturn.
 
 import { formatTimeOfDay, AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
@@ -191,6 +194,7 @@ export class JobRunner implements Job {
         try {
           await this.#lead(lock, () => backoff.reset());
         } finally {
+          // If the Clerk has closed during a run, the lock releases itself when that run has stopped.
           if (!lock.isDraining) await lock.release();
         }
       } catch (error) {
@@ -284,7 +288,10 @@ export class JobRunner implements Job {
     this.#lostPeriodMs = pendingMs;
   }
 
-  /** Stores a new or changed schedule. Returns null if another process has written first. */
+  /**
+   * Chooses the next period to run, and stores a new or changed schedule. Returns null if another process has written
+   * first.
+   */
   async #plan(progress: Progress, signal: AbortSignal): Promise<Plan | null> {
     const clock = this.#clock;
     const schedule = this.#schedule;
@@ -292,6 +299,7 @@ export class JobRunner implements Job {
     const { version } = progress;
     let { lastMs } = progress;
     let nextMs: number;
+    // The first period was chosen by a clock that, as a majority now shows, was more than a period ahead.
     const wasWrongGuess =
       clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
     if (clock.isConfirmed) this.#guessedAt = undefined;
@@ -301,6 +309,7 @@ export class JobRunner implements Job {
     const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
     const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
     const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
+    // The stored next period lies before the job's true creation, so the clock that created the job was behind.
     const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
     if (lastMs === undefined || wasWrongGuess || predatesJob) {
       // The job first runs in the next period. The period in which it was created counts as done, because that period
@@ -344,6 +353,7 @@ export class JobRunner implements Job {
     const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
     // A client of an earlier release did not check its clock, so a future run that it recorded is less credible than
     // this clock.
+    // Such a client stores no `nextMs`.
     const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
     if (rewinds && !clock.isConfirmed) {
       this.#guessedAt = clock.offset;

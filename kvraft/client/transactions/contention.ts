@@ -4,6 +4,9 @@
 // keeps losing joins a FIFO wait queue, which is an ordinary lock, and transactions that find the queue in use join it
 // too. The lock is advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused,
 // the transaction just retries.
+//
+// A transaction's conditions say that the keys which it has read are unchanged; the `operand` of each is the revision
+// that it saw. Its `claim` is its place among the other calls of its own clerk (transaction-order.ts).
 
 import {
   KeyMap,
@@ -20,6 +23,7 @@ import { HeldCommits } from "./held-commits.js";
 import type { Lock, LockOptions } from "../locks/lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
+/** After this many failed attempts, a transaction joins the wait queues of the keys that have changed. */
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
 /**
  * A transaction joins the wait queue one attempt earlier if a key has advanced by this many revisions between two
@@ -47,7 +51,10 @@ const INITIAL_HOLD_MS = 1000;
 
 export interface ContentionStore {
   readonly runtime: Runtime;
-  /** Returns null if the lease is lost during the wait. On a very slow disk, each further one would be lost too. */
+  /**
+   * Returns null if the lease is lost during the wait. It does not try again, because on a very slow disk each further
+   * lease would be lost too.
+   */
   lock(name: string, options: LockOptions): Promise<Lock | null>;
   /** Returns the number of keys with this prefix, up to `limit`. */
   count(prefix: string, limit: number, options: CallOptions): Promise<number>;
@@ -194,8 +201,8 @@ export class Contender {
   }
 
   /**
-   * Returns false if the attempt must not commit, because it is stale, follows an earlier write, or has to join a wait
-   * queue.
+   * Returns false if the attempt must not commit, because it has read an outdated value (`isStale`), has read a key
+   * that an earlier call of this clerk is about to write, or has to join a wait queue first.
    */
   mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[], isStale: boolean): boolean {
     this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
@@ -270,6 +277,7 @@ export class Contender {
     this.#unlock();
   }
 
+  /** Returns the written keys for which other transactions are known to queue. */
   #queued(): string[] {
     return this.#written.filter((key) => this.#shared.hasQueue(key));
   }

@@ -34,14 +34,14 @@ import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeRes
 export interface StreamListener {
   /** The call's name in error messages. */
   readonly name: string;
-  /** See `RoutingOptions`. */
+  /** Whether the listener watches one whole key instead of a prefix. A sharded store needs this to route the call. */
   readonly isExact?: boolean;
   /** Whether the subscription is sent ahead of the watches that wait to be sent. */
   readonly isWaiter?: boolean;
   /** Whether a leader has accepted this subscription before. */
   wasAccepted: boolean;
   query(token: string, id: number, isResumed: boolean): SubscribeQuery;
-  /** `next` is the position that the event's reply has reported. */
+  /** `next` comes from the event's reply: all watches that have caught up have their changes before that revision. */
   onEvent(event: StreamEvent, next: number): void;
   /** Called after an error has removed the subscription from the stream. */
   onError(error: Error): void;
@@ -84,7 +84,10 @@ const CLOSE_TIMEOUT_MS = 250;
 const PROBE_INTERVAL_MS = 5000;
 
 export class ClientStream {
-  /** Whether the cluster version allows watch streams. Only a restore of the cluster can take that back. */
+  /**
+   * Whether the cluster version allows watch streams. It becomes false again only if the cluster is restored from a
+   * backup.
+   */
   isSupported = false;
   /** Each synced (caught-up) watch has received all its changes before this revision. */
   next = 0;
@@ -172,6 +175,7 @@ export class ClientStream {
     this.#client.query([StreamKind.unsubscribe, session.token, []], options).catch(() => {});
   }
 
+  /** Replaces a stream that the leader no longer has, and sends all subscriptions again. */
   #reset(lost: Session): void {
     for (const listener of this.#listeners.values()) listener.onReset?.();
     this.#endSession(lost);
@@ -237,6 +241,7 @@ export class ClientStream {
       session.epoch = epoch;
       this.#poll(session, 0);
     }
+    // Another epoch means that the leader has lost the stream, and has created it anew for this subscription.
     if (epoch !== session.epoch) this.#reset(session);
     else if (this.#listeners.has(id)) session.confirmed.add(id);
     else this.#cancel(session, id);
@@ -303,8 +308,8 @@ function enqueue({ unsent }: Session, id: number, { isWaiter }: StreamListener):
 }
 
 /**
- * Gives a repeated event the changes that it refers to. Bytes are copied, because the reader of a watch may modify
- * them.
+ * A reply holds equal changes only once, and a *repeated* event refers to the earlier event that has them. This gives
+ * such an event its changes. Bytes are copied, because the reader of a watch may modify them.
  */
 function inFull(event: StreamEvent, events: readonly StreamEvent[]): StreamEvent {
   if (event[EVENT_KIND_AT] !== EventKind.repeated) return event;

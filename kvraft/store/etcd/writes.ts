@@ -2,7 +2,11 @@
 //
 // A transaction first evaluates all comparisons, including nested ones, on the state before its first step. It then
 // checks the chosen steps, puts before ranges as etcd does, and runs them. A failure undoes everything. Its reads have
-// a budget of keys and bytes, so that no command holds up the log for long or fills the sessions.
+// a budget of keys and bytes, so that no command holds up the log for long or fills the sessions, which cache each
+// result.
+//
+// `#charge` spends that budget, which is the same on every replica. The imported `charge` and `mustPause` only decide
+// when a generator yields, so that the server can pause a long command.
 
 import { charge, KeyMap, mustPause, someInSteps, type Steps } from "../../../runtime/index.js";
 import { Refused, type Refusal } from "../../commands.js";
@@ -145,6 +149,7 @@ class Txn {
   }
 
   #checkPut([, key, value, lease, flags]: PutStep): void {
+    // With these flags, the put keeps the key's present value or lease.
     const keeps = (flags & (PutFlag.ignoreValue | PutFlag.ignoreLease)) !== 0;
     const item = this.#keys.items.get(key);
     if (keeps && item === undefined) abort(Failure.keyNotFound);
@@ -173,6 +178,8 @@ class Txn {
     if (!(yield* someInSteps(steps, makesLarge))) return;
     const work = this.#work;
     const bytes = this.#bytes;
+    // The dry run changes nothing. `untouched` shows the keys that no step has written or deleted so far, and `written`
+    // has those that the steps have put.
     const untouched = new UntouchedKeys(items.lazy(), () => this.#charge(WRITE_WORK, 0));
     const written = new KeyMap<Written>();
     const chargeWritten = (step: RangeStep): void => {
@@ -237,6 +244,7 @@ class Txn {
         results.push(this.put(step));
       } else if (step[0] === StepKind.txn) results.push(yield* this.#run(branchesOf(step), path));
       else if (step[0] === StepKind.delete) results.push(yield* this.#delete(step));
+      // A range at an earlier revision gets no rows here, because replicas may differ in their history.
       else if (step[RangeStepAt.revision] > 0) results.push([this.#store.revision(), null, false, 0]);
       else results.push([this.#store.revision(), ...(yield* this.#rows(step))]);
     }

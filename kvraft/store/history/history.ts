@@ -4,6 +4,10 @@
 // in the store. The log is in the order of revisions, and a second index lists the changes of each key. That index is
 // built only when a read needs it, so plain writes do not pay for it; reads of the last few changes scan the log
 // instead.
+//
+// A *position* numbers the changes in the undo log, and a `Past` is the record of one change. To *compact* is to drop
+// the oldest changes. A *bulk delete* removes many keys in one step, and only reserves positions, whose records are
+// built later. In the reads, `now` returns a key's present item.
 
 import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
@@ -34,7 +38,7 @@ const MAX_PACKED_POSITIONS = 16;
 const KEY_CHANGES_RECORD: RecordFormat<KeyChanges> = {
   fits: ({ positions }) => positions.length <= MAX_PACKED_POSITIONS,
   write({ first, modified, positions }, output): void {
-    // The tree takes `first` for the version, which the index does not use.
+    // The tree expects each record to begin with a version. The index has none, so `first` takes that place.
     output.number(first);
     output.number(modified);
     for (const position of positions) output.number(position);
@@ -59,7 +63,7 @@ interface WholeText {
  * The positions from `next` to `last` are reserved for a bulk delete or a snapshot's chunk, and have no records yet.
  */
 interface Reserved {
-  /** The revision of a bulk delete. A chunk has many. */
+  /** The revision of a bulk delete. It is undefined for a chunk, which spans many revisions. */
   readonly revision: number | undefined;
   readonly takeNext: () => Past;
   /** These changes count this much in `bytes` until they all have records. */
@@ -359,7 +363,7 @@ export class History {
     return itemBeforeAppend(before, appendedAt, text.value);
   }
 
-  // ---- reads: no revision may be compacted --------------------------------------------------------------------------
+  // ---- reads: only of uncompacted revisions -------------------------------------------------------------------------
 
   /** Returns a key as it was at `revision`. */
   itemAt(key: string, revision: number, now: Lookup): Item | null {

@@ -15,7 +15,9 @@
 // leader gives the lock 6 s.
 //
 // From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime
-// (ttl-clock.ts). Those leases are packed into pages (ttl-leases.ts), and all others are objects.
+// (ttl-clock.ts). Those leases are packed into pages (ttl-leases.ts), and all others are objects (`Granted`).
+//
+// A lease is *dedicated* (`isOwn`) if it belongs to one key and ends with it, and *shared* otherwise.
 
 import { charge, mustPause, runToEnd, type Steps } from "../../../runtime/index.js";
 import { bareItemOf, Granted, type Epoch } from "./granted.js";
@@ -33,8 +35,9 @@ import { isTtlLease, TtlLeases } from "./ttl-leases.js";
 export { Granted };
 
 /**
- * The placeholder `startMs` of a group of leases (epoch) whose TTLs have not started to run. Part of the snapshot
- * format.
+ * The placeholder `startMs` of a group of leases (epoch) whose TTLs have not started to run. A `fresh` epoch starts at
+ * the second checkpoint from now, and a `closing` one at the next. A `renewing` epoch stays open as long as its leader
+ * leads. The numbers are part of the snapshot format.
  */
 export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 
@@ -363,10 +366,14 @@ export class Leases {
 
   /** @internal Whether the next leader would give a lease its full TTL, even after one more checkpoint of this term. */
   keepsFullTtl({ epoch }: Granted, term: number): boolean {
-    // Until this term has a checkpoint, Paxos may still choose one of an earlier leader, which starts closing epochs.
+    // Until this term has a checkpoint, Paxos may still commit an earlier leader's checkpoint. That would start the
+    // TTLs of the `closing` epochs.
     return epoch === this.#renewing || (epoch.startMs === Pending.closing && this.term === term);
   }
 
+  /**
+   * Applies a checkpoint entry: advances the clock and the epochs, and moves the `renewed` leases to the open epoch.
+   */
   checkpoint(term: number, clockMs: number, renewed: readonly Int64[]): void {
     runToEnd(this.checkpointInSteps(term, clockMs, renewed));
   }

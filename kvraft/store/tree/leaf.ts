@@ -3,6 +3,9 @@
 // A copy of a leaf shares its buffer with the original. It only appends to that buffer, beyond all that the original
 // reads, so while a reader holds a frozen view of the tree, a write copies the slots but no records. When the buffer is
 // full, the tree replaces the leaf.
+//
+// A *slot* holds the offset of an item's packed record in the buffer, or else the item as an object. A leaf's *load*
+// says how full it is, in bytes. A key's *fingerprint* is its hash, as one character.
 
 import { FILL, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
 import { fingerprintOf, fingerprintsOf } from "./fingerprints.js";
@@ -77,6 +80,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     return this.slots.length;
   }
 
+  /** Whether the leaf has lost so much of its load that it should be merged with its neighbours. */
   get isThin(): boolean {
     return this.load < this.#minLoad;
   }
@@ -118,7 +122,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
 
   /**
    * Inserts an item, or replaces the one with its key, whose weight must not be higher. `index` is the result of
-   * `search`.
+   * `search`: the key's index, or for a new key the complement (`~`) of its place.
    */
   put(index: number, item: T, schema: Schema<T>): void {
     const { slots } = this;
