@@ -19,10 +19,10 @@ export interface Hits {
 }
 
 /**
- * Counts each caller's requests across all processes, in a fixed window that begins with the first. The counters are
- * under "rate-limit/" by default. Give each limiter its own store and prefix. Of the stores without a prefix on one
- * Clerk, all but the first add their window's length, as in "rate-limit/60000/", so that a short window cannot reset
- * the counter of a long one.
+ * Counts each caller's requests across all processes, in a fixed window that begins with the first request. The
+ * counters are under "rate-limit/" by default. Give each limiter its own store and prefix. If several stores on one
+ * Clerk have no prefix, all but the first append their window's length to the default one, as in "rate-limit/60000/",
+ * so that a short window cannot reset the counter of a long one.
  *
  * @example
  * app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore(clerk, { prefix: "rate/api/" }) }));
@@ -39,11 +39,15 @@ export class RateLimitStore {
   #hasWarnedOfOutage = false;
   #windowMs = 60_000;
   /**
-   * The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its
-   * key. Only a request that began before the read can join it, so the read's timeout never ends a request early.
+   * The reads of a window's end that are in flight, by caller. Concurrent requests share one, because the Clerk's later
+   * writes of a key wait for its reads. So a request that joins a read began before that read, and the read's timeout
+   * never ends it early.
    */
   readonly #reads = new Map<string, Promise<number>>();
-  /** The reads of `get`. Unlike the window's end, a count must not come from a read that began before the call. */
+  /**
+   * The reads of `get`, which are shared by stricter rules: a count must not come from a read that began before the
+   * call.
+   */
   readonly #counts = new SharedReads();
 
   /** @throws InvalidArgumentError */
@@ -80,8 +84,8 @@ export class RateLimitStore {
   async increment(caller: string | number): Promise<Hits> {
     return await this.#keepOpen(async (keys) => {
       const count = await this.#add(keys, caller, 1);
-      // The window's end is read even for a count of 1: the window may be older, if `decrement` has refunded its
-      // requests.
+      // The window's end is read even for a count of 1: the window may have begun before this request, if `decrement`
+      // has refunded the earlier ones.
       return hitsOf(Math.max(1, count), await this.#remainingMs(keys, String(caller)));
     });
   }
@@ -123,7 +127,9 @@ export class RateLimitStore {
     return this.#root.use(() => this.#keys.keepOpen(work));
   }
 
-  /** A `keyGenerator` often returns a user's number, so each method converts its caller to text. */
+  /**
+   * Adds `by` to a caller's counter. The caller may be a number, because a `keyGenerator` often returns a user's id.
+   */
   #add(keys: PrefixedKeys, caller: string | number, by: number): Promise<number> {
     this.#counts.beforeIncrement(String(caller));
     const options = { ...keys.limits, ttlMs: this.#windowMs };

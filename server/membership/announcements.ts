@@ -2,16 +2,19 @@
 // A group's leader asks here (through system.ts) before it promotes a learner or removes a voter.
 //
 // A learner gets its vote only once the shard map and the connected clients know its address. Voters are removed only
-// after their successors vote, so every machine that a change has dropped may be switched off at once, however many
-// changes follow each other.
+// after their successors vote. Everyone therefore knows a remaining voter, and a removed machine may be switched off at
+// once, however many changes follow each other.
 //
 // - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A
 //   client that hangs must not block the cluster, so the wait for clients is limited.
-// - The map's leader stores a group's new addresses, and then has the system group log an acknowledgement. The wait for
-//   that has no limit, because a group whose addresses the map has missed cannot be found again. A group without shards
-//   may have left the store while it was down, and then gets no acknowledgement any more, so its wait is limited.
-// - The removal of a living voter waits too, because the others may have moved, and it may have the last address that a
-//   client knows. This wait is limited for the map as well, so that a machine can be retired while the map is down.
+// - The map's leader stores this cluster's new addresses, and then acknowledges them with the RPC `Receipt`. The
+//   cluster records that in its system group (`USERS_GROUP`, which also holds the users). The wait for that has no
+//   limit, because a cluster whose addresses the map has missed cannot be found again. A cluster without shards may
+//   have been removed from the store during its own downtime, and then gets no acknowledgement any more, so its wait is
+//   limited.
+// - The removal of a living voter waits too. The other voters may have changed their addresses, so that a client knows
+//   only this voter's. This wait is limited for the map as well, so that a machine can be retired while the map is
+//   down.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
@@ -29,7 +32,7 @@ import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 import { validityMs } from "./promotions.js";
 import { setMapAck, type SystemState } from "../users/system-state.js";
 
-/** The longest time that a step waits for connected clients. */
+/** The longest time that a step waits for connected clients, and that a removal waits for the shard map. */
 const CLIENTS_MS = 10_000;
 
 export type AnnouncementParts = Pick<
@@ -40,12 +43,14 @@ export type AnnouncementParts = Pick<
 /** One node's reply to the RPC `Unaware`: which maps and clients have yet to learn a member's address. */
 interface Unaware {
   /**
-   * Whether a shard map lacks the address: `map` if this cluster has shards of that store, `idleMap` if it has none.
+   * Whether a shard map lacks the address: `map` if this cluster holds some of that map's shards, `idleMap` if it holds
+   * none.
    */
   readonly map: boolean;
   readonly idleMap?: boolean;
   /**
-   * Whether the node's replica of the system group is current. A node that has left it sees no further acknowledgement.
+   * Whether the node's replica of the system group is current. Only then is its `map` reliable, because a node that has
+   * left that group sees no further acknowledgement.
    */
   readonly isCurrent?: boolean;
   /** Whether a client that is connected to the node lacks the address. */
@@ -66,7 +71,7 @@ interface Question {
 /** The most addresses that one `Unaware` RPC may ask about. No cluster has this many members. */
 const MAX_ADDRESSES = 64;
 
-/** The state of the question for one step. */
+/** The progress of asking all nodes one `Question`, which is repeated until their replies allow the step. */
 interface Inquiry {
   readonly beganAtMs: number;
   /** When the leader last asked for the step. An inquiry that it no longer asks for is dropped. */

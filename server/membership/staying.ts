@@ -1,7 +1,10 @@
-// Detects that this node is no longer a member. It runs from the moment that the node has joined (joining.ts). A
-// removed node never gets the entry that removes it, so a member asks the other nodes whenever no leader calls it. An
-// address may lead to another cluster by now, so the node trusts only reports from its own cluster, except in
-// `#checkLoss` and `#checkConfigured`.
+// A member's periodic check, which runs from the moment that the node has joined (joining.ts). Above all it detects
+// that this node is no longer a member. It also records the cluster version, and follows changed addresses.
+//
+// A removed node never gets the entry that removes it, so a member asks the other nodes whenever it gets no RPC from a
+// leader. Each answers with its `Standing` (../protocol/standing.ts); a `Report` adds who has answered. An address may
+// lead to another cluster by now, so the node trusts only reports from its own cluster, except in `#checkLoss` and
+// `#checkConfigured`.
 //
 // For example, node 3 is removed while it is down. It restarts with a log that still lists it. After a second without a
 // leader's message it asks its peers, finds a newer member list that lacks it, and stops with REMOVED. If that list has
@@ -28,9 +31,12 @@ import { addedAt } from "../identity/member-state.js";
 import { Moves } from "./moves.js";
 import { askContacts, type Report } from "../peers/reports.js";
 
-/** How often a member checks whether a leader still calls it. */
+/** How often a member checks whether it still gets RPCs from a leader. */
 const CHECK_MS = 1000;
-/** A member list's generation counts the changes of members. A restored cluster logs its addresses as the first. */
+/**
+ * A member list's generation counts the changes of members. A restored cluster records its addresses as the first
+ * change.
+ */
 const RESTORED_GENERATION = 1;
 
 export class Staying {
@@ -80,7 +86,8 @@ export class Staying {
       if (signal.aborted) return;
       for (const report of reports) this.#checkLoss(report);
       const own = reports.filter((report) => this.#isOwn(report));
-      // A Paxos joiner fetches its first entries at the leader's logged address, which its own lists do not have yet.
+      // A Paxos node that joins must fetch its first entries from the leader. Its own member lists lack the leader's
+      // address so far, so it uses the peers' lists.
       const reported = lacksLists ? own.flatMap(({ lists }) => lists) : [];
       this.#moves.follow([...this.#lists, ...reported], cluster.desired(), own);
       for (const report of own) {
@@ -113,8 +120,8 @@ export class Staying {
   }
 
   /**
-   * Returns the founders (the cluster's first members) that this node has not met, and that some group lists without an
-   * incarnation. They started only after the members had changed, or are leaving.
+   * Returns the founders (the cluster's first members) whose incarnation neither this node has recorded nor some
+   * group's list names. A list lacks it if that founder started only after the members had changed, or is leaving.
    */
   #unmet(): number[] {
     const { identity } = this.#options;
@@ -198,9 +205,9 @@ export class Staying {
   }
 
   /**
-   * Whether the reporter is one of this node's founders, and remembers another incarnation of this node. Then most
-   * nodes have lost their disks and founded a new cluster, and the reporter is a survivor of the old one. Both sides
-   * call each other as members, so only the remembered incarnation shows which side must stop.
+   * Whether the reporter is one of the founders in this node's configuration, and remembers another incarnation of this
+   * node. Then most nodes have lost their disks and founded a new cluster, and the reporter is a survivor of the old
+   * one. Both sides call each other as members, so only the remembered incarnation shows which side must stop.
    */
   #isFellowFounder({ node, known, incarnation }: Report): boolean {
     const { config, identity } = this.#options;

@@ -1,7 +1,7 @@
 // The intent record of an abandon (`kvraft shards leave --abandon`, which gives a lost group's shards to other groups).
-// It holds the flags that the command was given, and is written to the shard map before any other change, so that a
-// repeated command cannot drop the backup by mistake. It outlives the command, so that a flag which comes too late is
-// reported.
+// It holds the command's flags, such as `--from`, which names a backup of the lost data. It is written to the shard map
+// before any other change, so that a repetition of an interrupted command cannot omit `--from` by mistake. It outlives
+// the command, so that a later one can report a flag that comes after the shards have been given away.
 
 import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
 import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type MapClerk, type ShardMapState } from "../map.js";
@@ -9,7 +9,7 @@ import type { Fate } from "./plan.js";
 
 /** The flags that decide what a lost shard begins with. */
 export interface RefillFlags {
-  /** The time of day at which the backup began, which identifies it. */
+  /** The Unix time at which the backup began, which identifies it. */
   readonly backupAtMs: number | undefined;
   /** The flag `--above`: a number that the shard's new revisions must exceed. */
   readonly above: number | undefined;
@@ -27,7 +27,7 @@ export interface Intent extends RefillFlags {
   readonly refills: Readonly<Record<number, { readonly backupAtMs: number | undefined; readonly floor: number }>>;
 }
 
-/** The key is outside the state that every client reads, and earlier releases ignore it. */
+/** Clients do not read this key when they load the shard map, and earlier releases ignore it. */
 const keyOf = (name: string): string => `${MAP_FOLDER}/abandons/${name}/intent`;
 
 export class Intents {
@@ -49,7 +49,10 @@ export class Intents {
   }
 }
 
-/** Refuses to leave a shard empty that the backup of an earlier command has. @throws InvalidArgumentError */
+/**
+ * Checks a command without a backup. It is refused if an earlier command's backup has a shard that is still to be
+ * refilled, because that shard would start empty. @throws InvalidArgumentError
+ */
 export function checkNeedsNoBackup(name: string, intent: Intent | undefined, fates: readonly Fate[]): void {
   if (intent?.backupAtMs === undefined) return;
   if (!fates.some(({ kind, placement }) => kind === "refill" && intent.savedShards.includes(placement.shard))) return;
@@ -60,7 +63,8 @@ export function checkNeedsNoBackup(name: string, intent: Intent | undefined, fat
 }
 
 /**
- * Reports a flag that has had no effect on some shard, because an earlier command had placed it.
+ * Reports a flag that has had no effect on some shard, because an earlier command had already given that shard to
+ * another group.
  * @throws InvalidArgumentError
  */
 export function checkApplied(name: string, intent: Intent | undefined, { backupAtMs, above }: RefillFlags): void {
