@@ -1,5 +1,5 @@
-// What the driver (driver.ts) needs to start a server: an `Engine`, which is Raft or Multi-Paxos, and the options of
-// `makeRaft` and `makePaxos`.
+// The parts with which the driver (driver.ts) starts a server: an `Engine`, which is Raft or Multi-Paxos, and the
+// options of `makeRaft` and `makePaxos`.
 
 import type { Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";

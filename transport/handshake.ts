@@ -51,7 +51,7 @@ export interface Hello {
   readonly name: string;
   /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
-  /** What the caller will prove: nothing, a shared secret, or a user's own secret. */
+  /** The credential that the caller will prove: nothing, a shared secret, or a user's own secret. */
   readonly proving: Proving;
   /** The largest reply that the caller accepts. */
   readonly maxFrameBytes: number;

@@ -116,7 +116,10 @@ class Download {
   /** The random token that names the current capture, and the nodes that may hold a capture with that token. */
   #token = "";
   readonly #holders = new Set<number>();
-  /** What a sharded store's backup must close, in the order of opening: the pause of shard moves, and connections. */
+  /**
+   * The resources that a sharded store's backup must close, in the order of opening: the pause of shard moves, and
+   * connections.
+   */
   readonly #opened: Closable[] = [];
   #createdAtMs = 0;
   #totalBytes = 0;

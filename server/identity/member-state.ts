@@ -35,9 +35,9 @@ export type MemberState = Phase & {
 };
 
 /**
- * What a node learns about itself. Its peers have `confirmed` that it has lost no data, or one has `contradicted` that.
- * A member list has `listed` it, or a peer's cluster lacks it (`unlisted`). It has its intended role in every group
- * (`placed`) or not (`unplaced`), or it was removed (`dropped`).
+ * A fact that a node learns about itself. Its peers have `confirmed` that it has lost no data, or one has
+ * `contradicted` that. A member list has `listed` it, or a peer's cluster lacks it (`unlisted`). It has its intended
+ * role in every group (`placed`) or not (`unplaced`), or it was removed (`dropped`).
  */
 export type MemberEvent =
   | { readonly type: "confirmed" | "placed" | "unplaced" | "dropped" }

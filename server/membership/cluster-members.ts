@@ -265,7 +265,7 @@ interface Call {
   /** Whether the caller's timeout or signal has ended the call. */
   isOver: boolean;
   maybeApplied: boolean;
-  /** What the call is waiting for, in words. */
+  /** Describes what the call is waiting for. */
   state: string;
   /** Until when a refusal over a silent node is retried. */
   retriesUntilMs?: number;

@@ -33,7 +33,7 @@ export interface CallRouter extends CallQueue {
   close(): Promise<void>;
 }
 
-/** What the caller of a query needs of its key: only the value, or the version too. See `QueryForwarder`. */
+/** Whether the caller of a query needs only its key's value, or the version too. See `QueryForwarder`. */
 export type Reads = "value" | "version";
 
 /** @internal The options of a call that a `CallRouter` or a `QueryForwarder` reads. */

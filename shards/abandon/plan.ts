@@ -16,7 +16,7 @@ export type Reports = ReadonlyMap<string, GroupReport>;
 
 export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "packed" | "historyBytes">;
 
-/** What the abandon does with one shard. Its `placement` is the shard's owner, epoch and move in the shard map. */
+/** The abandon's decision for one shard. Its `placement` is the shard's owner, epoch and move in the shard map. */
 export type Fate =
   /** Only the lost group had the shard. Another group gets it empty, or from a backup. */
   | { readonly kind: "refill"; readonly placement: Placement; readonly to: string }

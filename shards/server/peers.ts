@@ -1,4 +1,5 @@
-// What a replica needs to call the others in its group, for the checks in confirmations.ts and recaller.ts.
+// The interface through which a replica calls the others in its group, for the checks in confirmations.ts and
+// recaller.ts.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 

@@ -12,7 +12,7 @@ const OVERWRITTEN = Symbol("overwritten");
 const PRESENT = Symbol("present");
 type Told = string | null | typeof OVERWRITTEN | typeof PRESENT;
 
-/** What the results reveal about one key: `values[i]` is what was learned at `revisions[i]`. */
+/** The states of one key that the results reveal: `values[i]` is what was learned at `revisions[i]`. */
 interface Telling {
   readonly revisions: number[];
   readonly values: Told[];

@@ -21,7 +21,7 @@ const directoryFlags = {
 };
 export const storeFlags = { ...directoryFlags, ...clientFlags };
 
-/** What a command gets once it has reached its store: the client, the group and the timeouts for its calls. */
+/** A command's context once it has reached its store: the client, the group and the timeouts for its calls. */
 export interface StoreContext extends Omit<ClientContext, "client" | keyof Completer> {
   readonly client: KvClient | DirectoryClient;
 }

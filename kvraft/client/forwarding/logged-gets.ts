@@ -22,7 +22,7 @@ const MAX_LOGGED_GET_BYTES = 4096;
 /** A Clerk remembers this many keys with large values, so that it does not fetch them for probes that cannot help. */
 const MAX_LARGE_KEYS = 256;
 
-/** What a read needs from a logged get. */
+/** The results that a read needs from a logged get. */
 export interface Need {
   /** The sequence number of the last earlier write whose result does not reveal what the read returns, or 0. */
   readonly after: number;

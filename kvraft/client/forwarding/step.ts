@@ -5,7 +5,7 @@ import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runt
 import { endEarly, type Call, type Ending, type OrderControl, type Sequenced } from "../../../service/internal.js";
 import type { KeyState, KeyWrite } from "./key-state.js";
 
-/** What all busy keys of one Clerk use. */
+/** The parts that all busy keys of one Clerk share. */
 export interface Host {
   readonly control: OrderControl;
   readonly clock: Clock;

@@ -1,4 +1,4 @@
-// What the parts of a periodic job (`Clerk.every`) share: their access to the store, and helpers for the job's keys.
+// The shared code of a periodic job (`Clerk.every`): its access to the store, and helpers for the job's keys.
 
 import { Internal, KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";

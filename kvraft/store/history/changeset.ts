@@ -1,4 +1,4 @@
-// What one revision of the store has changed. A command leaves an undo log, in which a key may appear several times. A
+// The changes of one revision of the store. A command leaves an undo log, in which a key may appear several times. A
 // `Changeset` reduces that log to each key's state before the revision, for the history and the watches.
 
 import { chargeBytes, KeyMap, mustPause, type Steps } from "../../../runtime/index.js";

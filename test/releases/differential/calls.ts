@@ -21,7 +21,7 @@ export interface Targets {
 
 export interface Arguments {
   readonly key: string;
-  /** A whole number as text, so that `increment` works on it. */
+  /** An integer as text, so that `increment` works on it. */
   readonly value: string;
   readonly options: CallOptions;
 }

@@ -29,7 +29,7 @@ export interface Sight {
 }
 
 /**
- * What happened in a run, as far as it can be seen from outside: calls, states, commands applied. It stores raw events
+ * The events of a run, as far as they can be seen from outside: calls, states, commands applied. It stores raw events
  * and formats nothing, so it costs a passing run little.
  */
 export class Journal implements CallObserver {

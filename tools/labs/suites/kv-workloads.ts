@@ -1,4 +1,4 @@
-// What the clients do in the lab tester's key/value tests (kv-generic.ts and kv-directed.ts): appends in the labs 3A
+// The clients' workloads in the lab tester's key/value tests (kv-generic.ts and kv-directed.ts): appends in the labs 3A
 // and 3B, and versioned puts in the lab `kv`.
 
 import { forkRandom } from "../../../runtime/index.js";

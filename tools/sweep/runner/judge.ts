@@ -18,8 +18,8 @@ import {
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
 
 /**
- * What a sweep can run instead of bare servers: whole nodes, sharded stores, or fleets. Each is a flag of `kvraft
- * sweep`. The plans of fleets have a type of their own, so `planOf` does not apply to them.
+ * The systems that a sweep can run instead of bare servers: whole nodes, sharded stores, or fleets. Each is a flag of
+ * `kvraft sweep`. The plans of fleets have a type of their own, so `planOf` does not apply to them.
  */
 export const SWEEP_MODES = ["nodes", "shards", "fleet"] as const;
 export type SweepMode = (typeof SWEEP_MODES)[number];

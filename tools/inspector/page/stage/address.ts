@@ -7,7 +7,7 @@ import { FIRST_SOURCE, type Source } from "./source.js";
 /** The state that a URL encodes, which is enough to reproduce a moment of the visualizer. */
 export interface Scene {
   readonly source: Source;
-  /** What the user has done to the simulation, such as crashing a server. */
+  /** The user's actions in the simulation, such as crashing a server. */
   readonly interventions: readonly Intervention[];
   /** The simulated time to show. If it is null, the visualizer chooses where to start. */
   readonly ms: number | null;

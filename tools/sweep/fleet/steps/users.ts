@@ -10,7 +10,7 @@ import { foldersOf, usersProblem } from "../verdict.js";
 import { isHome, wholeStore, type Step, type StepContext } from "./step.js";
 
 const NAMES = ["ann", "bob"];
-/** What these steps claim (lock), so that no other step changes the users meanwhile. */
+/** The objects that these steps claim (lock), so that no other step changes the users meanwhile. */
 const guestsOf = ({ store }: Site): object[] => [store.guests];
 
 /**
