@@ -29,7 +29,7 @@ export interface CallRouter extends CallQueue {
   /** Returns the shard of a key, or undefined until the router has routed a call. */
   shardOf(key: string): number | undefined;
   /** Says why the shard of a key does not answer, or nothing if it does. */
-  describeStall(key: string, timeoutMs: number): readonly LastReply[];
+  describeStall?(key: string, timeoutMs: number): readonly LastReply[];
   close(): Promise<void>;
 }
 

@@ -201,7 +201,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    */
   [Internal.describeStall](key: string | undefined, timeoutMs: number): readonly LastReply[] {
     const router = this[Internal.router];
-    if (router !== undefined) return key === undefined ? [] : router.describeStall(key, timeoutMs);
+    if (router !== undefined) return key === undefined ? [] : (router.describeStall?.(key, timeoutMs) ?? []);
     return this.#pool.lastReplies.hasStalled(realClockOf(this.#clock).now(), timeoutMs) ? this.#lastReplies() : [];
   }
 
