@@ -87,7 +87,8 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
   });
   await cluster.crash();
   // Any node may lead the system group. Its followers have the same fields as those of the other groups.
-  return lines.filter((line) => !line.includes("system.followers[]"));
+  // `slowStoreMs` appears only if a follower happens to be slow, so the check of the declarations has to cover it.
+  return lines.filter((line) => !line.includes("system.followers[]") && !line.endsWith(".slowStoreMs"));
 }
 
 /** Reads the documented routes of node 1, and what the commands report about it. */
