@@ -1,5 +1,6 @@
 // The acceptor's rules of single-decree Paxos, in memory. A register is one version of one key, whose value is decided
 // once. acceptor-store.ts keeps an `Acceptor` for each register, and makes its state durable.
+// The quoted names are those of other Paxos tutorials, which call a ballot "rnd".
 
 import { compareBallots, NO_BALLOT, type Ballot } from "./ballot.js";
 
