@@ -19,6 +19,7 @@ import {
   RELEASE_0_6,
   RELEASE_0_7,
   RELEASE_0_8,
+  RELEASE_0_9,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -112,6 +113,7 @@ test.each([
   [RELEASE_0_6.name, "paxos", RELEASE_0_6],
   [RELEASE_0_7.name, "raft", RELEASE_0_7],
   [RELEASE_0_8.name, "paxos", RELEASE_0_8],
+  [RELEASE_0_9.name, "raft", RELEASE_0_9],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -125,6 +127,7 @@ test.each([
   [RELEASE_0_6.name, "raft", RELEASE_0_6],
   [RELEASE_0_7.name, "paxos", RELEASE_0_7],
   [RELEASE_0_8.name, "raft", RELEASE_0_8],
+  [RELEASE_0_9.name, "paxos", RELEASE_0_9],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

@@ -84,6 +84,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 4,
   },
+  {
+    name: "0.9.0",
+    version: "0.9.0",
+    commit: "3b3ce7b047a75d624ec8ba973fd74fb8fdeb7dba",
+    dataFormat: 2,
+    clusterVersion: 4,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
