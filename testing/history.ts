@@ -9,6 +9,7 @@ import { AppendAt, DeleteAt, DeleteRangeAt, EntryQueryAt, OpKind, QueryKind } fr
 import { isRefusal, touchedByWrite, TransactionAt } from "../kvraft/internal.js";
 import type { KeyValue, Query, ReadResult, StoreClient, WriteOp } from "../kvraft/internal.js";
 import { getOrMake, type Clock, type KvraftError } from "../runtime/index.js";
+import type { InternalCallOptions, Reads } from "../service/internal.js";
 import { checkLinearizable, type CheckResult } from "../sim/internal.js";
 import type { HistoryEvent, HistoryEventType, HistoryValue } from "../sim/internal.js";
 
@@ -40,7 +41,7 @@ export class StoreHistory {
     };
     client.query = (asked, options) => {
       const result = query(asked, options);
-      this.#recordRead(asked, result);
+      this.#recordRead(asked, (options as InternalCallOptions | undefined)?.reads, result);
       return result;
     };
   }
@@ -66,12 +67,17 @@ export class StoreHistory {
     );
   }
 
-  #recordRead(query: Query, pending: Promise<unknown>): void {
+  #recordRead(query: Query, reads: Reads | undefined, pending: Promise<unknown>): void {
     const key = keyReadBy(query);
     if (key === null || this.#excludedKeys.has(key)) return;
-    const complete = this.#invoke({ f: "read", key });
+    // A Clerk may answer a read of the value alone from its own writes, and the result then has no version.
+    const f = reads === "value" ? "get" : "read";
+    const complete = this.#invoke({ f, key });
     pending.then(
-      (result) => complete("ok", foundBy(query, result)),
+      (result) => {
+        const found = foundBy(query, result);
+        complete("ok", f === "get" && found !== null ? found.value : found);
+      },
       () => complete("fail"),
     );
   }
@@ -138,7 +144,7 @@ function keyReadBy(query: Query): string | null {
 }
 
 /** The value is a string on every key that is checked, because a write of bytes excludes its key. */
-function foundBy(query: Query, result: unknown): HistoryValue {
+function foundBy(query: Query, result: unknown): { value: string; version: number } | null {
   if (result === null) return null;
   if (typeof query === "string") {
     const [value, version] = result as NonNullable<ReadResult>;
