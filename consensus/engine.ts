@@ -69,7 +69,9 @@ export interface LogOptions extends MemberOptions {
   readonly ids?: readonly number[];
   /** The storage of this server: the labs' `Persister`, or a durable one. */
   readonly persister: Storage;
+  /** The clock and the randomness: those of `simulate`, or `realRuntime()`. */
   readonly runtime: Runtime;
+  /** Timeouts and other settings of the consensus. */
   readonly config?: Partial<ReplicaConfig>;
   /**
    * Called once if the server stops itself because its storage failed (see `cause`) or an invariant is broken. Without

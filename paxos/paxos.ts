@@ -11,7 +11,10 @@ import {
 } from "../consensus/index.js";
 import { PaxosCore, WIRE, type PaxosState, type Reply, type Request } from "./core/index.js";
 
-/** The options of `makePaxos`: the server's peers, storage and settings. */
+/**
+ * The options of `makePaxos`: the server's peers, storage and settings.
+ * @interface
+ */
 export type PaxosOptions = ReplicaOptions<Request, Reply, PaxosState>;
 /** An input to a Multi-Paxos server's core, as an observer sees it: an event, or a call from the service. */
 export type PaxosInput = ReplicaInput<Request, Reply>;

@@ -22,7 +22,10 @@ import {
 import { replicaArguments, withArguments } from "../runtime/index.js";
 import { RaftCore, WIRE, type RaftState, type Reply, type Request } from "./core/index.js";
 
-/** The options of `makeRaft`: the server's peers, storage and settings. */
+/**
+ * The options of `makeRaft`: the server's peers, storage and settings.
+ * @interface
+ */
 export type RaftOptions = ReplicaOptions<Request, Reply, RaftState>;
 /** An input to a Raft server's core, as an observer sees it: an event, or a call from the service. */
 export type RaftInput = ReplicaInput<Request, Reply>;

@@ -1,5 +1,6 @@
 // Generates the API reference from the doc comments with TypeDoc: docs/reference/api.md, and one page for each import
-// path in docs/reference/api/. It documents the names in test/repo/exports.txt that are not deprecated.
+// path in docs/reference/api/. It documents the names in test/repo/exports.txt that are not deprecated. One more page
+// defines the types that those names refer to, and that no import path exports.
 //
 //   node scripts/api-reference.mjs            writes the pages
 //   node scripts/api-reference.mjs --check    fails if a page is stale
@@ -16,12 +17,22 @@ const SCRATCH = "build/api";
  * others.
  */
 const ORDER = ["labrpc", "raft", "paxos", "service", "kvraft", "shards", "server", "sim", "testing", "index", "labs"];
+const UNEXPORTED = {
+  page: "unexported",
+  path: "Types without an import path",
+  summary: "The other pages refer to these types, which a program cannot import. The members of a class are internal.",
+};
 /** Matches a table of parameters without descriptions, or a return type without one. */
 const BARE_SECTION =
   /^#+ (?:(?:Type )?Parameters\n\n\| (?:Parameter \| Type|Type Parameter) \|\n(?:\|.*\n)+|Returns\n\n.*\n)\n(?=#|\*{3})/gm;
+/**
+ * Matches TypeDoc's warnings about an option that a type inherits twice, and about a constant such as a tuple's tag.
+ */
+const HARMLESS = /has multiple declarations|^__object\./;
 
 const OPTIONS = {
-  plugin: ["typedoc-plugin-markdown"],
+  plugin: ["typedoc-plugin-markdown", "typedoc-plugin-missing-exports"],
+  placeInternalsInOwningModule: true,
   tsconfig: `${SCRATCH}/tsconfig.json`,
   out: `${SCRATCH}/pages`,
   logLevel: "Warn",
@@ -32,7 +43,7 @@ const OPTIONS = {
   sortEntryPoints: false,
   // `npm run check` checks the types.
   skipErrorChecking: true,
-  validation: { notExported: false, invalidPath: false },
+  validation: { notExported: true, invalidPath: false },
   disableSources: true,
   excludeExternals: true,
   excludeInternal: true,
@@ -98,14 +109,18 @@ async function generate() {
       `/** @module ${page} */\nexport { ${names.join(", ")} } from "../../${entry}";\n`,
     );
   }
+  writeFileSync(`${SCRATCH}/${UNEXPORTED.page}.ts`, `/** @module ${UNEXPORTED.page} */\nexport {};\n`);
   writeFileSync(OPTIONS.tsconfig, JSON.stringify({ extends: "../../tsconfig.json", include: ["*.ts"], exclude: [] }));
 
-  const entryPoints = [...new Set([...ORDER, ...modules.map(({ page }) => page)])].map(
+  const entryPoints = [...new Set([...ORDER, ...[...modules, UNEXPORTED].map(({ page }) => page)])].map(
     (page) => `${SCRATCH}/${page}.ts`,
   );
   const app = await Application.bootstrapWithPlugins({ ...OPTIONS, entryPoints }, [new TSConfigReader()]);
+  const warnings = [];
+  app.logger.warn = app.logger.validationWarning = (warning) => warnings.push(warning);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => prune(project), -1000);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => linkInherited(project), -1001);
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => gatherUnexported(project, app.serializer), -1002);
   const project = await app.convert();
   if (project === undefined) throw new Error("TypeDoc could not read the sources; see its errors above");
   for (const { path, page, names } of modules) {
@@ -113,8 +128,14 @@ async function generate() {
     if (missing.length > 0)
       throw new Error(`${path} exports ${missing.join(", ")}, which the reference lacks; is it marked @internal?`);
   }
+  app.validate(project);
+  const faults = warnings.filter((warning) => !HARMLESS.test(warning));
+  if (faults.length > 0) throw new Error(`the reference is incomplete:\n${faults.join("\n")}`);
   await app.generateOutputs(project);
-  return new Map([["api.md", overview()], ...modules.map((module) => [`api/${module.page}.md`, pageOf(module)])]);
+  return new Map([
+    ["api.md", overview()],
+    ...[...modules, UNEXPORTED].map((module) => [`api/${module.page}.md`, pageOf(module)]),
+  ]);
 }
 
 /** Removes deprecated members and overloads, and the field that identifies an error class. */
@@ -125,13 +146,49 @@ function prune(project) {
 }
 
 /**
+ * The plugin has added every type that is referred to. This moves those that the published names need to their own
+ * page, and removes the others. A class loses its members, which would otherwise lead through all of the source.
+ */
+function gatherUnexported(project, serializer) {
+  const unexported = new Set();
+  const pending = [];
+  for (const { page } of modules) {
+    for (const type of project.getChildByName([page]).children) {
+      if (isPublished(type)) pending.push(type);
+      else unexported.add(type);
+    }
+  }
+  const page = project.getChildByName([UNEXPORTED.page]);
+  serializer.project = project;
+  for (const type of pending) {
+    for (const [, id] of JSON.stringify(serializer.toObject(type)).matchAll(/"target":(\d+)/g)) {
+      const needed = project.getReflectionById(Number(id));
+      // The plugin also adds the accessors that a published class inherits.
+      if (needed?.kindOf(ReflectionKind.Accessor) || !unexported.delete(needed)) continue;
+      if (needed.kindOf(ReflectionKind.Class)) hideMembers(needed);
+      needed.parent.removeChild(needed);
+      needed.parent = page;
+      page.addChild(needed);
+      pending.push(needed);
+    }
+  }
+  for (const type of unexported) project.removeReflection(type);
+}
+
+function hideMembers(type) {
+  for (const member of [...(type.children ?? [])]) type.project.removeReflection(member);
+  type.extendedTypes = undefined;
+  type.implementedTypes = undefined;
+}
+
+/**
  * Describes each inherited member once. If its base type is published, the "Extends" section links there. Otherwise the
  * first type that extends the base keeps the member, and later types link to that one.
  */
 function linkInherited(project) {
   const firstHeirs = new Map();
   const repeated = [];
-  for (const type of project.getReflectionsByKind(ReflectionKind.ClassOrInterface)) {
+  for (const type of project.getReflectionsByKind(ReflectionKind.ClassOrInterface).filter(isPublished)) {
     const inherited = (type.children ?? []).filter((member) => member.flags.isInherited);
     for (const base of type.extendedTypes ?? []) {
       const published = publishedBaseOf(base);
@@ -156,7 +213,11 @@ function isDescribedBy(base, member) {
 /** Returns the documented type that a base names, also through `Omit`, `Pick` and `Partial`. */
 function publishedBaseOf(base) {
   if (["Omit", "Pick", "Partial"].includes(base.name)) return publishedBaseOf(base.typeArguments[0]);
-  return base.reflection;
+  return base.reflection !== undefined && isPublished(base.reflection) ? base.reflection : undefined;
+}
+
+function isPublished({ name, parent }) {
+  return modules.some(({ page, names }) => page === parent.name && names.includes(name));
 }
 
 /**
@@ -191,7 +252,8 @@ function overview() {
       "# API reference",
       "Each import path has one page. To use the store from a program, start with [`connect`](api/server.md#connect) and " +
         "[`Clerk`](api/kvraft.md#clerk). Deprecated names are in [deprecated.md](deprecated.md).",
-      "A type lists only its own members. For those that it inherits, follow the link under _Extends_.",
+      "A type lists only its own members. For those that it inherits, follow the link under _Extends_. " +
+        `[${UNEXPORTED.path}](api/${UNEXPORTED.page}.md) have a page of their own.`,
       ["| import path | contents |", "| --- | --- |", ...rows].join("\n"),
     ].join("\n\n") + "\n"
   );
@@ -212,7 +274,7 @@ function pageOf({ path, page, summary }) {
  * A doc comment links to a page of the manual by its file name. Returns the path to that page from the generated pages.
  */
 function linkTo(target) {
-  if (modules.some(({ page }) => target === `${page}.md`)) return target;
+  if ([...modules, UNEXPORTED].some(({ page }) => target === `${page}.md`)) return target;
   const name = posix.basename(target);
   const folder = [REFERENCE, "docs/use", "docs/operate", "docs/learn"].find((candidate) =>
     existsSync(`${candidate}/${name}`),

@@ -51,12 +51,16 @@ export const DEFAULT_HISTORY_BYTES = 16 << 20;
 const SAVED_PER_LOG_BYTE = 5;
 
 type Settings = ServiceOptions<WriteOp, WriteResult, Query, QueryResult>;
-/** The options of a `KVServer`: those of a replicated service, except the ones that the key/value store sets itself. */
+/**
+ * The options of `startKVServer`: those of a replicated service, except the ones that the key/value store sets itself.
+ * @interface
+ */
 export type KVServerOptions = MemberOptions &
   Omit<
     Settings,
     "name" | "stateMachine" | "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
   > & {
+    /** Authorizes each command and query. Default: every caller may send everything. */
     readonly guard?: KvGuard | undefined;
     /**
      * Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a

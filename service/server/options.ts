@@ -79,7 +79,10 @@ type VersionOption = "rules" | "maxRules" | "maxClusterVersion";
 /** The options that describe the state machine. A key/value server sets them itself. */
 const MACHINE_OPTIONS = ["name", "stateMachine", "isCommand", "isQuery", "isQuestion", "rules", "maxRules", "old"];
 
-/** The names of all other options, as keys, so that the compiler can check a list that extends them. */
+/**
+ * The options that do not describe the state machine. They are an object's keys, so that a server with further options
+ * can spread them into its own list, and let the compiler check that the list is complete.
+ */
 export const REPLICA_OPTIONS = {
   servers: 0,
   me: 0,

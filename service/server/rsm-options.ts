@@ -9,9 +9,11 @@ export type MakeLog = (options: LogOptions) => BasicLog;
 export interface ServerOptions {
   /** `servers[i]` reaches server i. */
   readonly servers: readonly ClientEnd[];
+  /** This server's index in `servers`. */
   readonly me: number;
   /** ids[i] is the id of the server behind `servers[i]`. Default: i. */
   readonly ids?: readonly number[];
+  /** The storage of this server: the labs' `Persister`, or a durable one. */
   readonly persister: Storage;
   /** The target size of the persisted log, in bytes. Nearing it triggers a snapshot. -1 disables snapshots. */
   readonly maxRaftState: number;
@@ -25,7 +27,9 @@ export interface ServerOptions {
    * limit.
    */
   readonly maxLogEntries?: number;
+  /** The clock and the randomness: those of `simulate`, or `realRuntime()`. */
   readonly runtime: Runtime;
+  /** Timeouts and other settings of the consensus. */
   readonly config?: Partial<ReplicaConfig>;
   /**
    * Maximum bytes of commands that are proposed but not yet applied. Beyond it, commands are refused. Default 64 MiB.
@@ -36,6 +40,7 @@ export interface ServerOptions {
    * process.
    */
   readonly onFailure?: (error: Error) => void;
+  /** Called on the leader when a follower has lost entries, up to `index`, that it had acknowledged. */
   readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
   /** @deprecated Use `onFollowerDataLoss`. */
   readonly onAmnesia?: NonNullable<LogOptions["onFollowerDataLoss"]>;
