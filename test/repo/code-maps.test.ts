@@ -7,12 +7,13 @@ import { describe, expect, test } from "vitest";
 import { readText, ROOT } from "../harness/documents.js";
 
 const TOUR = "docs/learn/tour.md";
+const NAMES = "docs/learn/names.md";
 
 const readLinked = (page: string, link: string): string => readText(posix.join(posix.dirname(page), link));
 
 function declarationOf(name: string): RegExp {
   const topLevel = `^(export )?(function|class|interface|const|type) ${name}\\b`;
-  const member = `^  (protected |get |async )?${name}(: | = |\\(.*\\): )`;
+  const member = `^  (protected |get |async |readonly )?${name}(\\??: | = |\\(.*\\): )`;
   return new RegExp(`${topLevel}|${member}`, "m");
 }
 
@@ -37,16 +38,19 @@ test.each(["raft/README.md", "kvraft/README.md"])(
   },
 );
 
+test.each([
+  [TOUR, ["#applyLoop", "dedup", "#retryLoop"]],
+  [NAMES, ["makeRaft", "runPaxos", "PaxosNode"]],
+])("%s links each name to the file that declares it", (page, some) => {
+  const links = [...readText(page).matchAll(/\[`([^`]+)`\]\(([^)]+)\)/g)];
+  expect(links.map(([, name]) => name)).toEqual(expect.arrayContaining(some));
+  for (const [, name, link] of links) {
+    expect(declarationOf(name).test(readLinked(page, link)), `${name} in ${link}`).toBe(true);
+  }
+});
+
 describe("the tour", () => {
   const text = readText(TOUR);
-
-  test("links each name to the file that declares it", () => {
-    const links = [...text.matchAll(/\[`([^`]+)`\]\(([^)]+)\)/g)];
-    expect(links.map(([, name]) => name)).toEqual(expect.arrayContaining(["#applyLoop", "dedup", "#retryLoop"]));
-    for (const [, name, link] of links) {
-      expect(declarationOf(name).test(readLinked(TOUR, link)), `${name} in ${link}`).toBe(true);
-    }
-  });
 
   test("quotes what its command prints, in order", { tags: "slow" }, () => {
     const [command] = /^npm run .+$/m.exec(text);

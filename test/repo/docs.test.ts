@@ -95,7 +95,7 @@ describe("the pages on testing, and docs/reference/sweep.md", () => {
 });
 
 /** These pages guide a reader through the source, so they may link to files that only a clone has. */
-const SOURCE_GUIDES = /^(README\.md$|docs\/README\.md$|docs\/learn\/tour\.md$|docs\/develop\/)/;
+const SOURCE_GUIDES = /^(README\.md$|docs\/README\.md$|docs\/learn\/(tour|names)\.md$|docs\/develop\/)/;
 
 test("every link of a published page leads to a file that its reader has, and to an existing heading", () => {
   const published = ["README.md", ...manifest.files].filter((path) => !path.startsWith("!"));
