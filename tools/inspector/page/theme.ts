@@ -42,6 +42,9 @@ export function themeOf(isDark: boolean): Theme {
 export function defineColors({ style }: HTMLElement): void {
   for (const [name, [dark, light]] of Object.entries(COLORS))
     style.setProperty(`--${name}`, `light-dark(${light}, ${dark})`);
+  // The legend shows the colours of the first four terms side by side.
+  const stripes = [1, 2, 3, 4].map((term) => `${termPaint(term)} 0 ${term * 25}%`);
+  style.setProperty("--terms", `linear-gradient(to right, ${stripes.join(", ")})`);
 }
 
 export function termColor(theme: Theme, term: number): string {

@@ -25,7 +25,7 @@ export function lastApplied(run: Run, cursor: number): number[][] {
   return events;
 }
 
-/** Lists the last messages on each server's applyCh. */
+/** Lists the last messages on each server's applyCh. The newest comes first, because a narrow panel hides the rest. */
 export function showApplied(table: HTMLElement, run: Run, cursor: number, theme: Theme): void {
   const cellOf = (event: number): HTMLElement => {
     const [term] = run.data[event] as [number];
@@ -38,8 +38,8 @@ export function showApplied(table: HTMLElement, run: Run, cursor: number, theme:
     return el("td", attributes, `${run.b[event]}: ${shown}`);
   };
   const rows = lastApplied(run, cursor).map((events, server) =>
-    el("tr", {}, el("th", {}, `S${server}`), ...events.map(cellOf)),
+    el("tr", {}, el("th", {}, `S${server}`), ...events.toReversed().map(cellOf)),
   );
-  const title = "Last on applyCh, as index: command. The logs themselves cannot be seen from outside.";
-  fill(table, el("caption", {}, title), el("tbody", {}, ...rows));
+  const caption = "applyCh, newest first, as index: command";
+  fill(table, el("caption", { title: "The tester cannot see the logs." }, caption), el("tbody", {}, ...rows));
 }

@@ -6,9 +6,12 @@ import { el } from "../dom.js";
 import type { Run } from "../run.js";
 import { eventText, seconds } from "../format.js";
 
-/** The height of a row, in pixels. */
-const ROW = 20;
 const OPERATION_TONES = { call: "client", watch: "watch", sent: "state", served: "state" } as const;
+
+/** Returns the height of a row, in pixels. A lab's run shows every field of its messages, which takes two lines. */
+function rowHeightOf(run: Run): number {
+  return run.record.isFromOutside ? 34 : 20;
+}
 
 /** The list of events. It is virtualized: only the visible rows are in the DOM. */
 export class EventList {
@@ -41,11 +44,13 @@ export class EventList {
     this.#listed = listed;
     this.#cursor = cursor;
     this.#marked = marked;
-    this.#rows.style.height = `${listed.length * ROW}px`;
+    const rowHeight = rowHeightOf(run);
+    this.#rows.style.setProperty("--row-height", `${rowHeight}px`);
+    this.#rows.style.height = `${listed.length * rowHeight}px`;
     const { clientHeight, scrollTop } = this.#box;
-    const top = lowerBound(listed, cursor) * ROW;
-    if (isNew && (top < scrollTop + ROW * 2 || top > scrollTop + clientHeight - ROW * 3)) {
-      this.#box.scrollTop = top - clientHeight / 2 + ROW;
+    const top = lowerBound(listed, cursor) * rowHeight;
+    if (isNew && (top < scrollTop + rowHeight * 2 || top > scrollTop + clientHeight - rowHeight * 3)) {
+      this.#box.scrollTop = top - clientHeight / 2 + rowHeight;
     }
     this.#draw();
   }
@@ -53,8 +58,9 @@ export class EventList {
   #draw(): void {
     const run = this.#run;
     if (run === null) return;
-    const first = Math.max(0, Math.floor(this.#box.scrollTop / ROW) - 4);
-    const last = Math.min(this.#listed.length, first + Math.ceil(this.#box.clientHeight / ROW) + 8);
+    const rowHeight = rowHeightOf(run);
+    const first = Math.max(0, Math.floor(this.#box.scrollTop / rowHeight) - 4);
+    const last = Math.min(this.#listed.length, first + Math.ceil(this.#box.clientHeight / rowHeight) + 8);
     const rows: HTMLElement[] = [];
     for (let row = first; row < last; row++) rows.push(this.#row(run, row));
     this.#rows.replaceChildren(...rows);
@@ -67,7 +73,7 @@ export class EventList {
     else if (event > this.#cursor) classes.push("later");
     if (this.#marked.has(event)) classes.push("marked");
     const text = eventText(run, event);
-    const place = { "data-event": String(event), style: `top:${row * ROW}px` };
+    const place = { "data-event": String(event), style: `top:${row * rowHeightOf(run)}px` };
     return el(
       "div",
       { class: classes.join(" "), title: text, "aria-selected": String(event === this.#cursor), ...place },
