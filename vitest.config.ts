@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 
 import { defineConfig, type TestUserConfig } from "vitest/config";
 
+import { reportersOf } from "./test/harness/runner/lab-reporter.js";
 import { ResetsLast } from "./test/harness/runner/resets-last.js";
 import { needsBuild, oldFileNames, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
@@ -26,6 +27,7 @@ const gcFlags =
 const MODES: Readonly<Record<string, TestUserConfig>> = {
   test: {
     ...selection,
+    reporters: reportersOf(process.argv.slice(2)),
     globalSetup: needsBuild(selection) ? compile : [],
     // Each process runs many files, so V8 compiles the simulator once for all of them.
     isolate: false,
@@ -67,7 +69,8 @@ const MODES: Readonly<Record<string, TestUserConfig>> = {
 export default defineConfig(({ mode }) => {
   if (!(mode in MODES)) throw new Error(`unknown mode "${mode}"; use one of ${Object.keys(MODES).join(", ")}`);
   return {
-    // examples/minimal/ imports the labs as a student's project does.
+    // The files in examples/minimal/ import "kvraft/labs", as a student's files do. The alias resolves that name to the
+    // sources, so that their tests need no build.
     resolve: { alias: { "kvraft/labs": fileURLToPath(new URL("./tools/labs/index.ts", import.meta.url)) } },
     plugins: [
       staticExports(),
@@ -85,7 +88,8 @@ export default defineConfig(({ mode }) => {
       testTimeout: 0,
       hookTimeout: 600_000,
       tags: TAGS,
-      // A test of logging in a simulation needs vitest's real console, which reads the clock.
+      // Some tests check that vitest's real console works in a simulation, so they cannot mock it. This hides their
+      // lines.
       onConsoleLog: (log: string) => !log.startsWith("expected output: "),
       // Later runs reuse the transformed modules.
       experimental: { fsModuleCache: true },

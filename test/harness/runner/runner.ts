@@ -1,6 +1,6 @@
 import { relative } from "node:path";
 
-import { afterAll, test } from "vitest";
+import { afterAll, inject, test } from "vitest";
 
 import { columnHeading } from "../../../tools/labs/run.js";
 import { ENGINES, titleFor, type Subject } from "../../../tools/labs/subjects.js";
@@ -10,8 +10,8 @@ import { adaptedFor } from "../labs/paper-messages.js";
 import { print, runSeeds, settings } from "./lab-seeds.js";
 
 /**
- * Files run in parallel, so each prints its passed tests in one block at its end. A long run shows its progress
- * instead.
+ * Files run in parallel, so each prints its passed tests in one block at its end, or leaves them to lab-reporter.ts. A
+ * long run shows its progress instead.
  */
 const showsProgress = settings.time === "real" || settings.seeds.length > 1 || isDebugged();
 const heldLines: string[] = [];
@@ -43,9 +43,10 @@ export function runSuite(
         const lines = await runSeeds(labTest, adaptedFor(labTest, engine), file);
         // One seed of a rule test prints no figures.
         const hasFigures = labTest.isRule !== true || settings.seeds.length > 1;
-        if (hasFigures && !hasHeading) heldLines.push("", columnHeading(engine.name));
-        heldLines.push(...lines);
+        const heading = hasFigures && !hasHeading ? ["", columnHeading(engine.name)] : [];
+        heldLines.push(...heading, ...lines);
         if (showsProgress) printHeldLines();
+        if (inject("reportsLabLines")) task.meta.lab = { isRaft: engine.isRaft, lines: heldLines.splice(0) };
         hasHeading ||= hasFigures;
       });
     }

@@ -1,0 +1,74 @@
+// @module-tag slow
+
+import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { stripVTControlCharacters } from "node:util";
+
+import { expect, onTestFinished, test } from "vitest";
+
+import { suite2A } from "../../tools/labs/suites/2a.js";
+import { ROOT } from "../harness/documents.js";
+
+const AS_TERMINAL = ["--import", "data:text/javascript,process.stdout.isTTY=true"];
+
+/** Returns the output of `vitest run`. Its environment is a student's, because vitest picks a reporter by variables. */
+function outputOf(nodeFlags: readonly string[], ...args: string[]): string {
+  const command = [...nodeFlags, join(ROOT, "node_modules/vitest/vitest.mjs"), "run", "--maxWorkers", "1", ...args];
+  const env = { PATH: process.env["PATH"] };
+  const { stdout, stderr } = spawnSync(process.execPath, command, { cwd: ROOT, encoding: "utf8", env });
+  return stripVTControlCharacters(stdout + stderr);
+}
+
+test("in a terminal, labs end on Raft's lines and the totals, and list no test again", () => {
+  const output = outputOf(AS_TERMINAL, "-t", "2A/2B");
+  const headings = [...output.matchAll(/^(Raft|Paxos) +seconds/gm)].map(([, engine]) => engine);
+  expect(headings).toEqual(["Paxos", "Paxos", "Raft", "Raft"]);
+  expect(output).toMatch(/\(2B\) \.\.\.\n {2}\.\.\. Passed --.*\n\n Test Files {2}2 passed \(2\)/);
+  expect(output).not.toMatch(/✓.*\(2[AB]/);
+  for (const { title } of suite2A.tests) expect(output.split(`Test: ${title} ...`)).toHaveLength(2);
+});
+
+test("in a terminal, --reporter wins", () => {
+  const output = outputOf(AS_TERMINAL, "-t", "2A", "--reporter", "verbose");
+  expect(output).toContain("✓ test/2a.test.ts > initial election (2A)");
+  expect(output).toContain("Test: initial election (2A) ...\n  ... Passed --");
+});
+
+test("a pipe gets vitest's own report, and the course's lines in the order of the tests", () => {
+  const output = outputOf([], "-t", "2A");
+  expect(output).toMatch(/^Raft +seconds.*^Paxos +seconds/ms);
+  expect(output).toMatch(/^ ✓ test\/2a.test.ts \(\d+ tests\)/m);
+});
+
+/** If the titles below had the label literally, `-t 2A` would load this file. */
+const LABEL = "2A";
+const OWN_TESTS = `
+  import { expect, test } from "vitest";
+  import { Suite } from ${JSON.stringify(join(ROOT, "tools/labs/test.js"))};
+  import { runSuite } from ${JSON.stringify(join(ROOT, "test/harness/runner/runner.js"))};
+
+  test("my check (${LABEL})", () => console.log("my own line"));
+  test("my wrong check (${LABEL})", () => expect(1).toBe(2));
+  const suite = new Suite("${LABEL}");
+  suite.test("my lab test (${LABEL})", async () => {});
+  suite.test("my broken lab test (${LABEL})", () => Promise.reject(new Error("my own error")));
+  runSuite(suite);`;
+
+test("in a terminal, failures and a user's own tests keep their output", () => {
+  // The file lies outside test/, where other runs would find it.
+  const directory = mkdtempSync(join(tmpdir(), "kvraft-reporter-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  mkdirSync(join(directory, "test"));
+  writeFileSync(join(directory, "test/2a.test.ts"), OWN_TESTS);
+
+  const output = outputOf(AS_TERMINAL, "-t", "2A", "--dir", directory);
+  expect(output).toContain("my own line");
+  expect(output).toContain("✓ my check (2A)");
+  expect(output).toContain("AssertionError: expected 1 to be 2");
+  expect(output).toContain("Test: my lab test (2A) ...\n  ... Passed --");
+  expect(output).toContain("× my broken lab test (2A)");
+  expect(output).toMatch(/FAILED with seed \d+: my own error/);
+  expect(output).toContain("3 failed | 3 passed (6)");
+});
