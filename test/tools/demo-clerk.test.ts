@@ -52,8 +52,9 @@ test("a default run tells the Clerk's calls, and its summary agrees with them", 
     }
     const retries = calls.flatMap(([, , , , n]) => (n === undefined ? [] : Number(n)));
     expect(printed.match(/ tried S\d/g)).toHaveLength(retries.length);
-    expect(printed).toContain(`  ${sum(retries)}, in ${retries.length} of the Clerk's ${calls.length} calls`);
-    expect(printed).toMatch(new RegExp(`^duplicates +${printed.split("as a duplicate").length - 1} of`, "m"));
+    const [, ...counts] = /^the Clerk +(\d+) calls, (\d+) retr\w+, (\d+|no) duplicate/m.exec(printed);
+    const duplicates = printed.split("as a duplicate").length - 1;
+    expect(counts).toEqual([calls.length, sum(retries), duplicates || "no"].map(String));
     const story = /(S\d) leads[^]*partition[^]*(S\d) recognizes append x "b".*\n.*\n.*tried \1.*: no reply;.* \2: ok/;
     if (story.test(printed)) acrossLeaders++;
   }
@@ -61,7 +62,7 @@ test("a default run tells the Clerk's calls, and its summary agrees with them", 
 });
 
 test("without faults, it tells of no duplicate", async () => {
-  expect((await run("--fast --seed 1 --seconds 4 --faults none")).printed).toMatch(/^duplicates +0 of/m);
+  expect((await run("--fast --seed 1 --seconds 4 --faults none")).printed).toMatch(/^the Clerk .*, no duplicate$/m);
 });
 
 test.each([
@@ -86,7 +87,8 @@ test("the live view shows the latest call, and a server that falls behind and ca
     .map((frame) => frame.replaceAll(new RegExp(`${ESC}\\[[0-9;]*[mK]`, "g"), ""));
   const values = frames.map((frame) => [...frame.matchAll(/^S\d .* "(\w+)" /gm)].map(([, value]) => value).sort());
   expect(values.map((each) => each.join()).join("\n")).toMatch(/^a,a,ab,ab,ab$[^]*^ab,ab,ab,ab,ab$/m);
-  expect(frames.join("")).toMatch(/^Clerk +append x "b" \.\.\. attempt 1, S\d[^]*^Clerk +get x → "ab"/m);
+  expect(frames.join("")).toMatch(/^Clerk +append x "b" \.\.\. attempt 1, sent to S\d[^]*^Clerk +get x → "ab"/m);
+  expect(frames.join("")).not.toMatch(/^Clerk .*no reply/m);
 });
 
 test("a server that restarts in a loop takes two lines", async () => {

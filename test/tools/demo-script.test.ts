@@ -181,7 +181,7 @@ describe("demo: a script", () => {
     ["c0 puts x a\nc0 appends x b\nc0 puts y a", 'check: read x → "ab"'],
     ["engine paxos\nc0 puts x 1\nS0 S1 crash\nc0 deletes x", "x is gone"],
     ["servers 5\nmembers 3\nc0 puts x 1\nS3 is added", "4 servers, the same on each: 1 key"],
-    ["0 S0 S1 S2 crash\nc0 puts x 1, waiting 300 ms", "1 given up"],
+    ["0 S0 S1 S2 crash\nc0 puts x 1, waiting 300 ms", "1 timed out"],
     ["S0 crashes", "No operation succeeded"],
   ])("%j passes with %s", { tags: "slow" }, async (text, line) => {
     expect(await playText(text)).toMatchObject({ code: 0, printed: expect.stringContaining(line) });

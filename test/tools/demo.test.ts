@@ -50,8 +50,8 @@ function frameOf(servers: readonly ServerView[], rest: Partial<Frame> = {}): Fra
   const parts = {
     activeFaults: [activeFault("partition S0 | S1 S2", 10_000), activeFault("loss of 10%", 12_000)],
     buckets: Array.from({ length: 24 }, (_, i) => i * 10),
-    done: new Map([["get", 1234]]),
-    unknown: 5,
+    answered: 1234,
+    timedOut: 5,
     elections: [3, 7, 12].map((term) => ({ server: 0, term: `term ${term}`, atMs: term * 1000 })),
     events: Array.from({ length: 40 }, (_, i) => ({ atMs: i * 300, kind: "fault" as const, text: texts[i % 3]! })),
   };
@@ -103,7 +103,7 @@ describe("demo: the live view", () => {
     expect(text).toContain("partition S0 | S1 S2  for 2.3 s");
     expect(text).toContain("loss of 10%  for 0.3 s");
     expect(text).toContain("elected S0 for term 12 at 12.0 s, S0 for term 7 at 7.0 s, S0 for term 3 at 3.0 s");
-    expect(text).toContain("1234 done, 50 in flight, 5 with an unknown outcome");
+    expect(text).toContain("1234 answered, 50 in flight, 5 timed out");
     // The last whole second: columns 22 and 23 of the graph.
     expect(lines.find((line) => line.startsWith("ops/s"))).toMatch(/ 450$/);
   });
@@ -239,21 +239,24 @@ describe("demo: a run", () => {
 
   test("injects link, process and disk faults, recovers, and prints a summary", { tags: "slow" }, async () => {
     const { printed } = await play({});
-    expect(printed).toMatch(/^operations +\d{3,} answered/m);
+    expect(printed).toMatch(/^operations +\d{3,} answered, \d+ timed out \(the client stopped waiting\)$/m);
     expect(printed).toMatch(/^elections +\d+, the last one won by S\d in term \d+$/m);
-    expect(printed).toMatch(/^faults +\d+: .*\d partition/m);
+    expect(printed).toMatch(/^faults +\d+: .*partition/m);
     expect(printed).toMatch(/^slowest recovery +\d+\.\d\d s, from .+ at \d+\.\d s$/m);
     expect(printed).toMatch(/^in the end +5 servers, the same on each: \d keys at revision \d+$/m);
     expect(printed).toMatch(/^linearizable +yes: \d{3,} operations on 5 keys$/m);
   });
 
   test.each(PASSING_FAULTS.map((kind) => [kind]))(
-    "--faults %s injects nothing else",
+    "--faults %s injects nothing else, and the summary names it in the words of its events",
     { tags: "slow" },
     async (kind) => {
       const { printed, code } = await play({ faults: [kind], seconds: 5 });
       expect(code).toBe(0);
-      expect(printed).toMatch(new RegExp(`^faults +(\\d+): \\1 ${kind}$`, "m"));
+      const [, total, name = "", times = "1"] = /^faults +(\d+): ([a-z ]+?)(?: ×(\d+))?$/m.exec(printed) ?? [];
+      expect(total).toBe(times);
+      const events = printed.match(new RegExp(`^ +\\d+\\.\\d\\d  (?!over:).*${name.replaceAll(" ", ".*")}`, "gm"));
+      expect(events).toHaveLength(Number(total));
     },
   );
 
@@ -271,7 +274,7 @@ describe("demo: a run", () => {
       const { printed, code } = await play({ fast: false }, outside);
       expect(code).toBe(0);
       expect(printed).toContain("seed 1: interrupted after 3");
-      expect(printed).toMatch(/^operations +\d{3,} answered, \d+ with an unknown outcome/m);
+      expect(printed).toMatch(/^operations +\d{3,} answered,[^:]* \d+ in flight$/m);
       expect(printed).toMatch(/^linearizable +yes: /m);
     }
   });
@@ -284,7 +287,7 @@ describe("demo: a run", () => {
     expect(more).toEqual([]);
     expect(view!.startsWith(`${ESC}[?1049h${ESC}[?25l${ESC}[H`)).toBe(true);
     expect(view!.split(`${ESC}[H`).length).toBeGreaterThan(50);
-    expect(summary).toMatch(/^\nseed 1: ran for \d/);
+    expect(summary).toMatch(/^seed 1: ran for \d/m);
   });
 
   test("--history writes all client operations to a file", { tags: "slow" }, async () => {
@@ -325,6 +328,23 @@ describe("demo: the verdict", () => {
     expect(summary.lines.join("\n")).toMatch(/^linearizable +yes: 3 operations on 1 key$/m);
   });
 
+  test("counts faults together if their events read alike", () => {
+    const kinds = ["delay", "crashLeader", "late", "hook", "delay", "pauseLeader"] as const;
+    const activeFaults = kinds.map((kind) => ({ ...activeFault("", 0), kind }));
+    const { lines } = summarize(ending, eventLogOf({ activeFaults }), []);
+    expect(lines).toContain("faults            6: messages late ×3, crash ×2, pause");
+  });
+
+  test("says that an operation timed out only if it reached its timeout", () => {
+    const log = new EventLog();
+    for (const [id, timeoutMs] of [100, 500, 0, 0].entries()) {
+      log.invoked({ atMs: 0, id, operation: { timeoutMs } } as never);
+    }
+    for (const id of [0, 1, 2]) log.returned({ atMs: 100, id, end: { type: "info" } } as never);
+    const text = summarize(ending, log, []).lines.join("\n");
+    expect(text).toMatch(/0 answered, 1 timed out .*,\s+2 returned an error, 1 in flight$/m);
+  });
+
   test("is exit code 1 and shows what is wrong if the history is not linearizable", () => {
     const summary = summarize(ending, eventLog, [...put("1", 0), ...put("2", 10), ...get("1", 20)]);
     expect(summary.exitCode).toBe(1);
@@ -335,7 +355,9 @@ describe("demo: the verdict", () => {
     const violation = { rule: INVARIANTS.liveness, message: "client 2 waits", atMs: 40_000, seq: 7 };
     const summary = summarize({ ...ending, ok: false, violation }, eventLog, put("1", 0));
     expect(summary.exitCode).toBe(1);
-    expect(summary.lines.join("\n")).toMatch(/^PROBLEM +operations finish .*: client 2 waits$/m);
+    const text = summary.lines.join("\n");
+    expect(text.replaceAll(/\n +/g, " ")).toMatch(/^PROBLEM +operations finish .*: client 2 waits$/m);
+    expect(text).not.toMatch(/.{81}/);
   });
 });
 
@@ -395,18 +417,20 @@ describe("demo: a person at the keys", { tags: "slow" }, () => {
     for (const text of ["crash of S", "your put is answered after", "you: cut S", "you: restart of S", "you: heal S"]) {
       expect(outside.printed).toContain(text);
     }
-    const [, command = ""] = /npm start -- (.*)/.exec(summaryOf(outside)) ?? [];
+    const [, command = ""] = /npm start -- (.*) --fast/.exec(summaryOf(outside)) ?? [];
     expect(command).toMatch(/^--seed 1 --seconds 8 --faults none --keys c1\.\d\d,w2\.\d\d,x3\.\d\d,h4\.\d\d,w5\.\d\d$/);
     const again = new FakeOutside(false);
     await runDemo(parseOptions([...command.split(" "), "--fast"], Math.random), again);
-    expect(again.printed.endsWith(summaryOf(outside))).toBe(true);
+    expect(again.printed).toContain(/^seed 1: [^]*^linearizable.*/m.exec(summaryOf(outside))![0]);
   });
 
   test("counts the user's own faults, and the recovery from them", async () => {
     const args = "--fast --seed 3 --servers 3 --clients 1 --faults none --seconds 4 --keys x1,h2,c3".split(" ");
     const { printed } = await play(parseOptions(args, () => 0));
-    expect(printed).toMatch(/^faults +2: 1 partition, 1 crash$/m);
-    expect(printed).toMatch(/^slowest recovery +\d\.\d\d s, from "your (crash|isolation) of S\d" at [13]\.0 s$/m);
+    expect(printed).toMatch(/^faults +2: cut, crash$/m);
+    expect(printed).toMatch(
+      /^slowest recovery +\d\.\d\d s, from "your (crash of S\d|cut of S\d's links)" at [13]\.0 s$/m,
+    );
   });
 
   test("pauses the simulation, and changes its speed", async () => {

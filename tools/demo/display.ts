@@ -102,12 +102,14 @@ export class Display implements Pace {
     if (!this.#options.fast) await this.#keepPace(nowMs);
   };
 
-  /**
-   * Prints the remaining events after the run. The live view's events vanish with it, unless they are those of a
-   * script.
-   */
+  /** Whether the events vanish with the live view. Those of a script do not, because `printRest` prints them all. */
+  get erasesEvents(): boolean {
+    return this.#isLive && !this.#eventLog.isScripted;
+  }
+
+  /** Prints the remaining events after the run. */
   printRest(): void {
-    if (!this.#isLive || this.#eventLog.isScripted) this.#printEvents();
+    if (!this.erasesEvents) this.#printEvents();
   }
 
   #printEvents(): void {

@@ -22,6 +22,8 @@ export interface DemoEvent {
   readonly atMs: number;
   readonly kind: "fault" | "healed" | "election" | "call" | "note";
   readonly text: string;
+  /** The number of the followed Clerk's call, if the event is about one. */
+  readonly call?: number;
 }
 
 export interface Election {
@@ -54,22 +56,26 @@ export const MANUAL_FAULT_KEY = "you";
 /** The time that one column of the throughput graph covers. */
 export const BUCKET_MS = 500;
 
+/** Rounding can make a timer fire this much before its deadline. */
+const TIMER_SLACK_MS = 1;
+
 /** Collects the events and statistics of a run while it executes. */
 export class EventLog implements ClusterObserver {
   readonly events: DemoEvent[] = [];
   readonly elections: Election[] = [];
   readonly activeFaults: ActiveFault[] = [];
-  /** The number of successful operations of each kind. */
-  readonly done = new Map<string, number>();
+  /** The number of successful operations. */
+  answered = 0;
   /** The number of operations that succeeded in each interval of `BUCKET_MS`. */
   readonly buckets: number[] = [];
-  /** The numbers of failed operations: `unknown` ones may have taken effect, and `undone` ones certainly did not. */
-  unknown = 0;
-  undone = 0;
+  /** The number of operations that reached the timeout which their client had set. */
+  timedOut = 0;
+  /** The number of operations that ended with another error, such as a full disk. */
+  failures = 0;
   /** The view of the running cluster. Until `begins` provides it, it shows no servers. */
   #cluster: ClusterState = { look: () => [] };
-  /** The start time of each operation in flight, by its id. */
-  readonly #begun = new Map<number, number>();
+  /** The start time and the deadline of each operation in flight, by its id. */
+  readonly #begun = new Map<number, { readonly begunMs: number; readonly deadlineMs: number }>();
   /** The ids of the user's own operations that are in flight. */
   readonly #byHand = new Set<number>();
   /** The user's own faults that have not ended: crashes by server, and partitions. */
@@ -100,7 +106,7 @@ export class EventLog implements ClusterObserver {
 
   /** Shows the calls of the client with this number. */
   follow(client: number): void {
-    this.clerk = new FollowedClerk(client, (atMs, text) => this.events.push({ atMs, kind: "call", text }));
+    this.clerk = new FollowedClerk(client, (atMs, text, call) => this.events.push({ atMs, kind: "call", text, call }));
   }
 
   /** The number of operations in flight. */
@@ -211,7 +217,7 @@ export class EventLog implements ClusterObserver {
       this.#ownCrashes.set(action.server, this.#beginFault(atMs, "crash", `your crash of S${action.server}`));
     } else if (action.type === "cut") {
       const [leader] = action.links[0] ?? [];
-      this.#ownPartitions.push(this.#beginFault(atMs, "partition", `your isolation of S${leader}`));
+      this.#ownPartitions.push(this.#beginFault(atMs, "cut", `your cut of S${leader}'s links`));
     } else if (action.type === "heal") this.#endOwnPartitions(atMs);
   }
 
@@ -264,20 +270,22 @@ export class EventLog implements ClusterObserver {
   // ---- clients ------------------------------------------------------------------------------------------------------
 
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
-    this.#begun.set(id, atMs);
+    // A timeout of 0 means none.
+    this.#begun.set(id, { begunMs: atMs, deadlineMs: atMs + (operation?.timeoutMs || Infinity) });
     if (!this.isScripted && operation?.key === MANUAL_FAULT_KEY && operation.kind !== "read") this.#byHand.add(id);
   }
 
   returned({ atMs, id, end }: ClusterEventOf<"returned">): void {
-    const begunMs = this.#begun.get(id) as number;
+    const { begunMs, deadlineMs } = this.#begun.get(id)!;
     this.#begun.delete(id);
     if (this.#byHand.delete(id))
       this.#add(atMs, "note", `your ${end.f} is answered after ${Math.ceil(atMs - begunMs)} ms`);
-    // As in Jepsen's histories, "info" is an unknown outcome, and `f` is the name of the operation.
-    if (end.type === "info") this.unknown++;
-    if (end.type === "fail") this.undone++;
-    if (end.type !== "ok") return;
-    this.done.set(end.f, (this.done.get(end.f) ?? 0) + 1);
+    if (end.type !== "ok") {
+      if (atMs >= deadlineMs - TIMER_SLACK_MS) this.timedOut++;
+      else this.failures++;
+      return;
+    }
+    this.answered++;
     const bucket = Math.floor(atMs / BUCKET_MS);
     while (this.buckets.length <= bucket) this.buckets.push(0);
     this.buckets[bucket]!++;
@@ -299,9 +307,4 @@ function describeSides({ groups, clients }: Extract<Fault, { kind: "partition" }
     return [...group.map((server) => `S${server}`), ...ownClients].join(" ");
   });
   return `partition ${sides.join(" | ")}`;
-}
-
-/** Returns the total number of successful operations. */
-export function countDone({ done }: EventLog): number {
-  return [...done.values()].reduce((sum, n) => sum + n, 0);
 }

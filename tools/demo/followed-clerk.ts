@@ -56,21 +56,28 @@ interface Write {
   readonly copies: { entries: number; replies: number };
 }
 
+/** Gets a line, and the number of the call during which it was written. */
+type LineListener = (atMs: number, text: string, call: number) => void;
+
 export class FollowedClerk implements ClusterObserver {
   /** The copies of the Clerk's writes that a server recognized, and did not apply. */
   duplicates = 0;
   readonly #client: number;
-  readonly #tell: (atMs: number, text: string) => void;
+  readonly #onLine: LineListener;
   readonly #calls: Call[] = [];
   /** The writes by session and sequence number, and by the id of each request that carried them. */
   readonly #writes = new Map<string, Write>();
   readonly #writesByRequest = new Map<number, Write>();
   #appliedIndex = 0;
 
-  /** `client` is the Clerk's number in the plan. `tell` gets each line. */
-  constructor(client: number, tell: (atMs: number, text: string) => void) {
+  /** `client` is the Clerk's number in the plan. */
+  constructor(client: number, onLine: LineListener) {
     this.#client = client;
-    this.#tell = tell;
+    this.#onLine = onLine;
+  }
+
+  #tell(atMs: number, text: string): void {
+    this.#onLine(atMs, text, this.#calls.length);
   }
 
   get #call(): Call | undefined {
@@ -82,14 +89,16 @@ export class FollowedClerk implements ClusterObserver {
     return this.#calls.map(retriesOf);
   }
 
-  /** The latest call, with its outcome or the server that it waits for. */
+  /** The latest call, with its outcome or its latest attempt. */
   get latest(): string {
     if (this.#call === undefined) return "no call yet";
     const { text, outcome, attempts } = this.#call;
     if (outcome !== undefined) return `${text} → ${outcome}`;
     const last = [...attempts.values()].at(-1);
     if (last === undefined) return `${text} ...`;
-    return `${text} ... attempt ${retriesOf(this.#call) + 1}, ${last.server}: ${last.answer}`;
+    // The latest attempt may still be in flight, so it is too early to say that it got no reply.
+    const state = last.answer === NO_REPLY ? `sent to ${last.server}` : `${last.server}: ${last.answer}`;
+    return `${text} ... attempt ${retriesOf(this.#call) + 1}, ${state}`;
   }
 
   /**

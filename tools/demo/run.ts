@@ -5,6 +5,7 @@ import { InvalidArgumentError, shellWord } from "../../runtime/index.js";
 import { narrateCalls, planOfScript, recordPlan } from "../inspector/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";
 import { PASSING_FAULTS, runPlan, type Plan } from "../sweep/index.js";
+import { lastScreen, NEXT } from "./ending.js";
 import { EventLog } from "./event-log.js";
 import { Display, type Outside } from "./display.js";
 import { formatKeys, KeyControls, type KeyPress } from "./key-controls.js";
@@ -46,21 +47,26 @@ export async function runDemo(options: DemoOptions, outside: Outside): Promise<n
     display.close();
   }
   display.printRest();
-  const summary = summarize(outcome, eventLog, history);
-  display.print(["", ...summary.lines]);
-  if (controls.pressed.length > 0) {
-    display.print(["", "the same again, with all that you did:", `  ${replayCommand(options, controls.pressed)}`]);
+  const { lines, exitCode } = summarize(outcome, eventLog, history);
+  const replay = replayCommand(options, controls.pressed);
+  const summary = ["", ...lines];
+  // The last screen of the live view has this command in its title.
+  if (controls.pressed.length > 0 && !display.erasesEvents) {
+    summary.push("", "the same again, with all that you did:", `  ${replay}`);
   }
-  if (inspect !== undefined) {
-    outside.writeFile(inspect, page);
-    display.print(["", `look into it: open ${inspect} in a browser`]);
+  if (inspect !== undefined) summary.push("", `look into it: open ${inspect} in a browser`);
+  if (historyFile !== undefined) summary.push("", `check it again: npx kvraft check ${shellWord(historyFile)}`);
+
+  const hasPassed = exitCode === 0;
+  if (display.erasesEvents) {
+    const ending = { events: eventLog.events, summary, command: `${replay} --fast`, hasPassed };
+    display.print(lastScreen(ending, outside.output));
+  } else {
+    display.print(hasPassed && script === undefined ? [...summary, "", ...NEXT] : summary);
   }
-  if (historyFile !== undefined) {
-    outside.writeFile(historyFile, toJsonLines(history));
-    display.print(["", `check it again: npx kvraft check ${shellWord(historyFile)}`]);
-  }
-  if (script === undefined) display.print(["", ...NEXT]);
-  return summary.exitCode;
+  if (inspect !== undefined) outside.writeFile(inspect, page);
+  if (historyFile !== undefined) outside.writeFile(historyFile, toJsonLines(history));
+  return exitCode;
 }
 
 async function scriptedPlan(script: NonNullable<DemoOptions["script"]>, seed: number): Promise<Plan> {
@@ -71,16 +77,6 @@ async function scriptedPlan(script: NonNullable<DemoOptions["script"]>, seed: nu
     throw new UsageExit(`error: ${script.file}: ${error.message}\n`, 2);
   }
 }
-
-const NEXT = [
-  "Next, try:",
-  "  npm start -- --script examples/scripts/lost-reply.txt",
-  "                               a retried Append, call by call; copy and edit it",
-  "  npm run play                 this cluster as a live picture in the browser",
-  "  npm run play -- figure-8     a lesson: stop, guess, see the answer",
-  "  npx kvraft lab init my-raft  your own Raft, under the tests of MIT's labs",
-  "  npx kvraft cluster           a real cluster of three processes",
-];
 
 /** Returns the command that repeats this run. It omits options that have their default value. */
 function replayCommand(options: DemoOptions, pressed: readonly KeyPress[]): string {

@@ -3,8 +3,8 @@
 
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
 import { leaderOf } from "../inspector/index.js";
-import { describeViolation, PASSING_FAULTS, INVARIANTS, type Outcome } from "../sweep/index.js";
-import { countDone, type EventLog, type ActiveFault } from "./event-log.js";
+import { describeViolation, INVARIANTS, type FaultKind, type Outcome } from "../sweep/index.js";
+import { type EventLog, type ActiveFault } from "./event-log.js";
 import { count, seconds } from "./text.js";
 
 export interface Summary {
@@ -14,8 +14,8 @@ export interface Summary {
 }
 
 const TITLE_WIDTH = 18;
-/** Matches the comma at which a list must wrap to fit a terminal of 80 columns. */
-const LONG_LINE = /(?=.{62})(.{1,60},) /g;
+/** Matches the place at which a row must wrap to fit a terminal of 80 columns: a comma, or else a space. */
+const LONG_LINE = /(?=.{63})(.{1,61},|.{1,62}) /g;
 
 /** Checks the history for linearizability, and formats the summary of a run. */
 export function summarize(outcome: Outcome, eventLog: EventLog, history: readonly HistoryEvent[]): Summary {
@@ -23,8 +23,7 @@ export function summarize(outcome: Outcome, eventLog: EventLog, history: readonl
   const result = checkLinearizable(history);
   const lines = [
     `seed ${seed}: ${isStopped ? "interrupted after" : "ran for"} ${seconds(simulatedMs)} of the cluster's time`,
-    "",
-    ...describeOperations(eventLog),
+    row("operations", describeOperations(eventLog)),
     ...describeClerk(eventLog),
     row("elections", describeElections(eventLog)),
     row("faults", describeFaults(eventLog.activeFaults)),
@@ -44,25 +43,21 @@ function row(title: string, text: string): string {
   return `${title.padEnd(TITLE_WIDTH)}${text.replaceAll(LONG_LINE, `$1\n${" ".repeat(TITLE_WIDTH)}`)}`;
 }
 
-function describeOperations(eventLog: EventLog): string[] {
-  // Operations that are in flight, that failed but may have taken effect, and that certainly took no effect.
-  const { waiting, unknown, undone } = eventLog;
-  const kinds = [...eventLog.done].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([name, n]) => `${n} ${name}`);
-  const counts = [`${countDone(eventLog)} answered`];
-  if (waiting + unknown > 0) counts.push(`${waiting + unknown} with an unknown outcome`);
-  if (undone > 0) counts.push(`${undone} given up`);
-  const total = row("operations", counts.join(", "));
-  return kinds.length === 0 ? [total] : [total, row("", kinds.join(", "))];
+function describeOperations({ answered, timedOut, failures, waiting }: EventLog): string {
+  const counts = [`${answered} answered`];
+  if (timedOut > 0) counts.push(`${timedOut} timed out (the client stopped waiting)`);
+  if (failures > 0) counts.push(`${failures} returned an error`);
+  if (waiting > 0) counts.push(`${waiting} in flight`);
+  return counts.join(", ");
 }
 
 function describeClerk({ clerk }: EventLog): string[] {
   if (clerk === undefined) return [];
-  const retried = clerk.retries.filter((n) => n > 0);
-  const total = retried.reduce((sum, n) => sum + n, 0);
-  return [
-    row("retries", `${total}, in ${retried.length} of the Clerk's ${count(clerk.retries.length, "call")}`),
-    row("duplicates", `${clerk.duplicates} of the Clerk's writes, recognized and not applied again`),
-  ];
+  const retries = clerk.retries.reduce((sum, n) => sum + n, 0);
+  const duplicates =
+    clerk.duplicates > 0 ? `${count(clerk.duplicates, "duplicate")} not applied again` : "no duplicate";
+  const counts = [count(clerk.retries.length, "call"), count(retries, "retry", "retries"), duplicates];
+  return [row("the Clerk", counts.join(", "))];
 }
 
 function describeElections(eventLog: EventLog): string {
@@ -71,10 +66,42 @@ function describeElections(eventLog: EventLog): string {
   return `${eventLog.elections.length}, the last one won by S${last.server} in ${last.term}`;
 }
 
+/** Names each kind of fault in the words of its event. Kinds whose events read alike are counted together. */
+const FAULT_NAMES: Readonly<Record<FaultKind, string>> = {
+  loss: "loss",
+  delay: "messages late",
+  late: "messages late",
+  duplicate: "messages twice",
+  partition: "partition",
+  cut: "cut",
+  isolateLeader: "leader cut off",
+  flap: "flapping",
+  appendsHeld: "appends held",
+  crash: "crash",
+  crashLeader: "crash",
+  hook: "crash",
+  pause: "pause",
+  pauseLeader: "pause",
+  clockRate: "clock",
+  clockJump: "clock",
+  diskSlow: "disk slow",
+  diskHung: "disk hangs",
+  diskFull: "disk full",
+  syncFails: "syncs fail",
+  writeFails: "writes fail",
+  shortWrites: "writes end early",
+  lost: "loses files",
+  transfer: "leadership",
+  stepDown: "leader steps down",
+  snapshot: "snapshot",
+};
+
+/** Counts the faults by name, in the order of their first events: "3: partition, crash ×2". */
 function describeFaults(faults: readonly ActiveFault[]): string {
-  const kinds = PASSING_FAULTS.map((kind) => [kind, faults.filter((fault) => fault.kind === kind).length] as const);
-  const words = kinds.filter(([, n]) => n > 0).map(([kind, n]) => `${n} ${kind}`);
-  return faults.length === 0 ? "none" : `${faults.length}: ${words.join(", ")}`;
+  const counts = new Map<string, number>();
+  for (const { kind } of faults) counts.set(FAULT_NAMES[kind], (counts.get(FAULT_NAMES[kind]) ?? 0) + 1);
+  const names = [...counts].map(([name, n]) => (n > 1 ? `${name} ×${n}` : name));
+  return faults.length === 0 ? "none" : `${faults.length}: ${names.join(", ")}`;
 }
 
 /** Describes the final store. One server is enough, because the run has checked that all members agree. */

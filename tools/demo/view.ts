@@ -3,7 +3,7 @@
 
 import { termNumber } from "../inspector/index.js";
 import type { ServerView } from "../sweep/index.js";
-import { BUCKET_MS, countDone, type EventLog, type DemoEvent } from "./event-log.js";
+import { BUCKET_MS, type EventLog, type DemoEvent } from "./event-log.js";
 import { CLERK_KEY } from "./followed-clerk.js";
 import { isKeyAction } from "./key-controls.js";
 import type { DemoOptions } from "./options.js";
@@ -193,7 +193,7 @@ function faults({ eventLog, nowMs }: Frame): Piece[][] {
 const SPARKS = " ▁▂▃▄▅▆▇█";
 
 function operations(frame: Frame, width: number): Piece[][] {
-  const { buckets, unknown, waiting } = frame.eventLog;
+  const { buckets, answered, timedOut, waiting } = frame.eventLog;
   const current = Math.floor(frame.nowMs / BUCKET_MS);
   const columns = Math.max(1, Math.min(width - 16, current));
   const counts = Array.from({ length: columns }, (_, i) => buckets[current - columns + i] ?? 0);
@@ -201,7 +201,7 @@ function operations(frame: Frame, width: number): Piece[][] {
   const graph = counts.map((n) => SPARKS[Math.ceil((n / most) * (SPARKS.length - 1))]).join("");
   return [
     ["ops/s   ", [graph, "cyan"], ` ${operationsPerSecond(frame)}`],
-    [`        ${countDone(frame.eventLog)} done, ${waiting} in flight, ${unknown} with an unknown outcome`],
+    [`        ${answered} answered, ${waiting} in flight, ${timedOut} timed out`],
   ];
 }
 
