@@ -1,6 +1,7 @@
 // The lab tester's hints about elections. Finds what a run shows about why a group has no leader, or keeps changing it.
 // Each function looks for one symptom in the recent elections, and the first match wins.
-import { undecided } from "./causes.js";
+import { undecided, UP_TO_DATE } from "./causes.js";
+import { hasLaterTerm, wrongRefusal, type Refusal } from "./refusals.js";
 import { ballotsOf, Elections, type Ballot, type Campaign } from "../journal/elections.js";
 import { ofType, pathOf } from "../journal/facts.js";
 import type { Journal } from "../journal/journal.js";
@@ -13,11 +14,12 @@ const FAIR_CHANCE_MS = 100;
 /** A symptom that appears in fewer elections may be chance. */
 const REPEATED = 3;
 
-const COUNTING = [
-  "Await each call. Without `await`, the reply is a promise and its fields are undefined.",
-  "Count the candidate's own vote.",
-  "Count each reply when it arrives, instead of waiting for all of them.",
-];
+const RESET_VOTE = "Reset votedFor to null whenever the term rises (§5.1).";
+const EQUAL_LOG = "A candidate whose log equals the voter's is up-to-date (§5.4.1).";
+const AWAIT_CALLS = "Await each call. Without `await`, the reply is a promise and its fields are undefined.";
+const OWN_VOTE = "Count the candidate's own vote.";
+const COUNT_EACH = "Count each reply when it arrives, instead of waiting for all of them.";
+const COUNTING = [AWAIT_CALLS, OWN_VOTE, COUNT_EACH];
 
 interface Evidence {
   readonly journal: Journal;
@@ -115,7 +117,15 @@ function uncountedVotes({ members, elections, failed }: Evidence): string | null
   const best = failed.toSorted((a, b) => votesOf(a) - votesOf(b)).at(-1);
   if (best === undefined || votesOf(best) + 1 < elections.quorum) return null;
   const fact = `S${best.candidate} had ${votesOf(best) + 1} of ${members.length} votes in term ${best.term}, including its own, and did not become leader.`;
-  return undecided(fact, [...COUNTING, "getState() reports isLeader once the server has won."]);
+  const replied = new Set(timelyBallots(best).map(({ voter }) => voter));
+  const silent = [...best.called].filter((peer) => !replied.has(peer)).map((peer) => `S${peer}`);
+  const unanswered = silent.length > 0 ? ` Its RequestVote to ${silent.join(", ")} was not answered in time.` : "";
+  return undecided(fact + unanswered, [
+    silent.length > 0 && `${COUNT_EACH} A call to an unreachable peer can take 7 s.`,
+    AWAIT_CALLS,
+    OWN_VOTE,
+    "getState() reports isLeader once the server has won.",
+  ]);
 }
 
 function simultaneous({ failed }: Evidence): string | null {
@@ -126,24 +136,54 @@ function simultaneous({ failed }: Evidence): string | null {
 }
 
 /** A majority has replied to a candidate without a rival in its term, again and again. */
-function refusedVotes({ journal, elections, failed }: Evidence): string | null {
+function refusedVotes(evidence: Evidence): string | null {
+  const { journal, elections, failed } = evidence;
   const refused = failed.filter((campaign) => {
     const hasRival = elections.campaigns.some((other) => other !== campaign && other.term === campaign.term);
-    return (
-      !hasRival && timelyBallots(campaign).filter(({ term }) => term === campaign.term).length + 1 >= elections.quorum
-    );
+    return !hasRival && ballotsInTerm(campaign).length + 1 >= elections.quorum;
   });
   if (refused.length < REPEATED) return null;
-  const { candidate, term } = refused.at(-1)!;
+  const refusals = refused.flatMap((campaign) => {
+    const voters = ballotsInTerm(campaign).filter(({ isGranted, isCertain }) => isCertain && !isGranted);
+    return voters.flatMap(({ voter }) => wrongRefusal(journal, elections, campaign, voter) ?? []);
+  });
+  // Of the wrong refusals, one of a later last term says most about the voter's comparison.
+  const refusal = refusals.findLast(hasLaterTerm) ?? refusals.at(-1);
+  return refusal === undefined ? unexplainedRefusals(evidence, refused) : describeRefusal(refusal);
+}
+
+function ballotsInTerm(campaign: Campaign): Ballot[] {
+  return timelyBallots(campaign).filter(({ term }) => term === campaign.term);
+}
+
+function describeRefusal(refusal: Refusal): string {
+  const { voter, campaign, offered, own } = refusal;
+  const refused = `S${voter} refused S${campaign.candidate}, the only candidate of term ${campaign.term}, although`;
+  if (hasLaterTerm(refusal)) {
+    return undecided(`${refused} the candidate's last log term is ${offered.term} and its own is ${own.term}.`, [
+      "A log with a later last term is more up-to-date, even if it is shorter. Compare the lengths only if the last terms are equal (§5.4.1).",
+      RESET_VOTE,
+    ]);
+  }
+  if (offered.index === own.index) return undecided(`${refused} their logs are equal.`, [RESET_VOTE, EQUAL_LOG]);
+  return undecided(`${refused} the candidate's log has the same last term and is longer.`, [
+    "If the last terms are equal, the longer log is more up-to-date (§5.4.1).",
+    RESET_VOTE,
+  ]);
+}
+
+/** Names no candidate, because each of them may have been refused rightly, for an outdated log. */
+function unexplainedRefusals({ journal, members, recent }: Evidence, refused: readonly Campaign[]): string {
   const mayBeGranted = refused.some((campaign) => timelyBallots(campaign).some(({ isCertain }) => !isCertain));
-  return undecided(
-    `S${candidate} was the only candidate of term ${term} and reached a majority, but was not elected.`,
-    [
-      "Reset votedFor to null whenever the term rises (§5.1).",
-      journal.hasCommands && "A candidate whose log equals the voter's is up-to-date (§5.4.1).",
-      ...(mayBeGranted ? COUNTING : []),
-    ],
-  );
+  const idle = members.find((i) => reachesMajority(journal, i) && !recent.some(({ candidate }) => candidate === i));
+  return undecided(`In ${refused.length} elections, the only candidate reached a majority and was not elected.`, [
+    idle !== undefined &&
+      `S${idle} may have the best log, but has started no election. Do not reset the election timer when you refuse a vote (Figure 2).`,
+    RESET_VOTE,
+    journal.hasCommands && UP_TO_DATE,
+    EQUAL_LOG,
+    ...(mayBeGranted ? COUNTING : []),
+  ]);
 }
 
 function noCandidate({ journal, members, recent }: Evidence): string | null {

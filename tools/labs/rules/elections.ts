@@ -39,7 +39,11 @@ const winsWithMajority: Rule = {
       script.voters = (peer) => (voters.includes(peer) ? "answer" : "hold");
       await awaitFirstElection(script);
       const leads = await script.until(2 * REACTION_MS, () => script.isLeader);
-      script.check(leads, `${script.name} does not lead with ${voters.length + 1} of ${size} votes, including its own`);
+      script.check(
+        leads,
+        `${script.name} does not lead with ${voters.length + 1} of ${size} votes, including its own`,
+        ...script.held,
+      );
     }
   },
 };
