@@ -36,6 +36,9 @@ export const ELECTION_MS = 1000;
 /** The labs' time limit for one test, by the run's clock. In a simulation that is virtual time. */
 export const LIMIT_MS = 120_000;
 
+/** The longest time, by the run's clock, for which a student's run goes on after an uncaught exception. */
+export const UNCAUGHT_DELAY_MS = 50;
+
 interface Totals {
   at: number;
   rpcs: number;
@@ -87,6 +90,11 @@ export class Lab {
   fail(error: unknown): void {
     this.#over = true;
     this.#fail(error);
+  }
+
+  /** Adds to a failure's `details` what the test knows about the run. */
+  describe(error: LabError): void {
+    for (const describer of this.describers) error.details.push(...describer(error));
   }
 
   /** Starts a task beside the test; if it throws, the run ends. */

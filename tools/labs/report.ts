@@ -47,10 +47,10 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   const isThrown = places.length > 0 && !(error instanceof LabError && error.cause === undefined);
   if (isThrown) lines.push(...describePlaces(places));
   if (error instanceof LabError && error.details.length > 0)
-    lines.push("", ...error.details.map((line) => `  ${line}`));
+    lines.push("", ...error.details.map((line) => line && `  ${line}`));
+  if (journal === null) return lines;
   // An exception from the student's code already says what is wrong, so it gets no hints.
-  if (journal === null || isThrown) return lines;
-  const hints = hintsOf(journal, error);
+  const hints = isThrown ? [] : hintsOf(journal, error);
   if (hints.length > 0)
     lines.push(
       "",

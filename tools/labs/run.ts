@@ -4,7 +4,7 @@
 import { realRuntime, type Runtime } from "../../runtime/index.js";
 import { simulate, type Pace } from "../../sim/internal.js";
 import { setRunTimeout } from "../timeout/index.js";
-import { type Figures, Lab, LabError, LIMIT_MS } from "./lab.js";
+import { type Figures, Lab, LabError, LIMIT_MS, UNCAUGHT_DELAY_MS } from "./lab.js";
 import type { Subject } from "./subjects.js";
 import type { LabTest } from "./test.js";
 
@@ -37,7 +37,7 @@ export interface Outcome {
 }
 
 /** Makes the simulation yield to Node's event loop, because only then does Node report uncaught errors. */
-const BREATHE: Pace = { everyMs: 50, pause: async () => {} };
+const BREATHE: Pace = { everyMs: UNCAUGHT_DELAY_MS, pause: async () => {} };
 
 /**
  * Runs a test once.
@@ -58,7 +58,7 @@ export async function runTest(test: LabTest, subject: Subject, options: RunOptio
     await (time === "virtual" ? simulate({ seed, ...(isPaced && { pace: BREATHE }) }, main) : main(realRuntime(seed)));
     for (const check of lab!.afterwards) check();
   } catch (error) {
-    if (error instanceof LabError) for (const describe of lab!.describers) error.details.push(...describe(error));
+    if (error instanceof LabError) lab!.describe(error);
     throw error;
   } finally {
     cancelTimeout?.();

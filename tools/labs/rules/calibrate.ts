@@ -10,6 +10,7 @@ import { formatOf } from "./format.js";
 import type { Fields, Request } from "./messages.js";
 import { type Level, Unreadable } from "./names.js";
 import { newVoter } from "./replica.js";
+import type { Transcript } from "./transcript.js";
 
 /**
  * A solution may poll for committed entries, so a test waits this long before it says that an entry was not applied.
@@ -24,11 +25,12 @@ interface Pair {
 }
 
 /**
- * Learns how the solution writes its messages, and verifies that it treats rebuilt messages like its own.
+ * Learns how the solution writes its messages, and verifies that it treats rebuilt messages like its own. The calm run
+ * is recorded in `transcript`.
  * @throws Unreadable if scripted messages could make a correct solution fail.
  */
-export async function calibrate(lab: Lab, level: Level): Promise<Dialect> {
-  const run = new CalmRun(lab, level);
+export async function calibrate(lab: Lab, level: Level, transcript: Transcript): Promise<Dialect> {
+  const run = new CalmRun(lab, level, transcript);
   await run.play();
   const dialect = new Dialect(run.names, formatOf(run));
   const pairs = run.exchanges.filter(({ to }) => to === LAGGARD).flatMap((call) => pairOf(dialect, call));

@@ -5,6 +5,7 @@ import type { Lab } from "../lab.js";
 import { type Fields, snapshotAt } from "./messages.js";
 import { type Level, Names } from "./names.js";
 import { askNewVoter, ELECTION_LIMIT_MS, LATENCY_MS, newVoter, type Outgoing, Replica, until } from "./replica.js";
+import { recorded, type Transcript } from "./transcript.js";
 
 export const SIZE = 3;
 /** Only this server's clock runs, so it becomes the leader. */
@@ -35,13 +36,15 @@ export class CalmRun {
   /** The follower's RequestVote at the end of the run, when it has all entries. */
   lastVoteRequest: Outgoing | undefined;
   readonly #lab: Lab;
+  readonly #transcript: Transcript;
   readonly #leader: Replica;
   readonly #followers: readonly Replica[];
   #reachable = [FOLLOWER, LAGGARD];
 
   /** @throws Unreadable if the solution lacks a handler. */
-  constructor(lab: Lab, level: Level) {
+  constructor(lab: Lab, level: Level, transcript: Transcript) {
     this.#lab = lab;
+    this.#transcript = transcript;
     const follower = newVoter(lab, { me: FOLLOWER, size: SIZE, onCall: (call) => this.#onFollowerCall(call) });
     this.names = new Names(follower.raft.service, lab.subject.paperNames ?? {}, level);
     this.firstTerm = follower.raft.getState().term;
@@ -77,6 +80,7 @@ export class CalmRun {
     let command = "";
     for (let i = 0; i < count; i++) {
       command = `command ${this.commands.size + 1}`;
+      this.#transcript.note(`the test calls start("${command}") on S${LEADER}`);
       const { index, isLeader } = leader.raft.start(command);
       if (!isLeader) return false;
       this.commands.set(command, index);
@@ -89,6 +93,7 @@ export class CalmRun {
     this.#reachable = [FOLLOWER];
     if (!(await this.#commit(MISSED_COMMANDS))) return false;
     const index = this.#leader.appliedIndex;
+    this.#transcript.note(`the test calls snapshot(${index}) on S${LEADER}`);
     this.#leader.raft.snapshot(index, snapshotAt(index));
     await this.#heartbeats();
     this.#reachable = [FOLLOWER, LAGGARD];
@@ -99,11 +104,13 @@ export class CalmRun {
   }
 
   #onLeaderCall(call: Exchange): void {
-    if (!this.#reachable.includes(call.to)) return call.lose();
+    const isLost = !this.#reachable.includes(call.to);
+    const record = this.#transcript.message(LEADER, call.to, call, isLost ? "lost" : "no reply");
+    if (isLost) return call.lose();
     this.exchanges.push(call);
     void this.#lab.spawn(async () => {
       await this.#lab.clock.sleep(LATENCY_MS);
-      call.reply = await this.#followers[call.to]!.handle(call.method, call.args);
+      call.reply = await recorded(this.#followers[call.to]!.handle(call.method, call.args), record);
       call.answer(structuredClone(call.reply));
     });
   }

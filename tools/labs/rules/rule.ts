@@ -5,12 +5,13 @@
 // cannot. It then plays one or more cases, each on a new server. It observes only replies, calls, getState(), applyCh
 // and the persister. The tests of a part are ordered so that each relies only on rules that earlier ones have checked:
 // the first failure is the one to fix.
-import type { Lab } from "../lab.js";
+import { type Lab, UNCAUGHT_DELAY_MS } from "../lab.js";
 import type { LabTest, Part } from "../test.js";
 import { calibrate } from "./calibrate.js";
 import type { Dialect } from "./dialect.js";
 import { type Level, Unreadable } from "./names.js";
 import { RuleViolation, Script, type ScriptOptions, type Statement } from "./script.js";
+import { Transcript } from "./transcript.js";
 
 export interface Rule extends Statement {
   readonly title: string;
@@ -28,13 +29,34 @@ export function ruleTests(part: Part, level: Level, rules: readonly Rule[]): Lab
     isRule: true,
     async body(lab) {
       try {
-        await play(lab, await calibrate(lab, level), rule);
+        await play(lab, await setUp(lab, level), rule);
       } catch (error) {
         if (!(error instanceof Unreadable)) throw error;
         lab.skipped = `The rule tests cannot use your messages: ${error.message}`;
       }
     },
   }));
+}
+
+/** Learns the solution's message format. If the test fails meanwhile, its report says that the rule is not to blame. */
+async function setUp(lab: Lab, level: Level): Promise<Dialect> {
+  const transcript = new Transcript(lab.clock);
+  let isSetUp = false;
+  lab.describers.push(() => (isSetUp ? [] : describeSetup(transcript)));
+  const dialect = await calibrate(lab, level, transcript);
+  // Node reports an uncaught exception late, and one from the calm run must not count against the rule.
+  await lab.sleep(UNCAUGHT_DELAY_MS);
+  isSetUp = true;
+  return dialect;
+}
+
+function describeSetup(transcript: Transcript): string[] {
+  const verdict = [
+    "This happened in the setup, before the rule in the title was tested. Each rule test first runs your servers",
+    "without faults, to learn the format of their messages. So this one mistake can fail all rule tests of the part.",
+  ];
+  const lines = transcript.print();
+  return lines.length === 0 ? verdict : [...verdict, "", "The last messages of that run:", ...lines];
 }
 
 async function play(lab: Lab, dialect: Dialect, rule: Rule): Promise<void> {

@@ -10,7 +10,7 @@ import { type Lab, LabError } from "../lab.js";
 import type { Dialect } from "./dialect.js";
 import type { Fields, Reply, Request } from "./messages.js";
 import { askNewVoter, LATENCY_MS, type Outgoing, Replica, until } from "./replica.js";
-import { Transcript } from "./transcript.js";
+import { recorded, Transcript } from "./transcript.js";
 
 const HANDLER_LIMIT_MS = 1000;
 
@@ -147,11 +147,7 @@ export class Script {
     const record = to === this.me ? this.transcript.message(from, to, request, "no reply") : () => {};
     const handled = receiver.handle(method, this.#dialect.write(request), () => (disk = disk.copy()));
     const complain = (): string => `S${to} has not replied to ${request.rpc} within ${HANDLER_LIMIT_MS / 1000} s`;
-    const wire = await within(this.#lab, HANDLER_LIMIT_MS, handled, complain).catch((error: unknown) => {
-      record("an exception");
-      throw error;
-    });
-    record(wire);
+    const wire = await within(this.#lab, HANDLER_LIMIT_MS, recorded(handled, record), complain);
     return { ...this.#dialect.readReply(request.rpc, wire), disk };
   }
 
@@ -210,7 +206,10 @@ export class Script {
     const call: Call = { to, atMs, request, disk: persister.copy() };
     this.calls.push(call);
     if (fate === "lose") return outgoing.lose();
-    const answered = this.#askPeer(outgoing, isVote);
+    const answered = this.#askPeer(outgoing, isVote).catch((error: unknown) => {
+      this.transcript.message(this.me, to, request, "an exception");
+      throw error;
+    });
     const vote = isVote ? { term: request.term, isAccepted: fate !== "refuse" } : undefined;
     const deliver = async (changes = vote): Promise<void> => {
       const wire = changes ? this.#dialect.changeReply(request.rpc, await answered, changes) : await answered;

@@ -1,12 +1,15 @@
-// The messages and events of one case of a rule test (rule.ts), which the lab tester prints if the case fails.
+// The messages and events of one case of a rule test (rule.ts), or of its calm run. The lab tester prints them if the
+// test fails there.
 
 import type { ApplyMsg } from "../../../consensus/index.js";
 import type { Clock } from "../../../runtime/index.js";
 import { describeData } from "../../../sim/internal.js";
+import { nameOf } from "../journal/facts.js";
 import type { Fields, Request, Terms } from "./messages.js";
 
 const MAX_LINES = 10;
 const LONGEST_REPLY = 70;
+const LONGEST_ARGS = 110;
 /** A longer log is shown by its length and its last term. */
 const MAX_TERMS = 12;
 
@@ -15,7 +18,19 @@ interface Line {
   /** Most transcripts are never printed, so the text is made on demand. */
   readonly text: () => string;
   /** Set if the line shows a message. */
-  readonly message?: { readonly from: number; readonly to: number; readonly request: Request };
+  readonly message?: Message;
+}
+
+interface Message {
+  readonly from: number;
+  readonly to: number;
+  readonly request: Request | Unread;
+}
+
+/** A request as the solution has written it, before the tester has learned its format. */
+interface Unread {
+  readonly method: string;
+  readonly args: Fields;
 }
 
 /** What has happened to the server under test, for the report of a failure. */
@@ -39,7 +54,7 @@ export class Transcript {
   message(
     from: number,
     to: number,
-    request: Request,
+    request: Request | Unread,
     end: Fields | string,
     atMs?: number,
   ): (end: Fields | string) => void {
@@ -69,7 +84,8 @@ export class Transcript {
 
   /** Replaces the votes that `server` has received with one line, because its election is only part of the setup. */
   elected(server: number, term: number): void {
-    const isVote = ({ message }: Line): boolean => message?.from === server && message.request.rpc === "RequestVote";
+    const isVote = ({ message }: Line): boolean =>
+      message?.from === server && "rpc" in message.request && message.request.rpc === "RequestVote";
     const at = this.#lines.findLastIndex(isVote);
     const line = { atMs: this.#lines[at]?.atMs ?? this.#clock.now(), text: () => `S${server} leads term ${term}` };
     this.#lines = this.#lines.toSpliced(at + 1, 0, line).filter((each) => !isVote(each));
@@ -101,6 +117,18 @@ export class Transcript {
   }
 }
 
+/** Waits for a handler, and passes its outcome to `record`, which `Transcript.message` has returned. */
+export async function recorded(handled: Promise<Fields>, record: (end: Fields | string) => void): Promise<Fields> {
+  try {
+    const reply = await handled;
+    record(reply);
+    return reply;
+  } catch (error) {
+    record("an exception");
+    throw error;
+  }
+}
+
 export function describeRange(first: number, last: number): string {
   return first === last ? `index ${first}` : `indexes ${first} to ${last}`;
 }
@@ -113,7 +141,8 @@ export function describeLog(log: Terms): string {
 }
 
 /** Leaves out the sender's id, which the line shows already. */
-function describeRequest(request: Request): string {
+function describeRequest(request: Request | Unread): string {
+  if (!("rpc" in request)) return `${nameOf(request)} ${describeData(request.args, LONGEST_ARGS)}`;
   const fields = Object.entries(request)
     .filter(([name]) => !["rpc", "term", "candidateId", "leaderId"].includes(name))
     .map(([name, value]) => {

@@ -137,9 +137,18 @@ class Tester {
     if (outcome !== undefined && this.#errors.length === 0) return outcome;
     const [error = thrown] = this.#errors;
     const { title } = test;
-    if (this.#malformed === undefined) return { title, seed, error, journal: this.#lab?.journal ?? null };
+    const journal = this.#lab?.journal ?? null;
+    if (this.#malformed === undefined) return { title, seed, error: this.#described(error), journal };
     // The journal is built from what the code has returned, so its hints and its page would mislead.
     return { title, seed, error: malformedError(this.#malformed, error), journal: null };
+  }
+
+  /** Wraps an exception of the student's code, so that its report has the same details as that of a failed check. */
+  #described(error: unknown): LabError {
+    if (error instanceof LabError) return error;
+    const described = new LabError(messageOf(error), undefined, { cause: error });
+    this.#lab?.describe(described);
+    return described;
   }
 
   #fail(error: unknown): void {
