@@ -73,6 +73,20 @@ describe("a candidate that waits for all votes", () => {
   });
 });
 
+test("a leader that waits for all followers is shown its unanswered request", () => {
+  const report = reportOf("rule: late replies do not derail", [
+    ["if (this.isMajority(copies) &&", "if (isRoundOver && this.isMajority(copies) &&"],
+    ["matched(peer: number, index: number)", "matched(peer: number, index: number, isRoundOver = false)"],
+    [
+      "for (const peer of this.others) void this.replicate(peer);",
+      `void Promise.all(this.others.map((peer) => this.replicate(peer))).then(() => {
+        if (this.role === "leader") for (const peer of this.others) this.matched(peer, this.matchIndex[peer]!, true);
+      });`,
+    ],
+  ]);
+  expect(report).toMatch(/S1 → S2 {2}AppendEntries .*⇒ no reply/);
+});
+
 describe("the hint about refused votes", () => {
   const UP_TO_DATE = "lastLogTerm > ownTerm || (lastLogTerm === ownTerm && lastLogIndex >= this.lastIndex())";
   const DEMANDS_BOTH: Edit = [UP_TO_DATE, "lastLogTerm >= ownTerm && lastLogIndex >= this.lastIndex()"];

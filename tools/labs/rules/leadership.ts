@@ -107,6 +107,8 @@ export class Leadership {
     script.check(
       server.appliedIndex >= index,
       `${describeApplied(server)}, not index ${index}; ${this.#describeProgress()}`,
+      // The leader may be waiting for these replies.
+      ...script.peers.map((peer) => script.held.findLast(({ to }) => to === peer)),
     );
     checkOrder(script, server, this.entries, APPLY_ORDER);
   }
