@@ -87,7 +87,7 @@ test("a leader that waits for all followers is shown its unanswered request", ()
   expect(report).toMatch(/S1 → S2 {2}AppendEntries .*⇒ no reply/);
 });
 
-describe("the hint about refused votes", () => {
+describe("the hint about votes", () => {
   const UP_TO_DATE = "lastLogTerm > ownTerm || (lastLogTerm === ownTerm && lastLogIndex >= this.lastIndex())";
   const DEMANDS_BOTH: Edit = [UP_TO_DATE, "lastLogTerm >= ownTerm && lastLogIndex >= this.lastIndex()"];
 
@@ -99,6 +99,13 @@ describe("the hint about refused votes", () => {
   test("names the voter that refuses a later last term", async () => {
     expect(await hintOf("rejoin", compile(edited([DEMANDS_BOTH])))).toMatch(
       /^S2 refused S1, .* last log term is 2 and its own is 1\..*\n.*later last term .*§5\.4\.1/,
+    );
+  });
+
+  test("names the voter that elects an earlier last term", async () => {
+    const make = compile(edited([["lastLogTerm > ownTerm", "lastLogTerm < ownTerm"]]));
+    expect(await hintOf("rejoin", make)).toMatch(
+      /^S1 had accepted a log up to term 2, and then voted for S2, whose last log term is 1\..*\n.*§5\.4\.1/,
     );
   });
 

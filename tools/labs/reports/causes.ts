@@ -22,7 +22,7 @@ export const BY_MAJORITY =
 export const OWN_TERM =
   "Do not commit an entry of an older term by counting replicas: advance commitIndex to N only if log[N].term is currentTerm (§5.4.2).";
 
-const CONSISTENCY =
+export const CONSISTENCY =
   "Apply the consistency check, replace only entries that conflict, and commit no further than the request's last entry (§5.3).";
 
 /** Returns the hint for a committed entry that was lost or replaced. Any of Raft's rules for the log can cause that. */

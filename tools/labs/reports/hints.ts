@@ -7,6 +7,7 @@ import { nameOf, ofType, pathOf } from "../journal/facts.js";
 import type { Journal } from "../journal/journal.js";
 import { LabError } from "../lab-error.js";
 import { logHint, staleRequestHint } from "./log-hints.js";
+import { wrongVoteHint } from "./wrong-votes.js";
 import type { Promised } from "../promises.js";
 
 /**
@@ -37,7 +38,7 @@ const LIVENESS: ReadonlySet<Promised | undefined> = new Set([
  */
 export function hintsOf(journal: Journal, error?: unknown): string[] {
   const { hint, broken } = error instanceof LabError ? error : { hint: undefined, broken: undefined };
-  const known = staleRequestHint(journal, broken) ?? hint;
+  const known = staleRequestHint(journal, broken) ?? wrongVoteHint(journal, broken) ?? hint;
   if (known !== undefined) return [known];
   const isSlow = LIVENESS.has(broken) && !journal.hasPauses;
   const hints = [

@@ -43,7 +43,7 @@ export function wrongRefusal(
 }
 
 /** A log can change if its server restarts, leads, or gets any request other than one for a vote. */
-function mayChangeLog(fact: Fact, server: number, elections: Elections): boolean {
+export function mayChangeLog(fact: Fact, server: number, elections: Elections): boolean {
   if (fact.type === "arrived") {
     return elections.concerns(fact) && pathOf(fact.call).to === server && !elections.campaignOf(fact.call);
   }
@@ -51,7 +51,8 @@ function mayChangeLog(fact: Fact, server: number, elections: Elections): boolean
   return (fact.type === "started" || fact.type === "accepted") && fact.server === server;
 }
 
-function logEndOf({ requests }: Campaign): LogEnd | null {
+/** Returns the end of the candidate's log, or null if its requests lack the fields of Figure 2. */
+export function logEndOf({ requests }: Campaign): LogEnd | null {
   const [call] = requests.keys();
   if (call === undefined) return null;
   const { lastLogIndex: index, lastLogTerm: term } = (decode(call.request) ?? {}) as Record<string, unknown>;
