@@ -5,7 +5,8 @@
 // until that write is durable. The core makes all decisions. It is never re-entered, and no call into it spans an
 // await.
 //
-// Messages go on to messenger.ts, and commits to apply-channel.ts.
+// An Append's entry reaches the disk as a `persist` effect, which goes to `write` in storage/storage.ts. Messages go on
+// to messenger.ts, and commits to apply-channel.ts.
 
 import { InvariantError, MICROTASK, type Runtime, type TimerHandle } from "../runtime/index.js";
 import type { Storage } from "../storage/index.js";

@@ -2,6 +2,8 @@
 // loop appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the
 // segments that it covers are removed. A snapshot from another server is installed atomically, in order with the other
 // writes. A full disk delays writes, which are retried; any other I/O error fails the storage for good.
+//
+// An Append's entry passes `write`, `#writeGroup` and `#append`, and goes on to log/wal.ts.
 
 import { assert, concatBytes, Internal, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";

@@ -10,7 +10,7 @@
 // that entry is of term 3, it is committed with all before it. If it is of term 2, another leader could still replace
 // it, as in Figure 8, so it waits for an entry of term 3.
 //
-// Committed entries leave through consensus/apply-channel.ts.
+// New entries reach the disk through consensus/core-loop.ts. Committed ones leave through consensus/apply-channel.ts.
 
 import { assert } from "../../runtime/index.js";
 import { chunkAt, lengthOf } from "../../consensus/core/index.js";

@@ -1,6 +1,9 @@
 // The files of the write-ahead log (WAL). It appends checksummed records to the newest segment, rotates to a new
 // segment, and removes the segments that a snapshot covers. storage.ts decides when, and replay.ts reads the log at a
 // start.
+//
+// An Append's entry reaches the disk in `append`, which writes and syncs it. storage.ts then calls back
+// consensus/core-loop.ts, which tells the core that the entry is durable.
 
 import type { DiskFile } from "../../runtime/index.js";
 import { DiskFullError, isDiskFull } from "../errors.js";
