@@ -26,7 +26,7 @@ import { survey, type Found, type Survey } from "./recovery/survey.js";
 import { readVersion1 } from "./recovery/version-1.js";
 import { createSegment, Wal, type WalTools } from "./log/wal.js";
 
-/** The options of `openStorage`. */
+/** Where `openStorage` keeps its files, and within which limits. Only `dir` is required. */
 export interface StorageOptions extends Partial<StorageLimits> {
   /** The data directory, which is created if it does not exist. Only one process at a time can open it. */
   dir: string;

@@ -160,7 +160,8 @@ const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
  * Requests of one method stay in order: while a large one is in flight, small ones follow it on the bulk connection,
  * because a request that overtakes its predecessor might be rejected and resent. A call's `hint` marks it as a long
  * poll or as urgent, and such calls are unordered. Long polls beyond their share of the main connection use a third
- * connection, and urgent calls behind a backlog a fourth. All connections but the main one are opened on first use.
+ * connection, and urgent calls behind a backlog a fourth. All connections but the main one are opened on first use,
+ * except that a node opens the bulk connections to its peers early (`openBulk`).
  */
 class MultiConnectionEnd implements NodeEnd {
   bootId = "";

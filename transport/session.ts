@@ -53,7 +53,7 @@ export interface SessionHost extends RequestHost {
   onClose(session: Session, error: Error): void;
 }
 
-/** The server side of one connection: performs the handshake, and then passes requests on. */
+/** One accepted connection. It executes no request until its caller has authenticated and has been admitted. */
 export class Session implements ChannelOwner, CountedConnection {
   readonly #host: SessionHost;
   readonly #channel: Channel;

@@ -50,8 +50,9 @@ export class LruMap<V extends Linked> implements Iterable<V> {
   }
 
   /**
-   * Advances a cursor in LRU order and returns the value there, without removing it. A value is returned again only
-   * after its next use. The most recently used value is never returned.
+   * Returns the least recently used value that has not been swept since its last use, and leaves it in the map. So
+   * sessions.ts can drop the results of idle sessions without visiting a session twice. The most recently used value is
+   * spared: after uses of A, B and C, three calls return A, B and undefined.
    */
   sweep(): V | undefined {
     const next = this.#swept.newer;

@@ -12,8 +12,11 @@ interface RelayOwner {
 }
 
 /**
- * One routed call. The relay is the outer call's `carrier` (its queue), so that it learns when that call is cancelled.
- * It is also the options object of the inner call to the group, so that a reply leads back to it.
+ * Links a Clerk's call (`call`) to the call that the router makes for it at the shard's group (`inner`). If the shard
+ * moves, the router makes a new inner call, while the Clerk's call stays pending.
+ *
+ * Both calls lead back to the relay. It is `call.carrier`, so that a timeout or an abort reaches `onLimit`. It is also
+ * `inner.options`, where the router finds it when the group replies.
  */
 export class Relay implements CallQueue {
   readonly isRouted = true;
