@@ -1,8 +1,8 @@
 // The object that `makeRaft` and `makePaxos` return: `start`, `getState`, `snapshot`, `kill` and applyCh.
 //
-// It decides nothing about consensus. Each call becomes an input of the core (the algorithm's logic, without I/O), and
-// each effect of the core becomes a message, a write or an applied entry. `start` returns before anything is durable,
-// so that many commands can share one sync.
+// It decides nothing about consensus. Each call becomes an input of the core, and each effect of the core becomes a
+// message, a write or an applied entry. `start` returns before anything is durable, so that many commands can share one
+// sync.
 //
 // A command goes through core/server-core.ts to raft/core/leader.ts. core-loop.ts runs the effects, and
 // apply-channel.ts delivers the command once it is committed.

@@ -1,7 +1,7 @@
 // Plans a membership change as a series of safe single-server steps. `nextStep` is a pure function, which the leader's
 // control loop (reconciler.ts) calls until the group has the desired members. For example, to replace the live voter C
-// by D: add D as a learner, promote D once it has caught up, and remove C.
-// An incarnation identifies a server's storage, and "" means unknown. A founder is one of the cluster's first members.
+// by D: add D as a learner, promote D once it has caught up, and remove C. An incarnation identifies a server's
+// storage, and "" means unknown.
 
 import type { FollowerStatus, Member, MemberList } from "./core/index.js";
 

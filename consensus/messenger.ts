@@ -1,6 +1,6 @@
-// Turns the messages of a core (Raft's or Paxos's logic, without I/O) into RPCs, and back. A core cannot await a reply,
-// so a reply, or its loss, comes back as an event. The handler of an incoming request stays pending until the core's
-// reply is released, which may wait for a sync.
+// Turns the messages of a core into RPCs, and back. A core cannot await a reply, so a reply, or its loss, comes back as
+// an event. The handler of an incoming request stays pending until the core's reply is released, which may wait for a
+// sync.
 //
 // An AppendEntries goes from here to raft/core/follower.ts on the other server.
 

@@ -1,5 +1,5 @@
-// Lets tests and tools watch a Raft or Multi-Paxos server. If a server has an observer, the driver wraps its core (the
-// algorithm's logic, without I/O) in an `ObservedCore`, which reports each input with the effects that it caused.
+// Lets tests and tools watch a Raft or Multi-Paxos server. If a server has an observer, the driver wraps its core in an
+// `ObservedCore`, which reports each input with the effects that it caused.
 
 import { Internal, type SnapshotBlob } from "../runtime/index.js";
 import type {

@@ -1,6 +1,6 @@
-// `openStore`, the embedded key/value store. It runs a cluster of one node without a port, and returns a Clerk (the
-// key/value client) that closes the node when it is closed. With `shared: true`, several processes use one directory,
-// which server/shared/ implements.
+// `openStore`, the embedded key/value store. It runs a cluster of one node without a port, and returns a Clerk that
+// closes the node when it is closed. With `shared: true`, several processes use one directory, which server/shared/
+// implements.
 
 import { fileURLToPath } from "node:url";
 

@@ -1,10 +1,9 @@
 // The shard map records which group has each shard of a sharded store. It is kept in an ordinary key/value store, and
 // this file has the layout of its keys, and the conditional writes that change them.
 //
-// A configuration is a goal, and a placement is a fact: the owner and the epoch (the version of ownership) that clients
-// may use, and the target of a move that has begun. A mover is a task that carries out the moves (mover/mover.ts). One
-// `list` reads all that a client or a mover needs, at one revision. Every write compares the versions that it was based
-// on, so movers and controllers need no lock.
+// A configuration is a goal, and a placement is a fact: the owner and the epoch that clients may use, and the target of
+// a move that has begun. mover/mover.ts carries out the moves. One `list` reads all that a client or a mover needs, at
+// one revision. Every write compares the versions that it was based on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
 import { KVClerk } from "../kvraft/internal.js";

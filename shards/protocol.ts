@@ -1,10 +1,10 @@
 // The protocol of a sharded store: the commands and queries that a key/value group takes in addition to its own, from
 // cluster version 2 on.
 //
-// A routed call wraps an ordinary write or query, and names a shard and its epoch, which rises with every move of the
-// shard. The other kinds come from the mover, the task that moves shards between groups. It reads an *export*, the
-// shard as one byte stream, from the owner, and installs it in parts at the target. Each may be repeated by any mover
-// at any time. The kinds continue the numbering of `OpKind` and `QueryKind`, and are part of the log format.
+// A routed call wraps an ordinary write or query, and names a shard and its epoch. The other kinds come from the mover,
+// which reads an *export*, the shard as one byte stream, from the owner, and installs it in parts at the target. Each
+// of these calls may be repeated by any mover at any time. The kinds continue the numbering of `OpKind` and
+// `QueryKind`, and are part of the log format.
 
 import { isBytes, isCount } from "../runtime/index.js";
 import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";

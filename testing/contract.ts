@@ -1,7 +1,6 @@
 // The public types of `kvraft/testing`: the simulated cluster that a test receives, and its machines. A program is
 // application code on a simulated machine. `spawn` starts one from a function, and `run` from an entry file, which
-// makes it a service. A boot is one run of a program, from a start to its crash or exit. store-cluster.ts has the
-// implementation.
+// makes it a service. store-cluster.ts has the implementation.
 
 import type { Clerk } from "../kvraft/internal.js";
 import type { CallOptions, Clock, Random } from "../runtime/index.js";

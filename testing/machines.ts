@@ -1,5 +1,5 @@
 // The machines of a `simulateStore` run: the types that describe its servers and programs (the code under test), and
-// the handle through which a test pauses or crashes one. A boot is one run of a program, up to its crash or exit.
+// the handle through which a test pauses or crashes one.
 
 import { Internal, InvalidArgumentError, number as numberBetween, positive } from "../runtime/index.js";
 import { Machine, type Host, type MachineContext, type Process } from "../sim/internal.js";

@@ -1,6 +1,6 @@
 // Supervises a service: a Node program that `cluster.run` has started on a simulated machine. `Service` tracks its
-// output, signals, exits and restarts, and `ServiceHandle` is the object that the test gets. A boot is one run of the
-// program, from a start to its crash or exit (services/boot.ts).
+// output, signals, exits and restarts, and `ServiceHandle` is the object that the test gets. Each start of the program
+// is a `Boot` (services/boot.ts).
 
 import { CALL_OPTIONS, checkOptions, Internal, KvraftError, mustBe, poll } from "../runtime/index.js";
 import type { CallOptions, Clock } from "../runtime/index.js";

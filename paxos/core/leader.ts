@@ -1,6 +1,6 @@
-// The leader of Multi-Paxos, from the end of phase 1 (prepare.ts) on. It proposes values in consecutive instances (log
-// positions), sends them to the acceptors in Accept messages (phase 2a), and handles their votes. commit.ts decides
-// when an instance is chosen.
+// The leader of Multi-Paxos, from the end of phase 1 (prepare.ts) on. It proposes values in consecutive instances,
+// sends them to the acceptors in Accept messages (phase 2a), and handles their votes. commit.ts decides when an
+// instance is chosen.
 
 import { makeEntry, type Entry, EntryType } from "../../consensus/core/index.js";
 import type { AcceptorProgress } from "./acceptor-progress.js";

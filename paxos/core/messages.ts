@@ -1,5 +1,5 @@
 // The messages that Multi-Paxos servers exchange, and their wire codecs: Prepare (phase 1), Accept (phase 2 and
-// heartbeats), Learn (catching up) and TakeOver (leadership transfer). An instance is a position in the log.
+// heartbeats), Learn (catching up) and TakeOver (leadership transfer).
 
 import {
   BadMessageError,

@@ -1,6 +1,6 @@
 // Phase 1 of Multi-Paxos on the proposer's side, which is its leader election. The proposer asks all acceptors to
-// promise its ballot, for all instances (log positions) that it does not know to be chosen. Each promise reports the
-// acceptor's votes, in pages if they are many. With a majority of promises the proposer leads (leader.ts).
+// promise its ballot, for all instances that it does not know to be chosen. Each promise reports the acceptor's votes,
+// in pages if they are many. With a majority of promises the proposer leads (leader.ts).
 //
 // A Prepare with `probe` is a pre-vote. promises.ts has the acceptor's side.
 

@@ -1,5 +1,5 @@
-// The durable state of one acceptor server of single-decree Paxos. A register is one version of one key, and has its
-// own `Acceptor`. service.ts passes the proposers' requests to this store, and journal.ts encodes what it writes.
+// The durable state of one acceptor server of single-decree Paxos. Each register has its own `Acceptor`. service.ts
+// passes the proposers' requests to this store, and journal.ts encodes what it writes.
 
 import { SnapshotBlob, concatBytes, getOrMake } from "../../runtime/index.js";
 import { NO_CHANGE, type Row, type Storage, type StorageWrite } from "../../storage/index.js";

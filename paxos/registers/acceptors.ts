@@ -1,5 +1,5 @@
 // The client side of the acceptors' RPCs in single-decree Paxos, for `Proposer` and `PaxosKV`. Each request is about a
-// key, or about a register, which is one version of a key.
+// key, or about a register.
 
 import { InvalidArgumentError, type Clock } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";

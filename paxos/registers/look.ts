@@ -1,5 +1,5 @@
 // The read path of the single-decree Paxos registers. It uses the acceptors' `Look` RPC, and usually saves a round of
-// Paxos. A register is one version of one key.
+// Paxos.
 
 import type { Acceptors } from "./acceptors.js";
 import { compareBallots, highestBallot } from "./ballot.js";

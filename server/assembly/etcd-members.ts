@@ -1,8 +1,7 @@
 // Learns the URLs at which the other members serve etcd's API, for the reply to etcd's MemberList.
 //
-// A node's URL is in its status, and cannot change while it runs. So each peer is asked once per boot id, the random id
-// of one run of its process. Its URL is remembered while it is down, and a node that has restarted meanwhile learns
-// that URL from the others.
+// A node's URL is in its status, and cannot change while it runs. So each peer is asked once per boot id. Its URL is
+// remembered while it is down, and a node that has restarted meanwhile learns that URL from the others.
 
 import { getOrMake } from "../../runtime/index.js";
 import type { Peers } from "../peers/peers.js";

@@ -1,6 +1,6 @@
-// Writes the audit lines for changes of the shard map, and for the steps of the mover, which moves shards between
-// groups. These calls are commands and queries of a key/value group, and bypass the node's admin service. So
-// `auditShards` is a middleware that sees each request of the group, and its reply.
+// Writes the audit lines for changes of the shard map, and for the steps of the mover. These calls are commands and
+// queries of a key/value group, and bypass the node's admin service. So `auditShards` is a middleware that sees each
+// request of the group, and its reply.
 
 import { isRefusal, OpKind, TransactionAt, TransactionResultAt, type WriteOp } from "../../kvraft/internal.js";
 import type { SharedStep } from "../../service/internal.js";

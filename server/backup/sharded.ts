@@ -1,5 +1,5 @@
-// The part of an online backup that is particular to a sharded store: it pauses the mover, which moves shards between
-// groups, and finds the clusters to copy.
+// The part of an online backup that is particular to a sharded store: it pauses the mover, and finds the clusters to
+// copy.
 //
 // The groups are captured one after another. If a shard moved meanwhile, it could be in none of the captures. So the
 // pause begins before the first capture, each capture is compared with the map, and the file gets its end mark only if

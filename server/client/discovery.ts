@@ -3,8 +3,8 @@
 //
 // An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local
 // cluster with the same name, ids and secret. So a learned address carries no request until its handshake shows the
-// boot id (a random id of one run of a process) that a trusted node has reported for that member, or the identity and
-// the instance of the client's cluster (transport/instance.ts). From then on it is trusted like a seed.
+// boot id that a trusted node has reported for that member, or the identity and the instance of the client's cluster
+// (transport/instance.ts). From then on it is trusted like a seed.
 //
 // The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can
 // come to lead to another cluster, so home.ts decides which nodes the client believes.

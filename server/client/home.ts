@@ -6,8 +6,7 @@
 //
 // - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
 // - If the shard map names the identity, no other identity counts, however many addresses lead to it.
-// - A node without an identity counts if the home has none either, or if the home lists that node's boot id, the random
-//   id of its process.
+// - A node without an identity counts if the home has none either, or if the home lists that node's boot id.
 // - The home moves only to a restore of itself, and only while it has no leader.
 //
 // An address that is down does not count towards the choice among several clusters.

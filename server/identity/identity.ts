@@ -1,7 +1,7 @@
-// The file node.json identifies a data directory: its cluster, node id and engine, the founders (the cluster's first
-// members), and a random id, the incarnation. It also records the incarnations of the peers and the newest log file of
-// each group. With these a node detects that it was started on the wrong directory, that log files are missing, or that
-// a peer has lost its data. See admission.ts. The file also holds the membership state; see ../membership/README.md.
+// The file node.json identifies a data directory: its cluster, node id and engine, the founders, and a random id, the
+// incarnation. It also records the incarnations of the peers and the newest log file of each group. With these a node
+// detects that it was started on the wrong directory, that log files are missing, or that a peer has lost its data. See
+// admission.ts. The file also holds the membership state; see ../membership/README.md.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";

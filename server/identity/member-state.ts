@@ -2,10 +2,8 @@
 // the only way to another one. Both are pure. `Identity` holds the state and persists it; ../membership/README.md has
 // the tables.
 //
-// A founder is one of the nodes that began the cluster, and an incarnation is the random id of a data directory. A
-// generation counts the changes of the cluster's members. A group is one of the consensus groups that a node runs. For
-// example, a node of a new cluster goes from `founding` to `founder`. A node that is added later goes from `waiting`
-// through `catching-up` to `member`.
+// For example, a node of a new cluster goes from `founding` to `founder`. A node that is added later goes from
+// `waiting` through `catching-up` to `member`. A generation counts the changes of the cluster's members.
 
 type Phase =
   /**

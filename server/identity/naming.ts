@@ -1,7 +1,6 @@
 // Gives a cluster its identity: a random id by which nodes and clients tell it from another cluster at the same
-// addresses. The leader of the system group (the internal group with the users and members) commits the id as soon as
-// the cluster version allows it, and every node then copies it into node.json, so that the node can show it in
-// handshakes before it has replayed any log.
+// addresses. The leader of the system group commits the id as soon as the cluster version allows it, and every node
+// then copies it into node.json, so that the node can show it in handshakes before it has replayed any log.
 
 import { ignoreExpected, poll, type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";

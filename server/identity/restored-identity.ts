@@ -1,5 +1,5 @@
-// Writes the node.json (identity.ts) of a data directory that is restored from a backup. The restore
-// chooses the incarnation (the random id) of every node's directory, so the nodes know each other from the start.
+// Writes the node.json (identity.ts) of a data directory that is restored from a backup. The restore chooses the
+// incarnation of every node's directory, so the nodes know each other from the start.
 
 import type { Disk } from "../../runtime/index.js";
 import { SINCE } from "../../service/internal.js";

@@ -1,11 +1,11 @@
 // Decides with which members a group begins. Without this, a group that is added to the configuration after the members
 // have changed could be started by two disjoint majorities, each with a log of its own.
 //
-// Until the members first change, every group begins with the founders, which are the cluster's first members. Before
-// that change, the leader seals a majority of the founders: each persists and reports the groups that it has run, and
-// promises to begin no other with the founders. If a majority may have run a group, the system group records that it
-// begins with the founders. In any other group, a sealed founder neither campaigns nor votes until the system group has
-// recorded the group's first members. Those are the desired members at that time.
+// Until the members first change, every group begins with the founders. Before that change, the leader seals a majority
+// of the founders: each persists and reports the groups that it has run, and promises to begin no other with the
+// founders. If a majority may have run a group, the system group records that it begins with the founders. In any other
+// group, a sealed founder neither campaigns nor votes until the system group has recorded the group's first members.
+// Those are the desired members at that time.
 //
 // For example, nodes 1, 2 and 3 found a cluster. Node 2 goes down and is replaced by 4, which seals 1 and 3. Then 3
 // goes down and is replaced by 5. A group that is added now begins with 1, 4 and 5. If 2 and 3 return with that group

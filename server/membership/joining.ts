@@ -1,9 +1,8 @@
 // Makes a starting node a member of its cluster, and answers the peers that do the same. README.md has the states.
 // Until the node may vote, it polls its peers for their standing: their report on themselves and on the members. A
-// `founding` node, which is one of the cluster's first members, then has the other founders confirm that it has lost no
-// data (../identity/admission.ts). A `waiting` node waits until a member list names its incarnation (the random id of
-// its data directory), and with `replaceLostData` it requests that change itself. staying.ts takes over once the node
-// is a member.
+// `founding` node then has the other founders confirm that it has lost no data (../identity/admission.ts). A `waiting`
+// node waits until a member list names its incarnation, and with `replaceLostData` it requests that change itself.
+// staying.ts takes over once the node is a member.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";

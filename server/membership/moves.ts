@@ -1,7 +1,6 @@
 // Follows members that restart at another address; staying.ts calls it once a second. An address is only where to dial:
-// the incarnation (the random id of a data directory) in a node's answer says which member it is. A node calls such a
-// member at its new address at once, because an election may depend on it, and then asks the leader to log that
-// address.
+// the incarnation in a node's answer says which member it is. A node calls such a member at its new address at once,
+// because an election may depend on it, and then asks the leader to log that address.
 //
 // Until the members have changed, the log has no addresses, and `nodes` alone says where to call. It may name a proxy
 // or a tunnel for each peer, which a node must not bypass.

@@ -8,7 +8,7 @@
 //
 // For example, node 3 is removed while it is down. It restarts with a log that still lists it. After a second without a
 // leader's message it asks its peers, finds a newer member list that lacks it, and stops with REMOVED. If that list has
-// another incarnation (data directory) of node 3 at the same address, it stops with DATA_LOST instead.
+// another incarnation of node 3 at the same address, it stops with DATA_LOST instead.
 //
 // If an operator undoes a removal just as it finishes, the node may still stop with REMOVED. It can be started again
 // with its data.

@@ -1,6 +1,6 @@
-// A node's part in changing the members. The system group is the internal group that stores the target, which is the
-// list of desired members. Its leader checks an operator's request (member-change.ts), and logs the new target. In
-// every group that this node leads, a reconciler then adds, promotes and removes members until they match the target.
+// A node's part in changing the members. The system group stores the target, which is the list of desired members. Its
+// leader checks an operator's request (member-change.ts), and logs the new target. In every group that this node leads,
+// a reconciler then adds, promotes and removes members until they match the target.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
 import { getOrMake, ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";

@@ -1,6 +1,6 @@
 // Builds the diagnosis that `kvraft status` and the dashboard show: a cluster's problems (findings.ts), and how many
-// voters may still fail. If the cluster holds the shard map of a sharded store, the diagnosis also covers the clusters
-// that hold its shards (the shard groups), and the moves between them.
+// voters may still fail. If the cluster holds the shard map of a sharded store, the diagnosis also covers its shard
+// groups, and the moves between them.
 
 import { KvraftError, shell } from "../../runtime/index.js";
 import { groupsOf, ifLost, NotShardedError, targetOf } from "../../shards/internal.js";

@@ -3,9 +3,8 @@
 //
 // A node that finds damage replaces itself in three steps:
 //
-// 1. It takes a new incarnation (the random id of its data directory) in memory, and starts the affected groups empty,
-//    on a storage that leaves their files alone. It does not answer nodes that are founding a cluster, so it cannot
-//    help them begin an empty cluster.
+// 1. It takes a new incarnation in memory, and starts the affected groups empty, on a storage that leaves their files
+//    alone. It does not answer nodes that are founding a cluster, so it cannot help them begin an empty cluster.
 // 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced (joining.ts). Until
 //    then, nothing on disk has changed, so a temporary fault that hits most nodes' disks does no harm.
 // 3. When a member list names that incarnation, `Identity` moves the files aside, and the groups get new logs and catch

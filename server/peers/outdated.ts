@@ -1,9 +1,9 @@
 // Asks the peers, at a start with `--replace-lost-data`, whether this node's data directory is outdated.
 //
 // Suppose that a node starts once before its volume is mounted. It finds an empty directory, and rejoins the cluster
-// with a new incarnation (the random id of a data directory). At its next start the volume is back, but the cluster no
-// longer accepts the data on it. The node must then rejoin once more, as it does if its files are damaged
-// (../parts/node-files.ts). So this check runs before the logs are opened.
+// with a new incarnation. At its next start the volume is back, but the cluster no longer accepts the data on it. The
+// node must then rejoin once more, as it does if its files are damaged (../parts/node-files.ts). So this check runs
+// before the logs are opened.
 //
 // A majority must confirm that the data is outdated. Without that, the node starts, and ../membership/staying.ts stops
 // it with `DATA_LOST` if a peer contradicts it. It asks again at the next start. If no leader answers, the requests to

@@ -2,8 +2,7 @@
 // and the functions with which the asking node concludes whether it is a member itself. A node that waits to be added
 // has no log to read, and a removed node never gets the entry that removes it, so both have to ask.
 //
-// A member list names each node by its id and its incarnation, the random id of its data directory. The list's
-// generation counts the changes of members.
+// A member list names each node by its id and its incarnation. The list's generation counts the changes of members.
 
 import type { Member, MemberList } from "../../consensus/index.js";
 

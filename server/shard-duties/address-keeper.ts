@@ -1,7 +1,6 @@
-// A background task of the node that leads a shard map (node-mover.ts starts it). The map lists each shard group, a
-// cluster that holds shards, with its addresses and its identity, the cluster's random id. This task updates both, and
-// then sends the group an acknowledgement, which the group awaits before it promotes a new member to a voter
-// (../membership/announcements.ts).
+// A background task of the node that leads a shard map (node-mover.ts starts it). The map lists each shard group with
+// its addresses and its cluster's identity. This task updates both, and then sends the group an acknowledgement, which
+// the group awaits before it promotes a new member to a voter (../membership/announcements.ts).
 
 import { ignoreExpected, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";

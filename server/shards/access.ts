@@ -1,7 +1,7 @@
-// The interfaces through which `client.shards` (cluster-shards.ts) reaches a sharded store. Such a store has one
-// cluster that holds the shard map, and shard groups, the clusters that hold the shards. The client is connected to the
-// map's cluster, and ../connect.ts builds a `ShardsAccess` from it. The interface exists because connect.ts imports
-// this folder, which therefore cannot import the client's class.
+// The interfaces through which `client.shards` (cluster-shards.ts) reaches a sharded store. Such a store has shard
+// groups, and one cluster that holds the shard map. The client is connected to the map's cluster, and ../connect.ts
+// builds a `ShardsAccess` from it. The interface exists because connect.ts imports this folder, which therefore cannot
+// import the client's class.
 
 import type { Clock, Runtime } from "../../runtime/index.js";
 import type { ShardGroup } from "../../shards/internal.js";

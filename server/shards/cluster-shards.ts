@@ -1,7 +1,7 @@
 // The `client.shards` API, with which an operator manages a sharded store. The store's shard map says which shard group
-// (a cluster) owns each shard, and a configuration is one numbered assignment of shards to groups. A change checks its
-// arguments, stores the next configuration by compare-and-swap, and then only watches the map: the leader of the map's
-// group moves the shards, so the caller may go away at any time.
+// owns each shard, and a configuration is one numbered assignment of shards to groups. A change checks its arguments,
+// stores the next configuration by compare-and-swap, and then only watches the map: the leader of the map's group moves
+// the shards, so the caller may go away at any time.
 
 import { RemoteError } from "../../labrpc/internal.js";
 import {

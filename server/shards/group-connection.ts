@@ -1,6 +1,6 @@
-// Connects a client or a node to one shard group, a cluster that holds shards of a sharded store. store-routes.ts opens
-// a `GroupConnection` for an entry of the shard map. The node that leads the map also uses it to learn the group's
-// current addresses, and to confirm that the map has them (../shard-duties/address-keeper.ts).
+// Connects a client or a node to one shard group of a sharded store. store-routes.ts opens a `GroupConnection` for an
+// entry of the shard map. The node that leads the map also uses it to learn the group's current addresses, and to
+// confirm that the map has them (../shard-duties/address-keeper.ts).
 
 import { Internal, withDeadline } from "../../runtime/index.js";
 import { StoppedError, supports } from "../../service/internal.js";

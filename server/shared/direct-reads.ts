@@ -1,7 +1,6 @@
-// A fast path for the reads of a shared store. One process (the owner) runs the store's only node, and the others (the
-// guests) call it over a local socket. The owner answers a guest's small read as it does its own: without a read
-// barrier. Such a read needs no disk, so it cannot keep the owner's process alive, and is exempt from the pauses in
-// which that process may exit (exit-window.ts).
+// A fast path for the reads of a shared store. The owner answers a guest's small read as it does its own: without a
+// read barrier. Such a read needs no disk, so it cannot keep the owner's process alive, and is exempt from the pauses
+// in which that process may exit (exit-window.ts).
 
 import { isQuery, KV_SERVICE, type Query } from "../../kvraft/internal.js";
 import { RemoteError, type Handler, type Services } from "../../labrpc/internal.js";

@@ -1,5 +1,5 @@
 // Lets a `kvraft` command reach an embedded store by its data directory. If processes share the store, the command
-// connects to the one that runs it (the owner). Otherwise the command runs the store itself until it has finished.
+// connects to its owner. Otherwise the command runs the store itself until it has finished.
 
 import { existsSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";

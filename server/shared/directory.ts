@@ -1,5 +1,5 @@
-// The data directory of a store that several processes share. One process (the owner) holds the directory's lock and
-// runs the node. It writes an announcement there, from which the other processes (the guests) learn its socket.
+// The data directory of a store that several processes share. The owner holds the directory's lock and runs the node.
+// It writes an announcement there, from which the guests learn its socket.
 
 import { existsSync } from "node:fs";
 import * as fs from "node:fs/promises";

@@ -1,5 +1,5 @@
-// Lets the process that runs a shared store (the owner) exit when its own program has finished, although other
-// processes (the guests) keep sending it writes. A guest then takes the store over.
+// Lets the owner of a shared store exit when its own program has finished, although its guests keep sending it writes.
+// A guest then takes the store over.
 //
 // Node.js does not exit while a write to the disk is in flight, and busy guests may always have one. So while they are
 // busy, every 500 ms the owner opens an exit window: it holds new requests back until its disk is idle (for a second at

@@ -1,5 +1,5 @@
-// The guest's side of a shared store. One process (the owner) runs the store's node, and each other process (a guest)
-// connects to the owner's local socket here. participant.ts decides which of the two roles a process takes.
+// The guest's side of a shared store. It connects to the owner's local socket. participant.ts decides whether a process
+// is a guest or the owner.
 
 import { MAX_TIMEOUT_MS } from "../../runtime/index.js";
 import { socketAddressesIn } from "../../storage/index.js";

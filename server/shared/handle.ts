@@ -1,6 +1,6 @@
 // Opens a store that several processes share, for `openStore({ shared: true })`. Each call returns a handle: a Clerk
 // with a session of its own, which has no socket, and no timer while it is idle. All handles of a thread use one
-// `Participant`, which leads their calls to the process that currently runs the store (the owner).
+// `Participant`, which leads their calls to the store's current owner.
 
 import { KV_SERVICE, KVClerk, StoppedError, StoreFullError, type Clerk, type Query } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";

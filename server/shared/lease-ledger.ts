@@ -1,7 +1,7 @@
-// Lets the leases of a shared store expire on time, although the process that runs the store (the owner) changes.
-// Keep-alives are not in the log, so a new leader must give each lease its whole TTL. With short-lived owners, a dead
-// holder's lock would then never expire. The owner therefore notes the time of each grant and renewal in a file, before
-// it replies, and the next owner counts from there.
+// Lets the leases of a shared store expire on time, although the store's owner changes. Keep-alives are not in the log,
+// so a new leader must give each lease its whole TTL. With short-lived owners, a dead holder's lock would then never
+// expire. The owner therefore notes the time of each grant and renewal in a file, before it replies, and the next owner
+// counts from there.
 //
 // The file is never synced. It survives a killed process, and no holder survives a crash of the machine. A lease that
 // the file lacks gets its whole TTL, so the file may be deleted at any time.

@@ -1,5 +1,5 @@
-// The types and names that both sides of a shared store use. One process (the owner) runs the store's node, and the
-// others (the guests) call it over a local socket. A `Link` hides from participant.ts which of the two this process is.
+// The types and names that both sides of a shared store use. A `Link` hides from participant.ts whether this process is
+// the owner or a guest.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";

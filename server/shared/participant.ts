@@ -1,6 +1,5 @@
-// Decides whether this thread runs a shared store or connects to it. One process (the owner) runs the store's node, and
-// the others call it over a local socket. Each thread has one participant for each store, which all of its open `Store`
-// objects (its handles) use.
+// Decides whether this thread runs a shared store as its owner, or connects to it as a guest. Each thread has one
+// participant for each store, which all of its open `Store` objects (its handles) use.
 //
 // A link is the participant's way to the store's node. The participant runs one loop: connect to the owner that the
 // directory announces, or else lock the directory and become the owner; use that link until it closes; begin again. The

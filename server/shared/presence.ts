@@ -1,7 +1,7 @@
-// Keeps the process that runs a shared store (the owner) reachable. Other processes find it by three files: the lock
-// that elected it, its socket, and its announcement. A cleaner of temporary files may remove them, so the owner checks
-// them periodically, and makes them anew. It does so only while its node holds the lock of the log, because another
-// process may be the owner otherwise.
+// Keeps the owner of a shared store reachable. Other processes find it by three files: the lock that elected it, its
+// socket, and its announcement. A cleaner of temporary files may remove them, so the owner checks them periodically,
+// and makes them anew. It does so only while its node holds the lock of the log, because another process may be the
+// owner otherwise.
 
 import { randomBytes } from "node:crypto";
 import { readdir } from "node:fs/promises";

@@ -1,12 +1,12 @@
 // Carries out an abandon (`kvraft shards leave --abandon`): it gives the shards of a permanently lost group to the
 // other groups. The lost data comes from a backup file, if the operator has one. So the operator's process does this
-// work, and not the mover, which is the server task that normally moves shards.
+// work, and not the mover.
 //
 // The lost group has left the configuration. First the receiving groups reserve disk space. Then the lost group's
-// shards are fenced in the map: they get an epoch (a shard's version of ownership) that the lost group never had. Each
-// shard is then installed at its new group, one epoch above the fence, and the map points the clients there. The caller
-// may die between any two steps. The next caller fences anew under a higher epoch, which also stops an earlier caller
-// that is still alive. keeper.ts drops the copies that the map never pointed to.
+// shards are fenced in the map: they get an epoch that the lost group never had. Each shard is then installed at its
+// new group, one epoch above the fence, and the map points the clients there. The caller may die between any two steps.
+// The next caller fences anew under a higher epoch, which also stops an earlier caller that is still alive. keeper.ts
+// drops the copies that the map never pointed to.
 //
 // If the lost group returns, it cannot take its shards back. The epoch of the fence is `floor`, a number above all the
 // group's epochs and revisions. The map's leader freezes the group's copies once it can reach them. Until then, a group

@@ -1,6 +1,6 @@
-// Finds the one folder that a call to a sharded store touches, so that the router can choose its shard. A key's folder
-// is the part before its first "/". A call that touches several is refused even if they share a shard, so that a
-// program does not work by chance and then break with other keys or another number of shards.
+// Finds the one folder that a call to a sharded store touches, so that the router can choose its shard. A call that
+// touches several folders is refused even if they share a shard, so that a program does not work by chance and then
+// break with other keys or another number of shards.
 
 import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
 import type { Call } from "../../service/internal.js";

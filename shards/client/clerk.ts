@@ -1,5 +1,5 @@
 // Creates the clients of a sharded store. Each is an ordinary Clerk whose calls go through a `Router` (router.ts),
-// which looks up their group in the shard map. A key's folder, the part before its first "/", decides its shard.
+// which looks up their group in the shard map. A key's folder decides its shard.
 
 import type { CallRouter } from "../../service/internal.js";
 import { KV_SERVICE, KVClerk, type Clerk } from "../../kvraft/internal.js";

@@ -1,8 +1,7 @@
 // Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which orders the
 // calls on each key, also those of transactions, and enforces their deadlines, as in any store. Each group is reached
 // through a further `Client`. A `Relay` tracks one call, and its `inner` call is the one at the group. A `Target` is a
-// group that has been called. A placement is the map's entry for a shard: its owner, and its epoch, which rises with
-// every move.
+// group that has been called. A placement is the map's entry for a shard: its owner and its epoch.
 //
 // Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has
 // answered `moved`. A timeout is no such proof. A query may go anywhere at any time.

@@ -1,6 +1,6 @@
 // The steps that move one shard from its owning group to a target group: check the target, record the move in the shard
-// map, copy, freeze, copy the rest, publish (decide for the target). The mover drops the old copy later. A shard's
-// epoch is the version of its ownership, and the target gets the next one.
+// map, copy, freeze, copy the rest, publish (decide for the target). The target gets the shard's next epoch, and the
+// mover drops the old copy later.
 //
 // Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the
 // owner serves, and can be cancelled until it is published; a compare-and-swap in the map decides between cancelling

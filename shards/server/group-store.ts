@@ -1,7 +1,7 @@
 // The state machine of a key/value group that can hold shards. Until the group is enrolled or given a map, it is the
 // plain `KvStore`, with the same results and snapshots. After that the plain store stays empty, and each shard is a
-// whole `KvStore` in a slot. A slot also has the shard's epoch, which rises with every move, and its `ShardState`
-// (protocol.ts). To enroll is to become a member of a sharded store. The map says which group has each shard.
+// whole `KvStore` in a slot. A slot also has the shard's epoch and its `ShardState` (protocol.ts). To enroll is to
+// become a member of a sharded store. The map says which group has each shard.
 //
 // Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved`
 // then stays in the client's session like any other, and a retry of a write that was applied before the shard stopped

@@ -1,6 +1,6 @@
 // With virtual globals, functions such as `setTimeout` and `Date.now` act on the simulated machine whose code calls
-// them. A scope holds the clock, random source and `exit` of one boot, which is one run of a machine's process. An
-// AsyncLocalStorage carries the scope along with the calling code.
+// them. A scope holds the clock, random source and `exit` of one boot of a machine. An AsyncLocalStorage carries the
+// scope along with the calling code.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 

@@ -1,5 +1,4 @@
-// The hosts of the simulated network (network.ts), and the directed links between them. A boot is one run of a host's
-// process, up to its next crash.
+// The hosts of the simulated network (network.ts), and the directed links between them.
 
 import { forkRandom, Internal, type Clock, type Random } from "../../runtime/index.js";
 import type { ClientEnd, Refusals, Server } from "../../labrpc/internal.js";

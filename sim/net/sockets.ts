@@ -1,5 +1,5 @@
 // Simulated TCP, on which kvraft's real transport and users' services run in a simulation. It models flow control,
-// resets, and reads that split or join writes. Each boot of a host (one run of its process) has its own `TcpStack`.
+// resets, and reads that split or join writes. Each boot of a host has its own `TcpStack`.
 
 import { EventEmitter } from "node:events";
 

@@ -1,6 +1,5 @@
-// Builds the built-in modules of Node that a simulated service imports. Each boot (one start of the service) gets its
-// own views: copies of the real modules, in which I/O is simulated or refused. A module that this file does not name is
-// refused.
+// Builds the built-in modules of Node that a simulated service imports. Each boot gets its own views: copies of the
+// real modules, in which I/O is simulated or refused. A module that this file does not name is refused.
 
 import { EventEmitter } from "node:events";
 import type * as http from "node:http";

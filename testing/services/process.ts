@@ -1,5 +1,5 @@
-// Builds the `process`, the `console` and the global object that a simulated service sees. Each boot (one start of the
-// service) gets its own, so that its environment, output and exit are separate from the test's.
+// Builds the `process`, the `console` and the global object that a simulated service sees. Each boot gets its own, so
+// that its environment, output and exit are separate from the test's.
 
 import { Console } from "node:console";
 import { EventEmitter } from "node:events";

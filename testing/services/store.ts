@@ -1,7 +1,6 @@
-// Builds the `kvraft` modules that a simulated service imports. A service is a Node program that a test starts with
-// `cluster.run`. Each start of the service gets its own module objects, in which `connect` leads to the simulated
-// cluster, and `openStore` to a store in memory. Calls that would need real I/O, such as `startNode`, fail the test
-// with NOT_SIMULATED.
+// Builds the `kvraft` modules that a simulated service imports. Each start of the service gets its own module objects,
+// in which `connect` leads to the simulated cluster, and `openStore` to a store in memory. Calls that would need real
+// I/O, such as `startNode`, fail the test with NOT_SIMULATED.
 
 import * as rateLimit from "../../adapters/express-rate-limit.js";
 import * as session from "../../adapters/express-session.js";

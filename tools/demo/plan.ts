@@ -1,6 +1,5 @@
 // Builds the demo's plan, the schedule of faults and client calls for its simulated run, unless the user gives a
-// script. The plan has the random faults and steady load of tools/sweep, plus one Clerk (a key/value client) whose
-// calls the demo shows.
+// script. The plan has the random faults and steady load of tools/sweep, plus one Clerk whose calls the demo shows.
 //
 // A random fault rarely hits the few milliseconds in which a call is in flight. So the first partition is aimed: it
 // cuts off the leader just after the Clerk's first Append has arrived there. What then becomes of the Append is up to

@@ -1,6 +1,6 @@
 // The format of the visualizer's lessons. A lesson scripts a small cluster, as in `[500, "S0 times out"]`, and pauses
-// the animation to explain it. This file checks a lesson, turns it into a plan (the simulator's input), and finds the
-// events at which it pauses.
+// the animation to explain it. This file checks a lesson, turns it into a plan, and finds the events at which it
+// pauses.
 
 import {
   allOf,

@@ -1,5 +1,5 @@
-// Runs a plan (the simulator's input: a cluster, its clients and its faults), and records the events as the `RunRecord`
-// that the visualizer shows. It runs both in Node and in the page.
+// Runs a plan, and records the events as the `RunRecord` that the visualizer shows. It runs both in Node and in the
+// page.
 
 import {
   clientActor,

@@ -1,5 +1,5 @@
 // The events that a lesson of the visualizer or a script of the terminal demo can contain, such as "S0 crashes" or "c0
-// puts x 1". Each is a sentence pattern (see sentences.ts) that adds to a plan, the simulator's input.
+// puts x 1". Each is a sentence pattern (see sentences.ts) that adds to a plan.
 
 import type { Fault, MemberChange, Operation, Plan } from "../sweep/index.js";
 import { AND, CLIENT, KEY, namesIn, numbersOf, sentence, SERVER, SERVERS, WORD } from "./sentences.js";

@@ -1,6 +1,6 @@
 // Replaces "the leader" in a script of the terminal demo, which is written in the sentences of the visualizer's
-// lessons, with the name of a server. A plan (the simulator's input) always gives the same run, so a rehearsal of the
-// earlier events tells who leads at that moment.
+// lessons, with the name of a server. A plan always gives the same run, so a rehearsal of the earlier events tells who
+// leads at that moment.
 
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { runPlan, type ClusterState, type Plan, type ServerView } from "../sweep/index.js";

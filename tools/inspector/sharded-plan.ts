@@ -1,5 +1,4 @@
-// Extends a plan (the simulator's input) for the visualizer's lessons about a sharded store. The mover is the client
-// that moves the shard between groups.
+// Extends a plan for the visualizer's lessons about a sharded store.
 
 import { checkPlan, type Plan } from "../sweep/index.js";
 

@@ -1,5 +1,5 @@
-// Simulates a lesson of the visualizer about a sharded store. It runs the real shard servers, clerks and mover (the
-// client that moves shards) on the simulated cluster of the sweep, kvraft's randomized fault testing.
+// Simulates a lesson of the visualizer about a sharded store. It runs the real shard servers, clerks and mover on the
+// simulated cluster of the sweep.
 //
 // The sweep's faults, clients and interventions work unchanged. Its checks of invariants do not apply, because they
 // assume that all servers form one Raft group. A run passes if the product throws nothing, every call and move ends,

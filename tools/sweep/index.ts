@@ -1,5 +1,5 @@
-// The entry point of the sweep, which tests kvraft by deterministic simulation. A seed generates a plan (a JSON
-// description of servers, clients and faults), and `runPlan` runs it and checks the invariants. README.md has a map.
+// The entry point of the sweep, which tests kvraft by deterministic simulation. A seed generates a plan, and `runPlan`
+// runs it and checks the invariants. README.md has a map.
 
 export { chance, pick, shuffled } from "./plan/random.js";
 export { describeViolation, type Outcome, type Violation } from "./outcome.js";

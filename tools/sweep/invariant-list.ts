@@ -1,6 +1,5 @@
-// The invariants that the sweep (the randomized fault simulation) checks. Each comment continues the text below it, to
-// which its "it" or "one" refers. A fleet is a run with several clusters and an operator, and names such as `calm` are
-// scenarios of plan/scenarios.ts. Healing is the end of a run's faults.
+// The invariants that the sweep checks. Each comment continues the text below it, to which its "it" or "one" refers.
+// Names such as `calm` are scenarios of plan/scenarios.ts. Healing is the end of a run's faults.
 
 /**
  * The invariants that a run may violate. Code uses the keys. The texts are stable too: they are `rule` in a sweep's

@@ -1,5 +1,5 @@
-// The list of marks. A mark is a named rare state; the sweep (the randomized fault simulation) counts the seeds that
-// reach it. coverage/ and the simulated clients report them.
+// The list of marks. A mark is a named rare state; the sweep counts the seeds that reach it. coverage/ and the
+// simulated clients report them.
 
 /** Rare states that a run may reach. A sweep counts the seeds that reach each; an unreached mark is a blind spot. */
 export const MARKS = {

@@ -1,6 +1,5 @@
 // The events of a simulated run, and the interface through which invariant checkers, coverage counters and visualizers
-// observe them. cluster/hub.ts delivers them. The plan is the run's JSON description, and a boot is one run of a
-// server's process.
+// observe them. cluster/hub.ts delivers them.
 
 import type { PaxosEffect, PaxosInput, PaxosState } from "../../paxos/internal.js";
 import type { RaftEffect, RaftInput, RaftState, StorageWrite, StoredState } from "../../raft/internal.js";

@@ -1,11 +1,10 @@
-// Runs a plan, the JSON description of servers, clients and faults, in a deterministic simulation. The sweep does this
-// for many seeds. The phases of a run are:
+// Runs a plan in a deterministic simulation. The sweep does this for many seeds. The phases of a run are:
 //
 // chaos (faults strike), liveness (a majority is healed, and all calls must finish), reading (every key is read), and
 // settling (the replicas must converge, and leak nothing).
 //
-// Meanwhile the oracle checks the engine's invariants at each event of the hub, the run's event bus. At the end, the
-// clients' history is checked for linearizability.
+// Meanwhile the oracle checks the engine's invariants at each event of the hub. At the end, the clients' history is
+// checked for linearizability.
 
 import { STREAM_TIMEOUT_MS } from "../../kvraft/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";

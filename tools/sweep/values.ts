@@ -1,6 +1,6 @@
-// Builds the values that simulated clients write, and checks those that they read. Each write in the plan (the run's
-// JSON description) has a unique string, such as "2.7;", and `MARK` is its terminator. So a value shows whether an
-// append was repeated, reordered or corrupted.
+// Builds the values that simulated clients write, and checks those that they read. Each write in the plan has a unique
+// string, such as "2.7;", and `MARK` is its terminator. So a value shows whether an append was repeated, reordered or
+// corrupted.
 
 import { MARK, type ClientPlan, type Operation } from "./plan/load.js";
 import type { Invariant } from "./invariant-list.js";

@@ -1,6 +1,5 @@
-// The lab tester's proxy between one clerk (a key/value client) and the simulated network. It counts the clerk's
-// requests, and lets a test lose messages or deliver them again. Only its report looks at a message's name or content,
-// so it works with any RPCs.
+// The lab tester's proxy between one clerk and the simulated network. It counts the clerk's requests, and lets a test
+// lose messages or deliver them again. Only its report looks at a message's name or content, so it works with any RPCs.
 
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { decode, encode, type Clock } from "../../../runtime/index.js";

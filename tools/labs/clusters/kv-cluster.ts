@@ -1,5 +1,5 @@
 // The lab tester's simulated clusters for the replicated key/value labs: 3A and 3B (`KVCluster`), and `kv`
-// (`VersionedCluster`). A clerk is a client, and the subject is the implementation under test.
+// (`VersionedCluster`).
 
 import type { ApplyMsg } from "../../../consensus/index.js";
 import type { ClientEnd, Network } from "../../../labrpc/internal.js";

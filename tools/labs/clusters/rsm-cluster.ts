@@ -1,5 +1,4 @@
-// The lab tester's cluster for the lab `rsm`, in which students write a replicated state machine on top of Raft. The
-// subject is the implementation under test.
+// The lab tester's cluster for the lab `rsm`, in which students write a replicated state machine on top of Raft.
 
 import type { Network } from "../../../labrpc/internal.js";
 import { decode, encode } from "../../../runtime/index.js";

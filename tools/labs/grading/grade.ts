@@ -1,5 +1,4 @@
-// The lab tester's grader, `kvraft lab grade`. It runs and scores the parts (such as 2A) of each hand-in, which is one
-// student's submitted folder.
+// The lab tester's grader, `kvraft lab grade`. It runs and scores the parts (such as 2A) of each hand-in.
 
 import { CompileError } from "../student/compile.js";
 import type { TestResult } from "../student/job.js";

@@ -1,4 +1,4 @@
-// Part of the lab tester's reference ("shipped") solutions: the client of the lab `kv` and of the labs 5A to 5C.
+// Part of the lab tester's reference solutions: the client of the lab `kv` and of the labs 5A to 5C.
 
 import type { Clerk } from "../../../kvraft/internal.js";
 import type { VersionedClerk } from "../contract-2025.js";

@@ -1,4 +1,4 @@
-// The lab tester's reference ("shipped") solution of the lab `kvsrv`: one unreplicated server with versioned puts.
+// The lab tester's reference solution of the lab `kvsrv`: one unreplicated server with versioned puts.
 
 import { makeService, type ClientEnd } from "../../../labrpc/internal.js";
 import { checkOptions, encode } from "../../../runtime/index.js";

@@ -1,4 +1,4 @@
-// The lab tester's reference ("shipped") solution of the lab `lock`: a lock on one key of a store with versioned puts.
+// The lab tester's reference solution of the lab `lock`: a lock on one key of a store with versioned puts.
 
 import type { Lock, RuntimeOptions, VersionedClerk } from "../contract-2025.js";
 import { randomText } from "../values.js";

@@ -1,5 +1,5 @@
-// The lab tester's reference ("shipped") solutions of the Raft labs and the lab `rsm` (replicated state machine). A
-// student can import them from "kvraft/labs", to do a later lab without finishing these.
+// The lab tester's reference solutions of the Raft labs and the lab `rsm` (replicated state machine). A student can
+// import them from "kvraft/labs", to do a later lab without finishing these.
 
 import { type ApplyMsg, type LogOptions, NotLeaderError, type ReplicatedLog } from "../../../consensus/index.js";
 import { makeRaft as makeProductRaft } from "../../../raft/internal.js";

@@ -1,6 +1,6 @@
-// The lab tester's reference ("shipped") solution of the labs 4A and 4B: kvraft's own sharded store behind the labs'
-// interfaces. The configuration service is the shard map, an ordinary replicated store. Its clerk computes each change,
-// and a mover in the background moves the shards.
+// The lab tester's reference solution of the labs 4A and 4B: kvraft's own sharded store behind the labs' interfaces.
+// The configuration service is the shard map, an ordinary replicated store. Its clerk computes each change, and a mover
+// in the background moves the shards.
 
 import type { LogOptions, ReplicatedLog } from "../../../consensus/index.js";
 import { makeClerk, startKVServer, type Clerk } from "../../../kvraft/internal.js";

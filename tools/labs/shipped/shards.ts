@@ -1,5 +1,4 @@
-// The lab tester's reference ("shipped") solution of the labs 5A to 5C: kvraft's own sharded store behind the labs'
-// interfaces.
+// The lab tester's reference solution of the labs 5A to 5C: kvraft's own sharded store behind the labs' interfaces.
 
 import type { LogOptions, ReplicatedLog } from "../../../consensus/index.js";
 import { makeClerk, startKVServer, type Clerk } from "../../../kvraft/internal.js";

@@ -1,5 +1,5 @@
 // The lab tester's module loader for a student's compiled files. It also maps stack traces back to their sources. A
-// hand-in is a solution that is being graded, and runs confined (see lockdown.ts).
+// hand-in runs confined (see lockdown.ts).
 
 import { createRequire, SourceMap, type SourceMapPayload } from "node:module";
 import { pathToFileURL } from "node:url";

@@ -1,7 +1,7 @@
-// Confines a hand-in (a student's solution) that the lab tester is grading, in the manner of Hardened JavaScript (SES).
-// The hand-in shares its process with the tester. So everything that both can reach is frozen, and the hand-in's scope
-// hides each global that reaches the outside world, such as `process`. The process is started without code generation
-// from strings, which would get around that scope.
+// Confines a hand-in that the lab tester is grading, in the manner of Hardened JavaScript (SES). The hand-in shares its
+// process with the tester. So everything that both can reach is frozen, and the hand-in's scope hides each global that
+// reaches the outside world, such as `process`. The process is started without code generation from strings, which
+// would get around that scope.
 import { Channel } from "../channel.js";
 import { EventEmitter } from "./scope.js";
 

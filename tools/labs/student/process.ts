@@ -1,5 +1,5 @@
-// Starts the child process (child.ts) in which the lab tester runs a student's code, and limits its memory. A hand-in,
-// which is a solution that is being graded, also gets fewer permissions.
+// Starts the child process (child.ts) in which the lab tester runs a student's code, and limits its memory. A hand-in
+// also gets fewer permissions.
 
 import { spawn, type ChildProcess } from "node:child_process";
 import { randomUUID } from "node:crypto";

@@ -1,6 +1,6 @@
-// The globals and the modules of Node that a hand-in (a student's solution) sees when the lab tester grades it. Honest
-// code must behave as in an ordinary run, so each global that reaches the outside world, such as `process` or
-// `setTimeout`, has a harmless substitute, or is undefined.
+// The globals and the modules of Node that a hand-in sees when the lab tester grades it. Honest code must behave as in
+// an ordinary run, so each global that reaches the outside world, such as `process` or `setTimeout`, has a harmless
+// substitute, or is undefined.
 import assert from "node:assert";
 import { EventEmitter as NodeEmitter, on, once } from "node:events";
 import { format, inspect, isDeepStrictEqual, promisify } from "node:util";

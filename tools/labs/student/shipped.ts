@@ -1,5 +1,5 @@
-// Says which code the lab tester's grader lets a hand-in (a student's solution) use: its own files, the helpers of
-// "kvraft/labs", and kvraft's own ("shipped") solutions of earlier labs.
+// Says which code the lab tester's grader lets a hand-in use: its own files, the helpers of "kvraft/labs", and kvraft's
+// own ("shipped") solutions of earlier labs.
 import * as labs from "../index.js";
 import type { Part } from "../test.js";
 import { basenameOf } from "./compile.js";

@@ -1,5 +1,5 @@
 // The lab tester's suite for MIT 6.824's lab 4A: the replicated service that assigns shards to groups. A gid is a
-// group's number, and a clerk is a client.
+// group's number.
 
 import type { ShardConfig, ShardGroup } from "../../../shards/internal.js";
 import type { Lab } from "../lab.js";

@@ -1,5 +1,5 @@
-// The lab tester's rule tests for the key/value labs. Each loses or repeats the messages of one clerk (a client), so
-// that a single rule decides the result.
+// The lab tester's rule tests for the key/value labs. Each loses or repeats the messages of one clerk, so that a single
+// rule decides the result.
 
 import { ClerkLink } from "../clusters/clerk-link.js";
 import type { PutResult } from "../contract-2025.js";

@@ -1,6 +1,5 @@
 // The wiring that a simulated bare server (a `KVServer` without a node around it) needs if the members change. A whole
-// node gets the same from its transport and its system group. A boot is one run of the server's process, and an
-// incarnation is the server on one disk.
+// node gets the same from its transport and its system group. An incarnation is the server on one disk.
 
 import type { KVServer } from "../../../kvraft/internal.js";
 import { Reconciler, resolveReplicaConfig, type DesiredMembers, type MemberOptions } from "../../../consensus/index.js";

@@ -1,5 +1,4 @@
-// The parts that the sweep (the randomized fault simulation) needs of each consensus engine: its log, its oracle (the
-// checker of its safety invariants), and its marks (the rare states that runs should reach).
+// The parts that the sweep needs of each consensus engine: its log, its oracle and its marks.
 
 import { makePaxos } from "../../../paxos/internal.js";
 import { makeRaft } from "../../../raft/internal.js";

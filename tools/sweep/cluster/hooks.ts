@@ -1,5 +1,5 @@
 // Crash hooks for simulated runs: faults that strike at a point of the protocol, such as just after a vote, instead of
-// at a fixed time. `Nemesis` arms them, and they listen to the hub (the run's event bus).
+// at a fixed time. `Nemesis` arms them, and they listen to the hub.
 
 import type { KvMachine } from "./machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";

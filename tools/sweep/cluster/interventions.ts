@@ -1,5 +1,5 @@
 // An intervention is a user's action on a simulated run, such as a crash in the live demo. It is tied to an event's
-// number (`seq`) on the hub, the run's event bus. So the run's plan, its JSON description, can store and replay it.
+// number (`seq`) on the hub. So the run's plan can store and replay it.
 
 import type { Clock } from "../../../runtime/index.js";
 import type { Cluster, Diversion, Link as NetLink } from "../../../sim/internal.js";

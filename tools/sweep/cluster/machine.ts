@@ -1,8 +1,7 @@
-// One server's machine in the sweep (the randomized fault simulation). It starts a bare `KVServer`, or a `Program` (a
-// whole node), and wraps the log, storage and state machine so that they report to the hub, the run's event bus.
+// One server's machine in the sweep. It starts a bare `KVServer`, or a `Program` (a whole node), and wraps the log,
+// storage and state machine so that they report to the hub.
 //
-// A boot is one run of the machine's process. Callbacks compare `boot` so that a crashed process has no effect. The
-// plan is the run's JSON description.
+// Callbacks compare `boot` so that a crashed process has no effect.
 
 import { assert, concatBytes, getOrMake, Internal, runToEnd, type Steps } from "../../../runtime/index.js";
 import { startKVServer, type KVServer, type KVServerOptions, type WriteOp } from "../../../kvraft/internal.js";

@@ -1,5 +1,5 @@
-// The nemesis, as in Jepsen: the fault scheduler of a simulated run. It takes the faults from the plan (the run's JSON
-// description), and reports them to the hub (the run's event bus).
+// The nemesis, as in Jepsen: the fault scheduler of a simulated run. It takes the faults from the plan, and reports
+// them to the hub.
 
 import { HookWatch } from "./hooks.js";
 import { crash, Injector, NO_FAULT, type ActiveFault, type FaultOf, type Targets } from "./injector.js";

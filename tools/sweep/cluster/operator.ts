@@ -1,6 +1,6 @@
-// The interface of the simulated operator, which makes the membership changes of a plan (the JSON description of one
-// simulated run). bare-operator.ts and node-operator.ts implement it. The "target" is the list of desired members, and
-// a `CorePlan` says which servers are healed when the faults end.
+// The interface of the simulated operator, which makes the membership changes of a plan. bare-operator.ts and
+// node-operator.ts implement it. The "target" is the list of desired members, and a `CorePlan` says which servers are
+// healed when the faults end.
 
 import type { DesiredMembers, Member } from "../../../consensus/index.js";
 import type { Clock } from "../../../runtime/index.js";

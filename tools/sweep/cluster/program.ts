@@ -1,5 +1,5 @@
-// The interface through which the sweep (the randomized fault simulation) runs whole nodes instead of bare `KVServer`s,
-// without importing them. nodes/program.ts implements it. A boot is one run of a machine's process.
+// The interface through which the sweep runs whole nodes instead of bare `KVServer`s, without importing them.
+// nodes/program.ts implements it.
 
 import type { Clerk, KVServer } from "../../../kvraft/internal.js";
 import type { Member } from "../../../consensus/index.js";

@@ -1,5 +1,5 @@
-// Builds the machines and the network of a plan (the JSON description of one simulated run), and records the first
-// violated invariant. Its `hub` is the event bus on which the checkers listen.
+// Builds the machines and the network of a plan, and records the first violated invariant. The checkers listen on its
+// `hub`.
 //
 // run.ts drives it. Faults strike during the chaos phase. Then `settle` heals a majority, the `core`, which must make
 // progress within the liveness bound.

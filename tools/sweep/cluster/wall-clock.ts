@@ -1,4 +1,4 @@
-// The time of day on a simulated server, with the errors that the plan (the run's JSON description) gives it.
+// The time of day on a simulated server, with the errors that the plan gives it.
 
 import type { Clock, Runtime } from "../../../runtime/index.js";
 import type { Plan } from "../plan/plan.js";

@@ -1,5 +1,5 @@
 // The performance invariants of a simulated run: latency, needless elections, messages, write amplification and
-// throughput. Their limits come from the plan, the run's JSON description. Faults strike only during its chaos phase.
+// throughput. Their limits come from the plan.
 
 import { getOrMake } from "../../../runtime/index.js";
 import type { Coverage } from "./coverage.js";

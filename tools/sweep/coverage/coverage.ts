@@ -1,5 +1,4 @@
-// Counts the faults and marks of one simulated run by observing its events. A mark is a named rare state; the sweep
-// (the randomized fault simulation) counts the seeds that reach it. Subclasses add the marks of Raft and Paxos.
+// Counts the faults and marks of one simulated run by observing its events. Subclasses add the marks of Raft and Paxos.
 
 import { BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";

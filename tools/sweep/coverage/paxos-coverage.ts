@@ -1,5 +1,5 @@
-// Detects the marks of Paxos, such as dueling proposers, in the events of one simulated run. A mark is a named rare
-// state; the sweep (the randomized fault simulation) counts the seeds that reach it. ../marks.ts describes each mark.
+// Detects the marks of Paxos, such as dueling proposers, in the events of one simulated run. ../marks.ts describes each
+// mark.
 //
 // An instance is a log index. A server's `term` is its ballot, and an entry's `term` is the ballot that first
 // proposed it. A probe is a pre-vote. A new leader finds the instances up to `chosenBefore` already chosen, and

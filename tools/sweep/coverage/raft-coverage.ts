@@ -1,5 +1,4 @@
-// Detects the marks of Raft, such as a split vote, in the events of one simulated run. A mark is a named rare state;
-// the sweep (the randomized fault simulation) counts the seeds that reach it.
+// Detects the marks of Raft, such as a split vote, in the events of one simulated run.
 
 import { entryOf, HeadAt, type Entry } from "../../../consensus/index.js";
 import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/internal.js";

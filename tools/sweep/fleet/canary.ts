@@ -1,9 +1,6 @@
 // The canary is a key that steps/divergence.ts makes some replicas store wrongly. This class checks that no rebuild or
 // shard move destroys its last right copy. No checked client reads the key, because a wrong replica serves what it has
 // until a comparison of the replicas' hashes finds it.
-//
-// A fleet is a simulated run with several clusters and an operator; a `Site` is one of its clusters. A `Service` is one
-// node.
 
 import { shardOf } from "../../../shards/internal.js";
 import type { Fleet } from "./fleet.js";

@@ -1,5 +1,5 @@
-// Wrong wall clocks and suspends in a fleet (a simulated run with several clusters and an operator). Each shard has a
-// key with a long TTL, which must survive the operator's procedures under wrong clocks.
+// Wrong wall clocks and suspends in a fleet. Each shard has a key with a long TTL, which must survive the operator's
+// procedures under wrong clocks.
 
 import { checkClocks, CLOCK_FOLDER, MAX_CLOCK_ERROR_MS, ROUNDING_MS, scheduleClockFaults } from "../index.js";
 import type { CheckedStore, ClockPlan } from "../index.js";

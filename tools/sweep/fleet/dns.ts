@@ -1,4 +1,4 @@
-// The DNS of a fleet (a simulated run with several clusters and an operator).
+// The simulated DNS of a fleet.
 
 import { dnsDelayMs, startDns, type DnsPlan } from "../index.js";
 import type { Fleet } from "./fleet.js";

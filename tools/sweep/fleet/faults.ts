@@ -1,5 +1,4 @@
-// Injects the faults that strike while a step runs. A fleet is a simulated run with several clusters and an operator. A
-// step is one of the operator's procedures, and a `Site` is one cluster.
+// Injects the faults that strike during a step of a fleet's operator.
 
 import type { Random } from "../../../runtime/index.js";
 import type { Host } from "../../../sim/internal.js";

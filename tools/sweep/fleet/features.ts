@@ -1,6 +1,5 @@
-// The pairwise coverage of fleets (simulated runs with several clusters and an operator). A feature is one of the
-// operator's procedures, a "step", or a circumstance such as a crash. `kvraft sweep --coverage` counts a pair for a
-// seed if both features have touched the same store.
+// The pairwise coverage of fleets. A feature is one of the operator's steps, or a circumstance such as a crash. `kvraft
+// sweep --coverage` counts a pair for a seed if both features have touched the same store.
 
 /** The operator's steps, each with its weight in a plan. */
 export const STEP_WEIGHTS = {

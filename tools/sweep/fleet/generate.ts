@@ -1,6 +1,4 @@
-// Generates a fleet's plan from a seed: the JSON description of a simulated run with several clusters, an operator's
-// procedures ("steps") and the faults during each. A held cluster is pinned to cluster version 2. A store has one
-// cluster, its `home`, and further `groups` if it is sharded. Its programs are simulated applications.
+// Generates a fleet's plan from a seed: its stores, the operator's steps, and the faults during each step.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";

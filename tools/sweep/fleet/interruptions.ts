@@ -1,5 +1,4 @@
-// Checks that an operator's commands can be interrupted and repeated, in a fleet (a simulated run with several
-// clusters).
+// Checks that the commands of a fleet's operator can be interrupted and repeated.
 
 import type { Clock, Random } from "../../../runtime/index.js";
 import { chance, pick } from "../index.js";

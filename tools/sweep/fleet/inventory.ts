@@ -1,9 +1,6 @@
-// The inventory of everything that the operator of a fleet (a simulated run with several clusters) has set up. The
-// checks compare the real clusters with it.
+// The inventory of everything that the operator of a fleet has set up. The checks compare the real clusters with it.
 //
-// A `Store` has one cluster, or several if it is sharded. A `Site` is a cluster, and a `Service` is one of its nodes.
-// Programs are the simulated applications, and steps are the operator's procedures. A step "claims", or locks, what it
-// changes.
+// A `Store` has one cluster, or several if it is sharded. A step "claims", or locks, what it changes.
 
 import type { NodeAddress } from "../../../server/internal.js";
 import { shardOf } from "../../../shards/internal.js";

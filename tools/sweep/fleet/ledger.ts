@@ -1,6 +1,6 @@
-// The record of what the simulated applications ("programs") have written to one store, against which their reads are
-// checked. Each key has one writer, which appends the numbers 0, 1, 2 and so on, one at a time. So any value shows
-// which writes the store has, and in which order.
+// The record of what a fleet's programs have written to one store, against which their reads are checked. Each key has
+// one writer, which appends the numbers 0, 1, 2 and so on, one at a time. So any value shows which writes the store
+// has, and in which order.
 
 /** One append. */
 export interface Write {

@@ -1,5 +1,4 @@
-// A machine of a fleet (a simulated run with several clusters and an operator). It acts as a service manager for one
-// `Service`, which is a node's configuration. A `Site` is a cluster, and a boot is one run of the node's process.
+// A machine of a fleet. It acts as a service manager for one `Service`, which is a node's configuration.
 
 import { openFront } from "../../../etcd/index.js";
 import { Internal } from "../../../runtime/index.js";

@@ -1,6 +1,5 @@
-// The main loop of a fleet. A fleet is a simulated run with several clusters and an operator. A step is one of the
-// operator's procedures, and a `Site` is one cluster. The plan, the run's JSON description, lists the steps. They may
-// overlap unless they claim (lock) the same things.
+// The main loop of a fleet's operator. The plan lists the steps. They may overlap unless they claim (lock) the same
+// things.
 
 import { forkRandom } from "../../../runtime/index.js";
 import { pick } from "../index.js";

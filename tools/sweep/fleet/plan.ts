@@ -1,5 +1,4 @@
-// The format of a fleet's plan: the JSON description of a simulated run with several clusters. It lists the stores,
-// their programs (simulated applications), and the steps (the operator's procedures) with their faults.
+// The format of a fleet's plan. It lists the stores, their programs, and the operator's steps with their faults.
 
 import { allOf, boolean, integer, InvalidArgumentError, listOf, nonEmpty, oneOf } from "../../../runtime/index.js";
 import {

@@ -1,5 +1,4 @@
-// Hands out and takes back the machines of a fleet (a simulated run with several clusters and an operator). A `Site` is
-// a cluster, and a `Service` is the configuration of one of its nodes.
+// Hands out and takes back the machines of a fleet.
 
 import type { Random } from "../../../runtime/index.js";
 import { chance, pick } from "../index.js";

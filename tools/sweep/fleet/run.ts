@@ -1,6 +1,6 @@
-// Runs a fleet: a simulation of whole nodes in several clusters, on a pool of machines that are reused. An operator
-// does what the manual allows while faults strike, and simulated applications use the stores as ordinary users. The
-// plan is the run's JSON description. docs/reference/sweep.md lists the operator's steps and the invariants.
+// Runs a fleet: whole nodes in several clusters, on a pool of machines that are reused. An operator does what the
+// manual allows while faults strike, and simulated applications use the stores as ordinary users.
+// docs/reference/sweep.md lists the operator's steps and the invariants.
 
 import { simulate } from "../../../sim/internal.js";
 import { violationOf, type Outcome, type Violation } from "../index.js";

@@ -1,6 +1,5 @@
 // The checks that compare a fleet's clusters with what the operator has set up, and with what the simulated
-// applications have written. A fleet is a simulated run with several clusters and an operator; a `Site` is one of its
-// clusters. A `Service` is one node. Each `...Problem` function returns null if all is well.
+// applications have written. Each `...Problem` function returns null if all is well.
 
 import { shardOf } from "../../../shards/internal.js";
 import { codeOf, type Fleet } from "./fleet.js";

@@ -1,5 +1,5 @@
-// A model of what one simulated server has on its disk. The oracles (the checkers of Raft's and Paxos's invariants) use
-// it to tell whether a vote or an entry was durable, and whether a restart recovered the right state.
+// A model of what one simulated server has on its disk. The Raft and Paxos oracles use it to tell whether a vote or an
+// entry was durable, and whether a restart recovered the right state.
 
 import { fieldsOf, type Row, type StorageWrite, type StoredState } from "../../../storage/index.js";
 

@@ -1,5 +1,5 @@
 // The base class of the Raft and Paxos oracles. An oracle observes the events of a simulated run, and reports each
-// violated invariant. A boot is one run of a server's process, and an incarnation is a server on one disk.
+// violated invariant. An incarnation is a server on one disk.
 
 import { concatBytes } from "../../../runtime/index.js";
 import type { Results } from "../../../service/internal.js";

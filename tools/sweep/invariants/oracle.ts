@@ -1,6 +1,6 @@
-// The Raft oracle: it observes every event of a simulated run, and reports each violated invariant. A boot is one run
-// of a server's process. A slot numbers a server on one disk, because a wiped server counts as a new voter. Sets of
-// voters are bit masks of slots. An entry of members is a log entry that changes the cluster's membership.
+// The Raft oracle: it observes every event of a simulated run, and reports each violated invariant. A slot numbers a
+// server on one disk, because a wiped server counts as a new voter. Sets of voters are bit masks of slots. An entry of
+// members is a log entry that changes the cluster's membership.
 
 import { decodeMembers, entryOf, EntryType, HeadAt, type Entry, type MemberList } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";

@@ -1,5 +1,5 @@
-// The Paxos oracle: it observes every event of a simulated run, and reports each violated invariant. A boot is one run
-// of a server's process. A stop sign is an entry that changes the members, after which its ballot may propose nothing.
+// The Paxos oracle: it observes every event of a simulated run, and reports each violated invariant. A stop sign is an
+// entry that changes the members, after which its ballot may propose nothing.
 //
 // An instance is a log index. The code shares Raft's names: a server's or a disk's `term` is its promised ballot, and
 // `disk.termAt` is the ballot of a vote. An entry's `term` is its author, the ballot that first proposed it. A disk has

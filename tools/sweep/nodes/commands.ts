@@ -1,5 +1,5 @@
 // The membership calls of the simulated operator (cluster/node-operator.ts) on whole nodes, and a report of whether all
-// nodes have reached the desired members. The founders are the nodes that began the cluster.
+// nodes have reached the desired members.
 
 import { hasReached } from "../../../consensus/index.js";
 import type { KvClient, KvNode, NodeAddress } from "../../../server/internal.js";

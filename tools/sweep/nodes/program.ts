@@ -1,5 +1,5 @@
 // The part of `kvraft sweep --nodes` that starts the production node on each simulated machine, and connects its
-// clients. The plan is the JSON description of the simulated run, and the oracles are its invariant checkers.
+// clients.
 
 import { InvariantError } from "../../../runtime/index.js";
 import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/internal.js";

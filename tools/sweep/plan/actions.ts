@@ -1,6 +1,5 @@
 // The format of a user's actions on a simulated run, as in the live demo. An action with its time is an intervention,
-// which the plan (the run's JSON description) stores for replay. `seq` numbers the run's events, and the chaos phase is
-// its part with faults.
+// which the plan stores for replay. `seq` numbers the run's events.
 
 import { allOf, InvalidArgumentError, mustBe, oneOf, integer, boolean, type Check } from "../../../runtime/index.js";
 import { arrows } from "./faults.js";

@@ -1,5 +1,5 @@
-// Suspends and wrong wall clocks: their format in a plan (the JSON description of one simulated run), and their
-// generation from a seed. cluster/clock-faults.ts injects the faults, and workload/clock-check.ts runs the checks.
+// Suspends and wrong wall clocks: their format in a plan, and their generation from a seed. cluster/clock-faults.ts
+// injects the faults, and workload/clock-check.ts runs the checks.
 
 import {
   allOf,

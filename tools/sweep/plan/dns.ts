@@ -1,5 +1,5 @@
-// The DNS of simulated nodes: its format in a plan (the JSON description of one simulated run), and its generation from
-// a seed. In a plan without it, hosts are reached without a lookup, as by their IP addresses.
+// The DNS of simulated nodes: its format in a plan, and its generation from a seed. In a plan without it, hosts are
+// reached without a lookup, as by their IP addresses.
 
 import { allOf, boolean, forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";

@@ -1,6 +1,5 @@
-// The table of all faults that a plan (the JSON description of one simulated run) can contain. For each kind it has the
-// fields, the generator and the description. cluster/nemesis.ts injects them during the chaos phase, the first part of
-// the run.
+// The table of all faults that a plan can contain. For each kind it has the fields, the generator and the description.
+// cluster/nemesis.ts injects them during the chaos phase.
 
 import { forkRandom, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import type { Checked, Checks, Random } from "../../../runtime/index.js";

@@ -1,6 +1,5 @@
-// Turns a seed into a plan (the JSON description of one simulated run). It generates an ordinary plan first, with
-// random settings, clients and faults. The seed may then select a scenario (a variant of that plan), membership
-// changes, an upgrade or a further load.
+// Turns a seed into a plan. It generates an ordinary plan first, with random settings, clients and faults. The seed may
+// then select a scenario (a variant of that plan), membership changes, an upgrade or a further load.
 //
 // Faults strike for `chaosMs`. Then a majority, the `core`, is healed and must make progress. Each other server keeps a
 // `fate`: it is dead, cut off, deaf (it can only send) or mute (it can only receive). A load is a set of clients of one

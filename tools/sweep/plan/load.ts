@@ -1,5 +1,5 @@
-// The operations of the ordinary clients: their format in a plan (the JSON description of one simulated run), and their
-// generation from a seed. workload/load.ts runs them, and records the history that is checked for linearizability.
+// The operations of the ordinary clients: their format in a plan, and their generation from a seed. workload/load.ts
+// runs them, and records the history that is checked for linearizability.
 
 import { allOf, forkRandom, listOf, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
 import type { HistoryFunction } from "../../../sim/internal.js";

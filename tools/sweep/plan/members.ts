@@ -1,5 +1,4 @@
-// Membership changes: their format in a plan (the JSON description of one simulated run), and their generation from a
-// seed.
+// Membership changes: their format in a plan, and their generation from a seed.
 
 import { allOf, boolean, forkRandom, integer, listOf, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";

@@ -1,4 +1,4 @@
-// The nodes' heap sizes in a plan (the JSON description of one simulated run). nodes/memory.ts applies them.
+// The nodes' heap sizes in a plan. nodes/memory.ts applies them.
 
 import { forkRandom, integer, listOf, SeededRandom } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";

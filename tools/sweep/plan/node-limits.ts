@@ -1,5 +1,4 @@
-// How whole nodes depart from the store settings in a plan (the JSON description of one simulated run). The oracles,
-// which check the run's invariants, must allow for that.
+// How whole nodes depart from the store settings in a plan. The oracles must allow for that.
 
 import type { Plan } from "./plan.js";
 

@@ -1,4 +1,4 @@
-// Makes the apply loop yield in the middle of entries, in some plans (the JSON descriptions of simulated runs).
+// Makes the apply loop of some plans yield in the middle of entries.
 
 import { forkRandom, SeededRandom } from "../../../runtime/index.js";
 import type { Plan } from "./plan.js";

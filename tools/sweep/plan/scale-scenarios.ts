@@ -1,5 +1,5 @@
-// Generates the scale loads of a plan (the JSON description of one simulated run). These are small versions of
-// workloads that are hard on a store at scale, such as many equal TTLs or a long lock queue. scale.ts has their format.
+// Generates the scale loads of a plan. These are small versions of workloads that are hard on a store at scale, such as
+// many equal TTLs or a long lock queue. scale.ts has their format.
 //
 // An ordinary plan has only random faults, which end at `chaosMs`, and a few clients of single keys. A burst is a group
 // of calls that are made together.

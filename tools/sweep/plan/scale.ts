@@ -1,7 +1,6 @@
-// The format of the scale loads in a plan (the JSON description of one simulated run). These are small versions of the
-// loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, a popular key, and a
-// periodic job beside a wrong wall clock. The clients of etcd's API are added in the same way. scale-scenarios.ts
-// generates them.
+// The format of the scale loads in a plan. These are small versions of the loads that are hard on a store at scale:
+// many equal TTLs, a long lock queue, many late watches, a popular key, and a periodic job beside a wrong wall clock.
+// The clients of etcd's API are added in the same way. scale-scenarios.ts generates them.
 
 import { allOf, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import { ms, text, type Of } from "./shape.js";

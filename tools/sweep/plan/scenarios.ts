@@ -1,8 +1,7 @@
-// A scenario is a variant of a plan (the JSON description of one simulated run) that aims at one kind of bug: a long
-// run, a fault-free one with limits on latency, an overloaded one, and so on. generate.ts makes the ordinary plan from
-// which each is derived. Faults strike during the chaos phase, which lasts `chaosMs`. Then the servers in `core` are
-// healed. A plan's `limits` are bounds that the run must keep, such as `elections: 0`, whereas `kv.limits` bound the
-// size of the store. plan.ts describes each field.
+// A scenario is a variant of a plan that aims at one kind of bug: a long run, a fault-free one with limits on latency,
+// an overloaded one, and so on. generate.ts makes the ordinary plan from which each is derived. Faults strike during
+// the chaos phase, which lasts `chaosMs`. Then the servers in `core` are healed. A plan's `limits` are bounds that the
+// run must keep, such as `elections: 0`, whereas `kv.limits` bound the size of the store. plan.ts describes each field.
 
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";

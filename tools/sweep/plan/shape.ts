@@ -1,4 +1,4 @@
-// The validators from which the format of a plan (the JSON description of one simulated run) is built.
+// The validators from which the format of a plan is built.
 
 import {
   allOf,

@@ -1,6 +1,5 @@
-// The format of the sharded part of a plan (the JSON description of one simulated run). The map says which group owns
-// each shard. A mover is a process that copies shards between groups, in "parts". ../shards/ generates and runs such
-// plans.
+// The format of the sharded part of a plan. The map says which group owns each shard. A mover copies a shard in
+// "parts". ../shards/ generates and runs such plans.
 //
 // In a move (`MOVE_STEPS`), the map records it, the source freezes the shard, the target installs the copy, the map
 // publishes the new owner, and the source drops its copy.

@@ -1,4 +1,4 @@
-// Generates a "show": a plan (the JSON description of one simulated run) that is paced for a person to watch.
+// Generates a "show": a plan that is paced for a person to watch.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";

@@ -1,5 +1,5 @@
-// Makes disks and links stay slow after the faults have ended, while the run demands progress. It applies to some plans
-// (the JSON descriptions of simulated runs).
+// Makes disks and links stay slow after the faults have ended, while the run demands progress. It applies to some
+// plans.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import type { GroupPlan, Plan } from "./plan.js";

@@ -1,5 +1,4 @@
-// The `heavy` scenario: a variant of a plan (the JSON description of one simulated run) with large values and scarce
-// resources.
+// The `heavy` scenario: a variant of a plan with large values and scarce resources.
 
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";

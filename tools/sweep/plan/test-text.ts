@@ -1,4 +1,4 @@
-// Exports a plan (the JSON description of one simulated run) as a regression test.
+// Exports a plan as a regression test.
 
 import type { Outcome } from "../outcome.js";
 import type { Plan } from "./plan.js";

@@ -1,4 +1,4 @@
-// Rolling upgrades in a plan (the JSON description of one simulated run). cluster/upgrades.ts performs and checks them.
+// Rolling upgrades in a plan. cluster/upgrades.ts performs and checks them.
 
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";

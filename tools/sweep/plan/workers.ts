@@ -1,5 +1,5 @@
 // Workers are simulated clients that use locks, leases and transactions, and watchers are those that watch. This file
-// has their format in a plan (the JSON description of one simulated run), and generates them. ../workload/ runs them.
+// has their format in a plan, and generates them. ../workload/ runs them.
 
 import { allOf, listOf, number, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";

@@ -1,5 +1,4 @@
-// Collects V8's code coverage in a worker thread of the sweep (the randomized fault simulation). unreached.ts merges
-// the threads' results.
+// Collects V8's code coverage in a worker thread of the sweep. unreached.ts merges the threads' results.
 
 import { Session, type Profiler } from "node:inspector";
 

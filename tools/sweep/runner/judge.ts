@@ -1,6 +1,5 @@
-// Checks one seed of the sweep (the randomized fault simulation): generates its plan (the run's JSON description) for
-// the chosen mode, runs it, and optionally repeats it to check determinism. A bare server is a `KVServer` alone,
-// without a node's transport and admission. A fleet is a simulated run with several clusters and an operator.
+// Checks one seed of the sweep: generates its plan for the chosen mode, runs it, and optionally repeats it to check
+// determinism. A bare server is a `KVServer` alone, without a node's transport and admission.
 
 import type { FleetPlan } from "../fleet/index.js";
 import {

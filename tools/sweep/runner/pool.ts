@@ -1,5 +1,4 @@
-// Spreads the seeds of the sweep (the randomized fault simulation) over worker threads, and replaces a thread whose run
-// is stuck.
+// Spreads the seeds of the sweep over worker threads, and replaces a thread whose run is stuck.
 
 import { Worker } from "node:worker_threads";
 

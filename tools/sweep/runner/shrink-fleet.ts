@@ -1,5 +1,4 @@
-// Minimizes a failing fleet plan by delta debugging. Such a plan is the JSON description of a simulated run with
-// several clusters, and its steps are the operator's procedures.
+// Minimizes a failing fleet plan by delta debugging.
 
 import { ddmin } from "../../../sim/internal.js";
 import type { FleetPlan } from "../fleet/index.js";

@@ -1,5 +1,5 @@
-// Tells shrink.ts how to reduce the optional parts of a failing plan (the JSON description of a simulated run): its
-// scale loads (bulk workloads, see plan/scale.ts), its clock faults and its sharded part.
+// Tells shrink.ts how to reduce the optional parts of a failing plan: its scale loads (bulk workloads, see
+// plan/scale.ts), its clock faults and its sharded part.
 
 import type { Plan } from "../index.js";
 

@@ -1,4 +1,4 @@
-// Minimizes a failing plan (the JSON description of a simulated run), so that a person can read the failure.
+// Minimizes a failing plan, so that a person can read the failure.
 
 import { ddmin } from "../../../sim/internal.js";
 import { runPlan, withoutDns, withoutHeaps, type MemberChange, type Outcome, type Plan } from "../index.js";

@@ -1,5 +1,5 @@
 // The sweep itself: runs one deterministic fault simulation per seed, and adds up the outcomes. `kvraft sweep` calls
-// it. Marks are the rare states that runs should reach, and a fleet is a run with several clusters and an operator.
+// it.
 
 import { ENGINES, SHARD_MARKS, type Outcome } from "../index.js";
 import type { CheckOptions } from "./judge.js";

@@ -1,5 +1,4 @@
-// Adds up the outcomes of many simulated runs. A mark is a named rare state; the sweep (the randomized fault
-// simulation) counts the seeds that reach it.
+// Adds up the outcomes of many simulated runs.
 
 import { FAULT_KINDS, MARKS, type FaultKind, type Outcome } from "../index.js";
 

@@ -1,5 +1,4 @@
-// Lists the product's code that no run of the sweep (the randomized fault simulation) has entered, from the V8 coverage
-// that code-watch.ts collects.
+// Lists the product's code that no run of the sweep has entered, from the V8 coverage that code-watch.ts collects.
 
 import { readFileSync } from "node:fs";
 

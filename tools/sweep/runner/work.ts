@@ -1,4 +1,4 @@
-// The loop of a worker thread of the sweep (the randomized fault simulation). pool.ts sends it the seeds.
+// The loop of a worker thread of the sweep. pool.ts sends it the seeds.
 
 import { parentPort } from "node:worker_threads";
 

@@ -1,5 +1,4 @@
-// Turns a seed into a plan (the JSON description of one simulated run) for `kvraft sweep --shards`. Movers are the
-// processes that copy shards between groups, and strikes are faults aimed at a step of a move. "Ordinary" means
+// Turns a seed into a plan for `kvraft sweep --shards`. Strikes are faults aimed at a step of a move. "Ordinary" means
 // unsharded. plan/shards.ts has the format.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";

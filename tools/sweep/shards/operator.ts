@@ -1,5 +1,5 @@
-// The operator of a simulated sharded store. It makes the joins, leaves and moves of the plan (the run's JSON
-// description). Movers (mover.ts) are the processes that then copy the shards.
+// The operator of a simulated sharded store. It makes the joins, leaves and moves of the plan. The movers (mover.ts)
+// then copy the shards.
 
 import { createMap, firstConfig, groupsOf, joinGroups, leaveGroups, moveShard } from "../../../shards/internal.js";
 import { ShardController, targetOf } from "../../../shards/internal.js";

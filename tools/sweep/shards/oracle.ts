@@ -1,6 +1,5 @@
-// The oracle (invariant checker) of a simulated sharded store. A slot is a group's state of one shard, and a mark is a
-// rare state that is counted for coverage. A shard's epoch rises with every move. A move copies the shard in parts, and
-// `ShardState` (shards/protocol.ts) describes the states of a copy, from "arriving" to "gone".
+// The oracle of a simulated sharded store. A slot is a group's state of one shard. A move copies the shard in parts,
+// and `ShardState` (shards/protocol.ts) describes the states of a copy, from "arriving" to "gone".
 //
 // It checks the invariants on committed state. A group's committed state is that of the first replica
 // to apply each entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows

@@ -1,6 +1,6 @@
 // One simulated run of a sharded store. It has the phases of an unsharded run (../run.ts), after a first one without
 // faults in which the shard map is created. It also has the same clients, with routed clerks. They are checked against
-// one reference model per shard. The plan is the run's JSON description, and the hub its event bus.
+// one reference model per shard.
 
 import { checkLinearizable, type HistoryEvent, type SimRuntime } from "../../../sim/internal.js";
 import { shardOf } from "../../../shards/internal.js";

@@ -1,9 +1,6 @@
 // The groups of a simulated sharded store. Each group is an ordinary `SimulatedCluster` with its own network, faults
 // and consensus oracle. A client has a host in each network. Its host in group 0 stands for the process: if that host
 // crashes or pauses, so do the client's other hosts.
-//
-// The plan is the run's JSON description, an oracle checks invariants, a nemesis injects faults, and a mark is a rare
-// state that is counted for coverage.
 
 import { forkRandom, Internal, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";

@@ -1,6 +1,5 @@
 // The interface between a run and its simulated clients that use locks, watches and transactions. `Coordination`
-// implements it. The reference model is a simple store that replays the committed log, a mark is a rare state that is
-// counted for coverage, and the chaos phase is the part of the run with faults.
+// implements it.
 
 import type { Clock } from "../../../runtime/index.js";
 import type { Entry } from "../../../kvraft/internal.js";

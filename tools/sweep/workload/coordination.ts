@@ -1,6 +1,5 @@
-// Runs the simulated clients that are checked against the reference model (a simple store that replays the committed
-// log) instead of by the linearizability checker. These are the workers (locks, leases and transactions), the watchers,
-// and the scale loads of plan/scale.ts.
+// Runs the simulated clients that are checked against the reference model instead of by the linearizability checker.
+// These are the workers (locks, leases and transactions), the watchers, and the scale loads of plan/scale.ts.
 
 import type { Clock } from "../../../runtime/index.js";
 import { ITEM_BYTES, type Entry } from "../../../kvraft/internal.js";

@@ -1,5 +1,5 @@
 // A simulated client that puts bursts of keys with equal TTLs, and checks how they expire. That no key expires early is
-// checked by the reference model (a simple store that replays the committed log).
+// checked by the reference model.
 //
 // Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after
 // healing, when the time for which each leader serves is known.

@@ -1,6 +1,6 @@
-// The ordinary clients of a simulated run: they make the gets, puts and other calls of the plan (the run's JSON
-// description), and report them to the hub (its event bus). The history uses Jepsen's terms: a process has one call at
-// a time, which ends as "ok", "fail" or "info" (outcome unknown).
+// The ordinary clients of a simulated run: they make the gets, puts and other calls of the plan, and report them to the
+// hub. The history uses Jepsen's terms: a process has one call at a time, which ends as "ok", "fail" or "info" (outcome
+// unknown).
 
 import { AbortError, forkRandom, hashString, TimeoutError, type Clock, type Random } from "../../../runtime/index.js";
 import type { KvraftError } from "../../../runtime/index.js";

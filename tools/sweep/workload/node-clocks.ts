@@ -1,5 +1,5 @@
-// Adds suspends and wrong wall clocks to a plan (the JSON description of one simulated run) for `kvraft sweep --nodes`,
-// and runs the checks of clock-check.ts once all other faults have ended.
+// Adds suspends and wrong wall clocks to a plan for `kvraft sweep --nodes`, and runs the checks of clock-check.ts once
+// all other faults have ended.
 
 import { supports } from "../../../service/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";

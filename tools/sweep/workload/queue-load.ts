@@ -1,5 +1,4 @@
-// A workload of simulated runs: many clients wait for one lock. resource.ts checks each holder. A mark is a rare state
-// that is counted for coverage.
+// A workload of simulated runs: many clients wait for one lock. resource.ts checks each holder.
 
 import { AbortError, TimeoutError, type CallOptions } from "../../../runtime/index.js";
 import type { Lock } from "../../../kvraft/internal.js";

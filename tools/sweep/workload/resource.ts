@@ -1,5 +1,5 @@
 // Checks the locks of a simulated run: mutual exclusion, FIFO order and fencing tokens. `places` is the number of
-// permits, and the model is a simple store that replays the committed log.
+// permits.
 
 import { wasAborted, type Lock } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";

@@ -1,5 +1,5 @@
 // The calls with which simulated clients set, keep and read TTLs. The writes' results, and that no key expires early,
-// are checked by the reference model (a simple store that replays the committed log).
+// are checked by the reference model.
 
 import { VersionError, type Clerk, type Entry } from "../../../kvraft/internal.js";
 import type { WorkloadContext } from "./context.js";

@@ -1,5 +1,4 @@
-// A watcher in a simulated run. It compares each event with the reference model (a simple store that replays the
-// committed log). A mark is a rare state that is counted for coverage.
+// A watcher in a simulated run. It compares each event with the reference model.
 
 import { AbortError, type Clock } from "../../../runtime/index.js";
 import { CompactedError, type Changes, type Entry } from "../../../kvraft/internal.js";

@@ -1,6 +1,5 @@
 // A worker is a simulated client that runs planned tasks with locks, leases and transactions, and may crash, pause or
-// be cut off during one. It checks what it sees against the reference model (a simple store that replays the committed
-// log). A mark is a rare state that is counted for coverage.
+// be cut off during one. It checks what it sees against the reference model.
 
 import { AbortError, TimeoutError } from "../../../runtime/index.js";
 import { CompactedError, LeaseEndedError, type Entry, type Lock, type Transaction } from "../../../kvraft/internal.js";

@@ -1,5 +1,5 @@
-// Forks a run in the visualizer's timeline view. The simulator is deterministic, so running the same plan (its input)
-// with one added intervention, such as a crash, gives the same events up to that intervention.
+// Forks a run in the visualizer's timeline view. The simulator is deterministic, so running the same plan with one
+// added intervention, such as a crash, gives the same events up to that intervention.
 
 import { recordPlan } from "../../recording.js";
 import type { StagePlan } from "../../sharded-plan.js";

@@ -1,4 +1,4 @@
-// The messages in the visualizer's animated view. A `take` is the recording that is being played (recording.ts).
+// Draws the messages in the visualizer's animated view.
 
 import { bisect } from "../../../../runtime/index.js";
 import type { Message } from "../run.js";

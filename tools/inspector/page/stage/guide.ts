@@ -1,4 +1,4 @@
-// The lesson panel of the visualizer's animated view. A `take` is the recorded run of the lesson (recording.ts).
+// The lesson panel of the visualizer's animated view.
 
 import { momentsOf, type Lesson, type Step } from "../../lesson.js";
 import { button, byId, el, fill } from "../dom.js";

@@ -1,5 +1,4 @@
-// The menus with which the user injects faults in the visualizer's animated view, such as a crash or a cut link. A
-// `take` is the recording that is being played (recording.ts).
+// The menus with which the user injects faults in the visualizer's animated view, such as a crash or a cut link.
 
 import type { Action, Link } from "../../../sweep/index.js";
 import { byId, el, fill } from "../dom.js";

@@ -1,4 +1,4 @@
-// The tables of logs and stores in the visualizer's animated view. A `take` is the recording that is being played.
+// The tables of logs and stores in the visualizer's animated view.
 
 import type { Plan } from "../../../sweep/index.js";
 import { MAP_SERVER, type StagePlan } from "../../sharded-plan.js";

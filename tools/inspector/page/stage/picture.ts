@@ -1,5 +1,5 @@
-// The SVG drawing of the cluster in the visualizer's animated view. A `take` is the recording that is being played
-// (recording.ts), and a server's `standing` says whether it is a voter, a learner or no member.
+// The SVG drawing of the cluster in the visualizer's animated view. A server's `standing` says whether it is a voter, a
+// learner or no member.
 
 import { RoleCode } from "../../../../sim/internal.js";
 import { byId } from "../dom.js";

@@ -1,4 +1,4 @@
-// The playback clock of the visualizer's animated view. A `take` is the recording that is being played.
+// The playback clock of the visualizer's animated view.
 
 import type { Recording } from "./recording.js";
 

@@ -1,5 +1,5 @@
-// The recording that the visualizer's animated view plays: a plan (the simulator's input) that has been simulated in
-// the browser ahead of playback. The view's code calls such a recording a `take`.
+// The recording that the visualizer's animated view plays: a plan that has been simulated in the browser ahead of
+// playback. The view's code calls such a recording a `take`.
 
 import { checkLinearizable, type HistoryEvent } from "../../../../sim/internal.js";
 import type { Outcome } from "../../../sweep/index.js";

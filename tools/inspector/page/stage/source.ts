@@ -1,4 +1,4 @@
-// The sources that the visualizer's animated view can show, and the plan (the simulator's input) for each such source.
+// The sources that the visualizer's animated view can show, and the plan for each such source.
 
 import { forkRandom, SeededRandom } from "../../../../runtime/index.js";
 import { quietConditions } from "../../../../sim/internal.js";

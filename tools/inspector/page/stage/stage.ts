@@ -1,5 +1,5 @@
 // The visualizer's animated view (the "stage"). It connects the simulation (play-session.ts), the playback clock
-// (player.ts), the drawing (picture.ts) and the controls. A `take` is the recording that is being played.
+// (player.ts), the drawing (picture.ts) and the controls.
 
 import type { Action, Link, Plan } from "../../../sweep/index.js";
 import { button, byId, el, fill } from "../dom.js";

@@ -1,5 +1,5 @@
-// A simulated application ("program") that uses a Clerk to append, read, watch and lock, and checks what it sees. It
-// runs in a fleet: a simulated run in which an operator changes, moves and restores clusters meanwhile.
+// A fleet's program that uses a Clerk to append, read, watch and lock, and checks what it sees. Meanwhile the operator
+// changes, moves and restores clusters.
 
 import type { Random } from "../../../../runtime/index.js";
 import type { KvClient } from "../../../../server/internal.js";

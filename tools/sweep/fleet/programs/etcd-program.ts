@@ -1,5 +1,4 @@
-// A simulated application ("program") that uses etcd's API. It runs in a fleet: a simulated run in which an operator
-// changes, moves and restores clusters meanwhile.
+// A fleet's program that uses etcd's API. Meanwhile the operator changes, moves and restores clusters.
 
 import { etcdError, Status } from "../../../../etcd/errors.js";
 import type * as M from "../../../../etcd/messages.js";

@@ -1,6 +1,5 @@
-// The base class of programs: the simulated applications that use a store while an operator works on it. A fleet is a
-// simulated run with several clusters and an operator; a `Site` is one of its clusters. The store's ledger records each
-// append, so that reads can be checked.
+// The base class of programs: the simulated applications that use a store while an operator works on it. The store's
+// ledger records each append, so that reads can be checked.
 
 import type { Host } from "../../../../sim/internal.js";
 import type { Fleet } from "../fleet.js";

@@ -1,5 +1,4 @@
-// Starts and stops the programs (simulated applications) of a fleet (a simulated run with several clusters and an
-// operator). A program is "served" when one of its appends is acknowledged.
+// Starts and stops the programs of a fleet. A program is "served" when one of its appends is acknowledged.
 
 import type { Host } from "../../../../sim/internal.js";
 import type { Fleet } from "../fleet.js";

@@ -1,7 +1,4 @@
 // The step in which a shard group is lost for good, and the operator gives it up with `shards leave --abandon`.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
 
 import { KvraftError, type Random } from "../../../../runtime/index.js";
 import type { KvClient, ShardLeaveOptions } from "../../../../server/internal.js";

@@ -1,9 +1,7 @@
 // The steps that back a store up, and restore it for real or as a trial.
 //
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. A store's `home` is the cluster to which clients connect, and its `guests` are its further
-// users. `involved` lists the clusters that the step's random faults hit. `programs.served` waits until each simulated
-// application has made a new write.
+// A store's `guests` are its further users. `involved` lists the clusters that the step's random faults hit.
+// `programs.served` waits until each simulated application has made a new write.
 
 import { posix } from "node:path";
 

@@ -1,5 +1,4 @@
-// Starts the clusters and stores of a fleet, as an operator would. A fleet is a simulated run with several clusters and
-// an operator; a `Site` is one of its clusters. A held cluster is pinned to cluster version 2.
+// Starts the clusters and stores of a fleet, as an operator would.
 
 import type { Random } from "../../../../runtime/index.js";
 import type { Fleet } from "../fleet.js";

@@ -1,7 +1,4 @@
 // The step in which the disks of a minority fail, and the operator does nothing. The cluster must repair itself.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
 
 import type { Random } from "../../../../runtime/index.js";
 import { chance, pick, shuffled } from "../../index.js";

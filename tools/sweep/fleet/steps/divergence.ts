@@ -3,10 +3,8 @@
 // conflict (a comparison of the replicas' hashes without a majority) that involves a replica whose state was copied
 // from another.
 //
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. The canary is the key of that write. A replica is *wrong* if it has the misapplied value, and
-// *right* otherwise. Replicas compare their hashes, and one that differs from the majority is *rebuilt*: it gets
-// another replica's state. A folder is the part of a key before its first "/", which decides the key's shard.
+// The canary is the key of that write. A replica is *wrong* if it has the misapplied value, and *right* otherwise.
+// Replicas compare their hashes, and one that differs from the majority is *rebuilt*: it gets another replica's state.
 
 import { poll } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";

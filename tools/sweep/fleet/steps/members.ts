@@ -1,7 +1,6 @@
 // The steps that change a cluster's members.
 //
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. A joiner is a node that waits to be added.
+// A joiner is a node that waits to be added.
 
 import type { KvClient, MemberChangeOptions } from "../../../../server/internal.js";
 import { chance, pick } from "../../index.js";

@@ -1,7 +1,4 @@
 // The step in which a running node's directory is moved away, and back again.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
 
 import { pick } from "../../index.js";
 import { nameOf } from "../inventory.js";

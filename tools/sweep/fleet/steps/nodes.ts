@@ -1,7 +1,4 @@
 // The steps that restart, move and damage nodes without changing who the members are.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. A held cluster is pinned to cluster version 2.
 
 import { groupsOf } from "../../../../shards/internal.js";
 import { chance, LOST_PARTS, lostPaths, pick, shuffled } from "../../index.js";

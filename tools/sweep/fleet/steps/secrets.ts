@@ -1,8 +1,5 @@
 // The step that replaces the nodes' secret, in two rounds: all nodes get the new secret beside the previous one, and
 // then lose the previous one. All stores of a fleet share that secret.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
 
 import { chance, pick } from "../../index.js";
 import type { Fleet } from "../fleet.js";

@@ -1,7 +1,4 @@
 // The steps that change a sharded store.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. A store's home is the cluster with the shard map.
 
 import type { ShardChangeOptions } from "../../../../server/internal.js";
 import { chance, pick } from "../../index.js";

@@ -1,9 +1,7 @@
 // The step in which repairs, moves and abandons run on disks of the size that docs/operate/sizing.md asks for.
 //
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. The reserve is disk space that a node sets aside. An abandon gives a lost shard group's shards
-// to other groups. "The values" are the test data that this step writes, and "the programs" are the run's other
-// clients.
+// The reserve is disk space that a node sets aside. "The values" are the test data that this step writes, and "the
+// programs" are the run's other clients.
 
 import type { Clerk } from "../../../../kvraft/internal.js";
 import { Internal } from "../../../../runtime/index.js";

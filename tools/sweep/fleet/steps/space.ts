@@ -1,9 +1,8 @@
 // The step in which disks run full, and the operator frees nothing. Only the nodes' own compaction and a client's
 // deletes make room.
 //
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster. The reserve is disk space that a node sets aside, so that it can still compact its log on a
-// full disk. Each wait and check below reports a failure under the invariant `spaceReturns`.
+// The reserve is disk space that a node sets aside, so that it can still compact its log on a full disk. Each wait and
+// check below reports a failure under the invariant `spaceReturns`.
 
 import { Internal } from "../../../../runtime/index.js";
 import type { Clerk } from "../../../../kvraft/internal.js";

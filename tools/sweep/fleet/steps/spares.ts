@@ -1,7 +1,4 @@
 // The step that checks `failuresTolerated`, the number of voters that a cluster says it can spare.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
 
 import { chance, pick, shuffled, type Fault } from "../../index.js";
 import type { Fleet } from "../fleet.js";

@@ -1,6 +1,5 @@
-// The interface of a step, and the usual sets of things that a step claims (locks). A fleet is a simulated run with
-// several clusters and an operator. A step is one of the operator's procedures, and a `Site` is one cluster.
-// ../operator.ts runs the steps.
+// The interface of a step, which is one procedure of a fleet's operator, and the usual sets of things that a step
+// claims (locks). ../operator.ts runs the steps.
 
 import type { Random } from "../../../../runtime/index.js";
 import type { StepFaults } from "../faults.js";

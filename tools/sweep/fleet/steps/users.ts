@@ -1,7 +1,4 @@
 // The steps that add, change and remove guests: users other than the one that the simulated applications log in as.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
 
 import { chance, pick } from "../../index.js";
 import { codeOf, type Fleet } from "../fleet.js";

@@ -1,7 +1,4 @@
 // The step in which a node starts before its volume is mounted, and gets the volume back later.
-//
-// A fleet is a simulated run with several clusters and an operator. A step is one of the operator's procedures, and a
-// `Site` is one cluster.
 
 import { chance, pick } from "../../index.js";
 import { directoryOf, nameOf } from "../inventory.js";

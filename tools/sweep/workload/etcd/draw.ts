@@ -1,6 +1,6 @@
 // Generates random arguments for the etcd calls of a simulated run. Revisions, leases and operands come from the
-// present state of the reference model (a simple store that replays the committed log), so that comparisons go both
-// ways, and most calls succeed although every kind of failure occurs.
+// present state of the reference model, so that comparisons go both ways, and most calls succeed although every kind of
+// failure occurs.
 
 import type { Random } from "../../../../runtime/index.js";
 import { branchesOf, CompareTarget, OpKind, PutFlag, RangeFlag, StepKind } from "../../../../kvraft/internal.js";

@@ -1,5 +1,5 @@
 // A "front" is the production etcd layer on top of one simulated server. The simulated etcd clients (load.ts) call it
-// directly. A boot is one run of the server's process.
+// directly.
 
 import { forkRandom, type Clock } from "../../../../runtime/index.js";
 import { kvService } from "../../../../etcd/kv.js";

@@ -1,6 +1,5 @@
-// Compares the replies of simulated etcd calls with the reference model (a simple store that replays the committed
-// log). "The services" are the production handlers of etcd's API. A write either goes through them ("served"), or
-// straight to the replica.
+// Compares the replies of simulated etcd calls with the reference model. "The services" are the production handlers of
+// etcd's API. A write either goes through them ("served"), or straight to the replica.
 
 import { errorOfFailure, EtcdError } from "../../../../etcd/errors.js";
 import {

@@ -1,6 +1,5 @@
 // Simulated clients of etcd's API, beside a Clerk that uses the same keys. They call a server's `Front`: the real
-// `Replica` and services, without the wire protocols. The plan is the run's JSON description, and the reference model a
-// simple store that replays the committed log.
+// `Replica` and services, without the wire protocols.
 //
 // The plan gives each call a time, a kind and a seed, from which draw.ts makes its arguments. A call that times out, or
 // whose server crashes, has an unknown outcome. The reference model still judges its command if that reaches the log.

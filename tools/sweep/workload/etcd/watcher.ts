@@ -1,6 +1,6 @@
 // A simulated client of etcd's watch API. While faults strike it keeps moving to another server's `Front` (its etcd
 // layer), and resumes after the last revision that it has received. Each response must hold exactly the events that the
-// reference model (a simple store that replays the committed log) has between that revision and the response's own.
+// reference model has between that revision and the response's own.
 
 import type { Random } from "../../../../runtime/index.js";
 import { EtcdError, Status } from "../../../../etcd/errors.js";
