@@ -1,6 +1,6 @@
 // Makes this process the owner of a shared store: the one process that runs its node. The owner replays the log,
-// revokes the leases that have run out, and then serves the its guests on a local socket. participant.ts calls
-// `becomeOwner` once it holds the directory's lock.
+// revokes the leases that have run out, and then serves the other processes (the guests) on a local socket.
+// participant.ts calls `becomeOwner` once it holds the directory's lock.
 
 import { maxBytesOf, type KVServer } from "../../kvraft/internal.js";
 import { makeService, Server } from "../../labrpc/internal.js";
