@@ -2,7 +2,7 @@
  * Deprecated member names of `ServerState`, which programs that observe a server reach through `RaftState` and
  * `PaxosState`.
  */
-export abstract class DeprecatedStateNames<P> {
+export abstract class DeprecatedStateNames<A, P> {
   abstract nextBatchAt: number;
   abstract voteRetryAt: number;
   abstract voteBackoffMs: number;
@@ -14,6 +14,10 @@ export abstract class DeprecatedStateNames<P> {
   abstract isCampaigning(term: number, preVote: boolean): boolean;
   abstract acceptReply(from: number, term: number, seq: number): P | undefined;
   abstract detectDataLoss(progress: P, seq: number): boolean;
+  abstract replyAfterHardState(request: number, message: A): void;
+
+  /** @deprecated Use `seqBeforeTracking` of a follower's progress. */
+  seqBeforeLeading = 0;
 
   /** @deprecated Use `nextBatchAt`. */
   get wakeAt(): number {
@@ -63,6 +67,11 @@ export abstract class DeprecatedStateNames<P> {
   /** @deprecated Use `acceptReply`. */
   acceptAnswer(from: number, term: number, seq: number): P | undefined {
     return this.acceptReply(from, term, seq);
+  }
+
+  /** @deprecated Use `replyAfterHardState`. */
+  replyToHeartbeat(request: number, message: A): void {
+    this.replyAfterHardState(request, message);
   }
 
   /** @deprecated Use `detectDataLoss`. */

@@ -10,7 +10,7 @@ import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
  * The base class of `ServerState` that tracks cluster membership (dissertation §4): the member list in effect and, on a
  * leader, the progress of each follower.
  */
-export abstract class MemberState<P extends Progress> extends DeprecatedStateNames<P> {
+export abstract class MemberState<A, P extends Progress> extends DeprecatedStateNames<A, P> {
   abstract readonly me: number;
   abstract commitIndex: number;
   /** The sequence number of the latest request that this server has sent. */

@@ -41,7 +41,7 @@ export abstract class ServerState<
   P extends Progress,
   L extends ServerLog = ServerLog,
 >
-  extends MemberState<P>
+  extends MemberState<A, P>
   implements ReplicaState
 {
   readonly me: number;
@@ -97,8 +97,6 @@ export abstract class ServerState<
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
   nextBatchAt = Infinity;
-  /** @deprecated Use `seqBeforeTracking` of a follower's progress. */
-  seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
   readonly notices = new CommitNotices();
   /** True if entries were appended or reads requested since the last flush. */
@@ -486,11 +484,6 @@ export abstract class ServerState<
   replyAfterHardState(request: number, message: A): void {
     this.persistHardState();
     this.effects.push({ type: "reply", after: this.#hardStateWrite, request, message });
-  }
-
-  /** @deprecated Use `replyAfterHardState`. */
-  replyToHeartbeat(request: number, message: A): void {
-    this.replyAfterHardState(request, message);
   }
 
   persistHardState(): void {
