@@ -26,7 +26,13 @@ export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Va
 export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T | null;
 /**
  * TypeScript gives a callback the type of the last overload, so this one makes `entries.map(parseJSON<User>)` a
- * `User[]`. If an element may be absent, keep the null in the type with `parseJSON<User | null>`.
+ * `User[]`. An absent entry still gives null, so if the entry may be absent, keep the null in the type.
+ *
+ * @example
+ * ```ts
+ * const user = await clerk.entry("users/1").then(parseJSON<{ name: string } | null>);
+ * console.log(user?.name);
+ * ```
  */
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
 export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T;
