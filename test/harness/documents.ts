@@ -13,6 +13,16 @@ export function readText(path: string): string {
   return readFileSync(`${ROOT}${path}`, "utf8").replaceAll("\r\n", "\n");
 }
 
+/**
+ * Returns the string literals in a type's declaration, sorted. Tests are not type-checked, so a table that must cover a
+ * union is compared with these.
+ */
+export function literalsOfType(path: string, name: string): string[] {
+  const declaration = new RegExp(`^export type ${name} =.*?;$`, "ms").exec(readText(path));
+  if (declaration === null) throw new Error(`${path} exports no type ${name}`);
+  return Array.from(declaration[0].matchAll(/"(.*?)"/g), ([, literal]) => literal).sort();
+}
+
 /** Returns the rows of the first Markdown table whose first column has this title. */
 export function tableOf(text: string, title: string): string[][] {
   const lines = text.split("\n");

@@ -7,8 +7,8 @@ import { describe, expect, test } from "vitest";
 import { processOutside } from "../../tools/cli/outside.js";
 import { sweepCommand } from "../../tools/cli/sweep/sweep.js";
 import { FAULT_KINDS } from "../../tools/sweep/index.js";
-import type { HookName } from "../../tools/sweep/plan/faults.js";
-import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
+import { HOOK_NAMES } from "../../tools/sweep/plan/faults.js";
+import { FATES } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
 import { anchorsOf, bare, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
@@ -27,17 +27,6 @@ const page = `${guide}\n${reference}`;
 const manifest = JSON.parse(readText("package.json")) as { scripts: Record<string, string>; files: string[] };
 const firstColumn = (title: string): string[] => tableOf(reference, title).map(([name]) => bare(name as string));
 
-/** The Record type makes the compiler report a missing hook. */
-const HOOKS: Readonly<Record<HookName, true>> = {
-  voteGranted: true,
-  leaderElected: true,
-  beforeReply: true,
-  appendReached: true,
-  snapshot: true,
-  write: true,
-};
-const FATES: Readonly<Record<MessageOutcome, true>> = { dead: true, cut: true, deaf: true, mute: true };
-
 /** Returns the options that the text uses with a command, in code blocks or inline code. */
 function optionsOf(command: string): string[] {
   const lines = [...page.matchAll(/^[^|\n]*$/gm)].map(([line]) => line);
@@ -51,8 +40,8 @@ function optionsOf(command: string): string[] {
 describe("the pages on testing, and docs/reference/sweep.md", () => {
   test("faults, crash points, and what becomes of servers that are not healed", () => {
     expect(firstColumn("fault").sort()).toEqual([...FAULT_KINDS].sort());
-    expect(firstColumn("crash point").sort()).toEqual(Object.keys(HOOKS).sort());
-    for (const fate of Object.keys(FATES)) expect(page).toContain(fate);
+    expect(firstColumn("crash point").sort()).toEqual([...HOOK_NAMES].sort());
+    for (const fate of FATES) expect(page).toContain(fate);
   });
 
   test("the invariants of the runner itself", () => {

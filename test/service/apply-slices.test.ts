@@ -28,7 +28,11 @@ async function commandsPerTurn(entries: number, commands: number, commandMs: num
       turns[turns.length - 1]++;
     }
   }
-  const slices = new ApplySlices({ clock } as never, () => ({ killed: false }) as never);
+  const slices = new ApplySlices(
+    { clock } as never,
+    () => ({ killed: false }) as never,
+    () => 0,
+  );
   for (let i = 0; i < entries; i++) {
     if (slices.isSpent) await slices.pause();
     await slices.run(entry(), () => {});

@@ -78,21 +78,26 @@ test("the README's program, changed as each step says, counts on and exits", asy
     return stripVTControlCharacters(stdout).split("\n")[1];
   };
   const readme = readText("README.md");
-  const codeIn = (step: RegExp) => Array.from(step.exec(readme)[0].matchAll(/`(.*?)`/g), ([, code]) => code);
+  /** Returns the inline code that follows these words in the README's steps. */
+  const codeAfter = (words: string) => {
+    const steps = /\*\*One machine:.*?\n\n/s.exec(readme)[0].replaceAll(/\s+/g, " ");
+    const found = new RegExp(`\\b${words} \`(.*?)\``, "i").exec(steps);
+    if (found === null) throw new Error(`the README's steps have no code after "${words}"`);
+    return found[1];
+  };
 
   const [, program] = /## Use it in Node\s+```js\n(.*?)```/s.exec(readme);
   expect(await visitsOf(program)).toBe("1");
 
-  const [option] = codeIn(/\*\*One machine:.*/);
-  expect(await visitsOf(program.replace("openStore({", `$& ${option},`))).toBe("2");
+  expect(await visitsOf(program.replace("openStore({", `$& ${codeAfter("add")},`))).toBe("2");
 
-  const [command, newImport, oldImport, beginning, end] = codeIn(/\*\*A cluster:.*?\n\n/s);
+  const command = codeAfter("run");
   const cluster = new Program([...command.replace("npx kvraft ", "").split(" "), "--port", "0"], { cwd });
   await cluster.event(({ event }) => event === "ready");
   const connected = program
-    .replace(oldImport, newImport)
-    .replace(/const kv = .*/, beginning)
-    .replace(/.*\n$/, end);
+    .replace(codeAfter("instead of"), codeAfter("import"))
+    .replace(/const kv = .*/, codeAfter("begin with"))
+    .replace(/.*\n$/, codeAfter("end with"));
   expect(await visitsOf(connected)).toBe("3");
   expect(await cluster.kill("SIGINT")).toBe(0);
 });

@@ -2,7 +2,10 @@ import { Child, type ChildOptions } from "./child.js";
 
 export type Json = Readonly<Record<string, unknown>>;
 
-export interface ProgramOptions extends Pick<ChildOptions, "name" | "env" | "hasGroup" | "logFile" | "onErrorLine"> {
+export interface ProgramOptions extends Pick<
+  ChildOptions,
+  "name" | "cwd" | "env" | "hasGroup" | "logFile" | "onErrorLine"
+> {
   /** The script of the `kvraft` command. */
   readonly script: string;
   /** Flags for Node.js itself. */

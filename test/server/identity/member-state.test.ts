@@ -7,6 +7,7 @@ import { expect, test } from "vitest";
 import { firstState, nextState, takesPart, withState } from "../../../server/identity/member-state.js";
 import type { MemberEvent, MemberState, StoredState } from "../../../server/identity/member-state.js";
 import type { MemberStateName } from "../../../server/protocol/status.js";
+import { literalsOfType } from "../../harness/documents.js";
 
 const README = readFileSync(new URL("../../../server/membership/README.md", import.meta.url), "utf8");
 
@@ -44,6 +45,11 @@ const EVENTS: { [T in MemberEvent["type"]]: MemberEvent & { type: T } } = {
 };
 const PAIRS = Object.values(STATES).flatMap((state) => Object.values(EVENTS).map((event) => ({ state, event })));
 const PLAIN = { join: false, replaceLostData: false, isSoleFounder: false };
+
+test("these tests cover every state and event", () => {
+  expect(Object.keys(STATES).sort()).toEqual(literalsOfType("server/protocol/status.ts", "MemberStateName"));
+  expect(Object.keys(EVENTS).sort()).toEqual(literalsOfType("server/identity/member-state.ts", "MemberEvent"));
+});
 
 test("the README lists every state and event, and the transitions of nextState", () => {
   expect(tableOf("States").map(([name, , messages]) => [name, messages])).toEqual(

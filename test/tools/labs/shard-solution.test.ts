@@ -6,6 +6,7 @@ import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
+import { literalsOfType } from "../../harness/documents.js";
 import { SEED, storedSeed } from "../../harness/runner/depth.js";
 import { runSuite } from "../../harness/runner/runner.js";
 import { firstFailure } from "./explained.js";
@@ -90,6 +91,10 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
 
 // Without a planted mistake, the solution passes every test.
 for (const suite of suites) runSuite(suite, [student], ["slow"]);
+
+test("every mistake that can be planted has a test that must catch it", () => {
+  expect(Object.keys(CAUGHT).sort()).toEqual(literalsOfType("test/tools/labs/shard-solution/mistakes.ts", "Mistake"));
+});
 
 test.each(Object.entries(CAUGHT))(
   "the shard labs catch that %s",

@@ -8,6 +8,7 @@ import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
+import { literalsOfType } from "../../harness/documents.js";
 import { byDepth, SEED } from "../../harness/runner/depth.js";
 import { runSuite } from "../../harness/runner/runner.js";
 import { type Mistake, planted } from "./solution-2023/mistakes.js";
@@ -52,6 +53,10 @@ runSuite({ tests }, [student]);
 // Two mistakes fill the log with rejected requests, which takes long.
 planted.shortPauseMs = byDepth(10, 0);
 const endSoon = (lab: Lab): unknown => lab.clock.setTimeout(() => lab.fail(new LabError("time is up")), 20_000);
+
+test("every mistake that can be planted has a test that must catch it", () => {
+  expect(Object.keys(CAUGHT).sort()).toEqual(literalsOfType("test/tools/labs/solution-2023/mistakes.ts", "Mistake"));
+});
 
 test.each(Object.entries(CAUGHT))("the shard labs of 2023 catch that %s", async (mistake, [title, expected]) => {
   planted.mistake = mistake as Mistake;

@@ -137,7 +137,7 @@ const powerLost = (power: boolean): string => (power ? ", power lost" : "");
 // ---- the table ------------------------------------------------------------------------------------------------------
 
 /** The points at which a crash hook can fire. */
-const hookName = oneOf([
+export const HOOK_NAMES = [
   /** The reply that grants a vote, or promises a ballot, has just left. */
   "voteGranted",
   /** A server has just become leader. */
@@ -150,7 +150,8 @@ const hookName = oneOf([
   "snapshot",
   /** `count` disk operations after log entries were handed to the storage. */
   "write",
-]);
+] as const;
+const hookName = oneOf(HOOK_NAMES);
 export type HookName = Of<typeof hookName>;
 
 const HOOKS: readonly HookName[] = [

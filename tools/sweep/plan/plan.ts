@@ -124,7 +124,8 @@ const processor = allOf({
 /**
  * The final state of a server outside the healed majority. A "deaf" one can only send, and a "mute" one only receive.
  */
-const fate = oneOf(["dead", "cut", "deaf", "mute"]);
+export const FATES = ["dead", "cut", "deaf", "mute"] as const;
+const fate = oneOf(FATES);
 export type MessageOutcome = Of<typeof fate>;
 
 const core = allOf({ servers: listOf(server, "servers"), others: listOf(allOf({ server, fate }), "servers") });
