@@ -1,59 +1,162 @@
 // Differential testing: generated programs must behave on the current code as they do on the releases.
 
-import { expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 
+import { CALLS } from "../../kvraft/client/call-table.js";
+import { getOrMake } from "../../runtime/index.js";
 import { RELEASES } from "../../tools/launcher/index.js";
-import { byDepth, FIXED_SEED, seedsOf } from "../harness/runner/depth.js";
-import { Build, current, latest, RELEASE_0_7, RELEASE_0_8 } from "./build.js";
-import { differencesOf, factsOf, type Observed } from "./differential/compare.js";
-import { generateProgram, type Program } from "./differential/generate.js";
-import { runProgram } from "./differential/run.js";
-import { readManifest } from "./directories.js";
+import { FIXED_SEED, SEED, seedsOf } from "../harness/runner/depth.js";
+import { Build, current, latest, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9 } from "./build.js";
+import { differencesOf, observe, type Observed } from "./differential/compare.js";
+import type { Topic } from "./differential/facts.js";
+import { METHODS, namesOf } from "./differential/methods/index.js";
+import { MUTANTS } from "./differential/mutants.js";
+import { listingOf } from "./differential/program.js";
+import { BURSTS, POPULAR_KEYS, SUITES, TOURS, type Suite } from "./differential/suites.js";
+import { adaptersOf, methodNamesOf, nameOf } from "./differential/targets.js";
 
 function buildOf(version: string): Build {
   if (version === "current") return current;
   const release = RELEASES.find((each) => each.version === version);
-  if (release === undefined) throw new Error(`TEST_COMPARE names no release in "${version}"; write 0.7.0,0.8.0`);
+  if (release === undefined) throw new Error(`TEST_COMPARE names no release in "${version}"; write 0.8.0,0.9.0`);
   return Build.of(release);
 }
 
-async function observe(build: Build, program: Program): Promise<Observed> {
-  return { version: readManifest(build.directory).version, facts: factsOf(program, await runProgram(build, program)) };
+const CHOSEN = process.env.TEST_COMPARE?.split(",").map(buildOf);
+if (CHOSEN !== undefined && CHOSEN.length !== 2) throw new Error("TEST_COMPARE needs two releases; write 0.8.0,0.9.0");
+const [REFERENCE, CANDIDATE] = CHOSEN ?? [latest, current];
+
+/** Several tests need the same runs. */
+const observations = new Map<string, Promise<Observed>>();
+
+function observed(build: Build, suite: Suite, seed: number): Promise<Observed> {
+  return getOrMake(observations, `${build.directory} ${suite.name} ${seed}`, () =>
+    observe(build, suite.programOf(seed)),
+  );
+}
+
+interface Comparison {
+  readonly reference: Build;
+  readonly candidate: Build;
+  readonly seeds: readonly number[];
+  /** Default: all. */
+  readonly topics?: readonly Topic[];
 }
 
 /** Returns a line for each difference. The first program that differs is listed in full. */
-async function compare(seeds: readonly number[], candidate: Build, references: readonly Build[]): Promise<string[]> {
+async function compare(suite: Suite, { reference, candidate, seeds, topics }: Comparison): Promise<string[]> {
   const lines: string[] = [];
   for (const seed of seeds) {
-    const program = generateProgram(seed);
-    const expected: Observed[] = [];
-    for (const build of references) expected.push(await observe(build, program));
-    const differences = differencesOf(await observe(candidate, program), expected);
-    if (differences.length > 0 && lines.length === 0) lines.push(...listingOf(program));
+    const { version, facts } = await observed(reference, suite, seed);
+    const expected = { version, facts: facts.filter(({ topic }) => topics?.includes(topic) ?? true) };
+    const differences = differencesOf(await observed(candidate, suite, seed), expected);
+    if (differences.length > 0 && lines.length === 0) lines.push(...listingOf(suite.programOf(seed)));
     lines.push(...differences.map((line) => `seed ${seed}: ${line}`));
   }
   return lines;
 }
 
-function listingOf({ calls, ...settings }: Program): string[] {
-  return [JSON.stringify(settings), ...calls.map((call, index) => `${index} ${JSON.stringify(call)}`)];
+const unmatched = (patterns: readonly RegExp[], lines: readonly string[]): RegExp[] =>
+  patterns.filter((pattern) => !lines.some((line) => pattern.test(line)));
+
+// The programs provoke warnings on purpose.
+beforeAll(() => {
+  const spy = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  return () => spy.mockRestore();
+});
+afterAll(() => observations.clear());
+
+describe("generated programs behave as on the releases", () => {
+  test.for(SUITES)("$name", async (suite) => {
+    const lines = await compare(suite, { reference: REFERENCE, candidate: CANDIDATE, seeds: seedsOf(suite.count) });
+    expect(lines.join("\n")).toBe("");
+  });
+
+  test("bursts have the results, error codes and order of 0.7.0, which has none of the Clerk's shortcuts", async () => {
+    const builds = { reference: Build.of(RELEASE_0_7), candidate: CANDIDATE };
+    const topics = ["outcome", "result", "order", "wrapper", "close"] as const;
+    expect((await compare(BURSTS, { ...builds, seeds: seedsOf(BURSTS.count), topics })).join("\n")).toBe("");
+  });
+});
+
+describe("the generated programs", () => {
+  test("have a call for every method of the Clerk and of each adapter", () => {
+    const adapters = adaptersOf(current, new Promise(() => {}));
+    const methods = [
+      ...Reflect.ownKeys(CALLS).map((key) => `clerk.${nameOf(key)}`),
+      ...Object.entries(adapters).flatMap(([name, adapter]) => methodNamesOf(adapter).map((each) => `${name}.${each}`)),
+    ];
+    const generated = Object.keys(METHODS).map((name) => name.split(" ")[0]);
+    expect(methods.filter((method) => !generated.includes(method))).toEqual([]);
+  });
+
+  test("get a result from every call that is not meant to fail", async () => {
+    const left = new Set(namesOf("read", "write", "pair", "range", "compound", "solo", "job"));
+    for (const seed of seedsOf(10, FIXED_SEED)) {
+      const { facts } = await observed(current, TOURS, seed);
+      for (const { topic, calls } of facts) if (topic === "result") left.delete(calls[0].method);
+    }
+    expect([...left]).toEqual([
+      "clerk.putJSON of a Map",
+      "clerk.transaction that throws",
+      "clerk.watch until an abort",
+      "clerk.withLock that throws",
+    ]);
+  });
+
+  test.for([TOURS, BURSTS, POPULAR_KEYS])("have facts that other latencies do not change: $name", async (suite) => {
+    for (const seed of seedsOf(Math.ceil(suite.count / 10))) {
+      const again = await observe(current, suite.programOf(seed), SEED + suite.count + seed);
+      expect(differencesOf(again, await observed(current, suite, seed)), `seed ${seed}`).toEqual([]);
+    }
+  });
+});
+
+describe("the comparison finds", () => {
+  const [build7, build8, build9] = [RELEASE_0_7, RELEASE_0_8, RELEASE_0_9].map((release) => Build.of(release));
+
+  test("the known regressions of 0.8.0", async () => {
+    const lines = await compare(BURSTS, { reference: build7, candidate: build8, seeds: seedsOf(80, FIXED_SEED) });
+    const regressions = [
+      /order of \d+ clerk.*: as called in 0.7.0, but reversed/,
+      /fields that the wrapper missed: none in 0.7.0/,
+      /outcome of .*: resolved in 0.7.0, but TIMEOUT/,
+      /outcome of .*: resolved in 0.7.0, but CLOSED/,
+    ];
+    expect(unmatched(regressions, lines)).toEqual([]);
+  });
+
+  test("the known regressions of 0.9.0", async () => {
+    const builds = { reference: build8, candidate: build9 };
+    const lines = [
+      ...(await compare(TOURS, { ...builds, seeds: seedsOf(6, FIXED_SEED) })),
+      ...(await compare(POPULAR_KEYS, { ...builds, seeds: seedsOf(10, FIXED_SEED) })),
+    ];
+    const regressions = [
+      /traced results of \d+ clerk.countKeys.*"entries":\[\].* in 0.8.0, but \[\d+\]/,
+      /traced results of \d+ keyv.get.*: \[\{"key":.* in 0.8.0, but \[\{"value":/,
+      /order of \d+ clerk.compare.* clerk.put.*: as called in 0.8.0, but reversed/,
+    ];
+    expect(unmatched(regressions, lines)).toEqual([]);
+  });
+
+  test.for(Object.keys(MUTANTS))("that %s", async (name) => {
+    const mutant = current.damaged(MUTANTS[name]);
+    const difference = await firstDifference(mutant);
+    expect(difference).toBeDefined();
+  });
+});
+
+/** Returns the first difference from the latest release that the current code does not have too. */
+async function firstDifference(mutant: Build): Promise<string | undefined> {
+  for (const seed of seedsOf(10, FIXED_SEED)) {
+    for (const suite of SUITES) {
+      const expected = await observed(latest, suite, seed);
+      const known = differencesOf(await observed(current, suite, seed), expected);
+      const found = differencesOf(await observe(mutant, suite.programOf(seed)), expected);
+      const first = found.find((line) => !known.includes(line));
+      if (first !== undefined) return first;
+    }
+  }
+  return undefined;
 }
-
-test("generated programs have the same results, errors and order as on the releases", async () => {
-  // Release 0.7.0 has none of the Clerk's shortcuts, so it decides if the two releases differ.
-  const builds = process.env.TEST_COMPARE?.split(",").map(buildOf) ?? [Build.of(RELEASE_0_7), latest, current];
-  if (builds.length < 2) throw new Error("TEST_COMPARE needs at least two releases; write 0.7.0,0.8.0");
-  const lines = await compare(seedsOf(byDepth(200, 500)), builds.at(-1)!, builds.slice(0, -1));
-  expect(lines.join("\n")).toBe("");
-});
-
-test("the comparison finds the known regressions of 0.8.0", async () => {
-  const lines = await compare(seedsOf(80, FIXED_SEED), Build.of(RELEASE_0_8), [Build.of(RELEASE_0_7)]);
-  const regressions = [
-    /order of \d+ clerk.*: as called in 0.7.0, but reversed/,
-    /fields that the wrapper missed: none in 0.7.0/,
-    /outcome of .*: resolved in 0.7.0, but TIMEOUT/,
-    /outcome of .*: resolved in 0.7.0, but CLOSED/,
-  ];
-  expect(regressions.filter((pattern) => !lines.some((line) => pattern.test(line)))).toEqual([]);
-});

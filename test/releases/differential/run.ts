@@ -1,144 +1,124 @@
-// Runs a generated program on one build, with that build's own simulator, servers, Clerk and adapters.
+// Runs a generated program on one build, and records all that the program can observe.
 
-import { EventEmitter } from "node:events";
-
-import type { Clerk } from "../../../kvraft/index.js";
+import type { Entry } from "../../../kvraft/index.js";
 import type { Clock } from "../../../runtime/index.js";
-import type { Cluster, SimRuntime } from "../../../sim/index.js";
 import type { Build } from "../build.js";
-import { DAY_MS, METHODS, type Targets } from "./calls.js";
-import { OUTAGE, TIMEOUT_MS, type Call, type Program } from "./generate.js";
+import { RUN_WITH, type Store } from "./hosts.js";
+import { METHODS } from "./methods/index.js";
+import type { Targets } from "./methods/method.js";
+import { isSequential, OUTAGE, type Call, type Program } from "./program.js";
+import { Subscriber, type Span } from "./subscriber.js";
+import { adaptersOf, methodNamesOf, wrap } from "./targets.js";
 
 export interface Outcome {
   /** The call's place in the order in which the callers saw their outcomes. */
   readonly place: number;
   readonly tookMs: number;
   readonly result?: unknown;
-  readonly error?: { readonly code?: string; readonly maybeApplied?: boolean };
+  readonly error?: { readonly name: string; readonly code?: string; readonly maybeApplied?: boolean };
+  /** What the call has passed to its option `callback`. */
+  readonly revisions: readonly number[];
 }
 
 export interface Run {
+  /** The wall-clock time of the start. */
+  readonly beganAt: number;
   /** The outcome of each call. One that has never settled has none. */
   readonly outcomes: readonly (Outcome | undefined)[];
+  /** The spans that began during each call, or if the calls overlap, before it returned its promise. */
+  readonly traces: readonly (readonly Span[])[];
   /** The fields that were missing from an entry which the program's wrapper got. */
   readonly missingFields: readonly string[];
+  readonly methodNames: readonly string[];
   readonly hasClosed: boolean;
+  /** The store's entries at the end, with their TTLs. */
+  readonly contents: readonly Entry[];
+  readonly verdict?: string;
 }
 
-const ENTRY_FIELDS = ["key", "value", "version", "created", "modified"];
-/** The time that the last calls and `close` get. */
+/** The time that the last calls and `close` get in a simulation. */
 const SETTLE_MS = 20_000;
+/** In real time, a program does not sleep through a pause of this length. It awaits its pending calls instead. */
+const LONG_PAUSE_MS = 1000;
+const POLL_MS = 5;
 
-export function runProgram(build: Build, program: Program): Promise<Run> {
-  // The adapters read the wall clock, so the globals must be virtual.
-  return build.load("kvraft/sim").simulate({ seed: program.seed, globals: "virtual" }, async (runtime: SimRuntime) => {
-    const { clock } = runtime;
-    const cluster = startStore(build, runtime, program);
-    const clerk: Clerk = build.load("kvraft/kvraft").makeClerk(cluster.clientEnds(0), { runtime });
-    await clerk.put("ready", "");
-    const missingFields = new Set<string>();
-    const targets = targetsOf(build, clerk, wrap(clerk, program.wrapper, missingFields));
-    scheduleOutage(cluster, clock, program.outage);
+export async function runProgram(build: Build, program: Program, timingSeed = program.seed): Promise<Run> {
+  const { result, verdict } = await RUN_WITH[program.host](build, program, timingSeed, async (store) => {
+    for (const clerk of [store.other, store.clerk]) await clerk.put("ready", "");
+    const subscriber = new Subscriber();
+    if (program.isTraced) subscriber.subscribe();
+    return await runCalls(build, program, store, subscriber).finally(() => subscriber.unsubscribe());
+  });
+  return { ...result, verdict };
+}
 
-    const outcomes: (Outcome | undefined)[] = program.calls.map(() => undefined);
-    const pending: Promise<unknown>[] = [];
-    let places = 0;
-    let hasClosed = false;
-    let nowMs = 0;
-    for (const [index, call] of program.calls.entries()) {
-      if (call.atMs > nowMs) await clock.sleep(call.atMs - nowMs);
-      nowMs = call.atMs;
-      pending.push(perform(targets, clock, call, (outcome) => (outcomes[index] = { ...outcome, place: places++ })));
-      if (index + 1 === program.closeBefore) pending.push(clerk.close().then(() => (hasClosed = true)));
+async function runCalls(build: Build, program: Program, store: Store, subscriber: Subscriber): Promise<Run> {
+  const { clock, clerk, other } = store;
+  const isReal = program.host === "openStore";
+  const beganAt = Date.now();
+  const methodNames = methodNamesOf(clerk).sort();
+  const missingFields = new Set<string>();
+  const readStore = async () => (await subscriber.muted(() => other.list("", { withTtl: true }))).entries;
+  const until: Targets["until"] = async (holds) => {
+    for (; ; await clock.sleep(POLL_MS)) {
+      const entries = await readStore();
+      if (holds(entries)) return entries;
     }
-    await Promise.race([Promise.all(pending), clock.sleep(SETTLE_MS)]);
-    return { outcomes, missingFields: [...missingFields].sort(), hasClosed };
-  });
-}
-
-function startStore(build: Build, runtime: SimRuntime, program: Program): Cluster {
-  return build.load("kvraft/sim").startCluster(runtime, {
-    servers: program.servers,
-    disk: { syncMs: [3, 6] },
-    conditions: { delayMs: [0.2, 0.5] },
-    run: async (process) => {
-      const { me, servers, disk } = process;
-      const persister = await build.load("kvraft/server").openStorage({ dir: "/data", disk, runtime: process });
-      const options = { me, servers, persister, maxRaftState: -1, runtime: process };
-      const server = build.load("kvraft/kvraft").startKVServer(options);
-      process.serve(server.service, server.raft.service);
-    },
-  });
-}
-
-function scheduleOutage(cluster: Cluster, clock: Clock, outage: Program["outage"]): void {
-  if (outage === "none") return;
-  const links = cluster.machines.flatMap(({ number }) => cluster.clientLinks(0, number));
-  const begin = (): void => {
-    if (outage === "cut links") for (const link of links) link.cut();
-    else for (const machine of cluster.machines) machine.crash(false);
   };
-  const end = (): void => {
-    if (outage === "cut links") for (const link of links) link.heal();
-    else for (const machine of cluster.machines) machine.start();
-  };
-  clock.setTimeout(begin, OUTAGE.fromMs);
-  clock.setTimeout(end, OUTAGE.untilMs);
-}
-
-/** The wrapper changes the keys, so a call that bypasses it gets a different result. */
-function wrap(clerk: Clerk, wrapper: Program["wrapper"], missingFields: Set<string>): Clerk {
-  if (wrapper === "none") return clerk;
-  const methods = {};
-  for (const name of ["get", "read", "entry", "put", "delete", "touch", "increment"]) {
-    const original = clerk[name].bind(clerk);
-    methods[name] = async (key: string, ...rest: unknown[]) => {
-      // The Clerk's own keys stay, because `list` and the other methods are not wrapped.
-      const result = await original(key.replace("/", "/tenant-"), ...rest);
-      if (name !== "entry" || result === null) return result;
-      for (const field of ENTRY_FIELDS) if (result[field] === undefined) missingFields.add(field);
-      return { ...result, key };
-    };
+  const adapters = adaptersOf(build, wrap(clerk, program.wrapper, missingFields));
+  const targets: Targets = { clerk, other, countKeys: build.load("kvraft").countKeys, until, ...adapters };
+  if (program.outage !== "none") {
+    clock.setTimeout(() => clock.setTimeout(store.fail(), OUTAGE.untilMs - OUTAGE.fromMs), OUTAGE.fromMs);
   }
-  if (wrapper === "proxy") return new Proxy(clerk, { get: (target, name) => methods[name] ?? target[name] });
-  return Object.assign(wrapper === "heir" ? Object.create(clerk) : clerk, methods);
-}
 
-function targetsOf(build: Build, clerk: Clerk, wrapped: Clerk): Targets {
-  const optionsOf = (prefix: string) => ({ prefix, timeoutMs: TIMEOUT_MS });
-  const { KeyvKvraft } = build.load("kvraft/keyv");
-  const { kvraftDriver } = build.load("kvraft/unstorage");
-  const { sessionStore } = build.load("kvraft/express-session");
-  const { RateLimitStore } = build.load("kvraft/express-rate-limit");
-  const limiter = new RateLimitStore(wrapped, optionsOf("limiter/"));
-  limiter.init({ windowMs: DAY_MS });
-  return {
-    clerk,
-    countKeys: build.load("kvraft").countKeys,
-    keyv: new KeyvKvraft(wrapped, optionsOf("keyv/")),
-    unstorage: kvraftDriver(wrapped, optionsOf("unstorage/")),
-    sessions: sessionStore({ Store: EventEmitter }, wrapped, optionsOf("sessions/")),
-    limiter,
-  };
+  const outcomes: (Outcome | undefined)[] = program.calls.map(() => undefined);
+  const traces: Span[][] = [];
+  const pending: Promise<unknown>[] = [];
+  let contents: Entry[] | undefined;
+  let places = 0;
+  let hasClosed = false;
+  let nowMs = 0;
+  for (const [index, call] of program.calls.entries()) {
+    const pauseMs = (call.atMs ?? 0) - nowMs;
+    if (pauseMs > 0) await (isReal && pauseMs > LONG_PAUSE_MS ? Promise.all(pending) : clock.sleep(pauseMs));
+    nowMs += pauseMs;
+    const spansBefore = subscriber.spans.length;
+    pending.push(perform(targets, clock, call, (outcome) => (outcomes[index] = { ...outcome, place: places++ })));
+    if (isSequential(program)) await pending.at(-1);
+    traces.push(subscriber.spans.slice(spansBefore));
+    if (index + 1 !== program.closeBefore) continue;
+    // A store in memory closes with its Clerk.
+    if (isReal) contents = await Promise.all(pending).then(readStore);
+    pending.push(METHODS[program.closeBy].call(targets, undefined!).then(() => (hasClosed = true)));
+    if (isSequential(program)) await pending.at(-1);
+  }
+  await (isReal ? Promise.all(pending) : Promise.race([Promise.all(pending), clock.sleep(SETTLE_MS)]));
+  contents ??= await readStore();
+  return { beganAt, outcomes, traces, missingFields: [...missingFields].sort(), methodNames, hasClosed, contents };
 }
 
 async function perform(
   targets: Targets,
   clock: Clock,
-  { method, key, value, awaits, timeoutMs, abortAfterMs }: Call,
+  { method, key, otherKey = key, value, awaits = 0, timeoutMs, abortAfterMs, callback }: Call,
   record: (outcome: Omit<Outcome, "place">) => void,
 ): Promise<void> {
   const controller = new AbortController();
-  const options = { timeoutMs, signal: abortAfterMs === undefined ? undefined : controller.signal };
+  const revisions: number[] = [];
+  const options = {
+    timeoutMs,
+    signal: abortAfterMs === undefined ? undefined : controller.signal,
+    ...(callback && { [callback]: (revision: number) => revisions.push(revision) }),
+  };
   const beganAt = clock.now();
   try {
-    const promise = METHODS[method].call(targets, { key, value, options });
+    const promise = METHODS[method].call(targets, { key, otherKey, value, options });
     if (abortAfterMs === 0) controller.abort();
     else if (abortAfterMs !== undefined) clock.setTimeout(() => controller.abort(), abortAfterMs);
     const result = await promise;
     for (let i = 0; i < awaits; i++) await Promise.resolve();
-    record({ result, tookMs: clock.now() - beganAt });
+    record({ result, revisions, tookMs: clock.now() - beganAt });
   } catch (error) {
-    record({ error, tookMs: clock.now() - beganAt });
+    record({ error, revisions, tookMs: clock.now() - beganAt });
   }
 }

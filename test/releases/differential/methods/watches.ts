@@ -1,0 +1,45 @@
+// The Clerk's loops over changes. Each makes a write only after it has received the previous one.
+
+import type { Clerk } from "../../../../kvraft/index.js";
+import { bytesOf, solo, type Arguments, type Methods } from "./method.js";
+
+/** Takes an item, then another after each of the `steps`, and leaves the loop. */
+export async function itemsAround<T>(items: AsyncIterable<T>, steps: (() => Promise<unknown>)[]): Promise<T[]> {
+  const seen: T[] = [];
+  for await (const item of items) {
+    // `follow` changes its map in place.
+    seen.push(structuredClone(item));
+    if (seen.length > steps.length) break;
+    await steps[seen.length - 1]();
+  }
+  return seen;
+}
+
+const changesOf = (clerk: Clerk, { key, value }: Arguments): (() => Promise<unknown>)[] => [
+  () => clerk.put(key, bytesOf(value)),
+  () => clerk.delete(key),
+];
+
+export const WATCH_METHODS: Methods = {
+  "clerk.watch": solo(async ({ clerk }, args) => {
+    let from = 0;
+    await clerk.put(args.key, args.value, { onRevision: (revision) => (from = revision) });
+    return await itemsAround(clerk.watch(args.key, { from }), changesOf(clerk, args));
+  }),
+  "clerk.watch one key": solo(async ({ clerk }, args) => {
+    const from = (await clerk.list(args.key)).revision + 1;
+    await clerk.put(`${args.key}/below`, args.value);
+    await clerk.put(args.key, args.value);
+    return await itemsAround(clerk.watch(args.key, { from, exact: true }), changesOf(clerk, args));
+  }),
+  "clerk.watch until an abort": solo(async ({ clerk }, { key, value }) => {
+    const controller = new AbortController();
+    const { revision } = await clerk.compare([], [["put", key, value]]);
+    const changes = clerk.watch(key, { from: revision, signal: controller.signal });
+    return await itemsAround(changes, [async () => controller.abort()]);
+  }),
+  "clerk.follow": solo(({ clerk }, args) => itemsAround(clerk.follow(args.key), changesOf(clerk, args))),
+  "clerk.follow one key": solo(({ clerk }, args) =>
+    itemsAround(clerk.follow(args.key, { exact: true }), changesOf(clerk, args)),
+  ),
+};

@@ -1,0 +1,33 @@
+// The programs that the differential test runs: which generator, on which host, and how many.
+
+import { byDepth } from "../../harness/runner/depth.js";
+import { bursts } from "./generators/bursts.js";
+import { popularKeys } from "./generators/popular-keys.js";
+import { tour } from "./generators/tour.js";
+import type { Program } from "./program.js";
+
+export interface Suite {
+  readonly name: string;
+  readonly count: number;
+  readonly programOf: (seed: number) => Program;
+}
+
+function suite(generate: typeof tour, host: Program["host"], count: number): Suite {
+  return { name: `${generate.name} on ${host}`, count, programOf: (seed) => generate(seed, host) };
+}
+
+export const TOURS = suite(tour, "makeClerk", byDepth(25, 125));
+export const BURSTS = suite(bursts, "makeClerk", byDepth(200, 500));
+export const POPULAR_KEYS = suite(popularKeys, "makeClerk", byDepth(20, 100));
+
+export const SUITES: readonly Suite[] = [
+  TOURS,
+  BURSTS,
+  POPULAR_KEYS,
+  suite(tour, "openStore", byDepth(10, 50)),
+  suite(bursts, "openStore", byDepth(30, 150)),
+  suite(popularKeys, "openStore", byDepth(5, 25)),
+  suite(tour, "simulateStore", byDepth(6, 30)),
+  suite(bursts, "simulateStore", byDepth(20, 100)),
+  suite(popularKeys, "simulateStore", byDepth(3, 15)),
+];
