@@ -104,6 +104,16 @@ describe("the generated programs", () => {
     ]);
   });
 
+  // If a release fails this check too, the comparison with it would not show the failure.
+  test("pass the checks of simulateStore", async () => {
+    for (const suite of SUITES.filter(({ name }) => name.endsWith("simulateStore"))) {
+      for (const seed of seedsOf(suite.count)) {
+        const { facts } = await observed(current, suite, seed);
+        expect(facts.find(({ topic }) => topic === "verdict")?.value, suite.name).toBe("passed");
+      }
+    }
+  });
+
   test.for([TOURS, BURSTS, POPULAR_KEYS])("have facts that other latencies do not change: $name", async (suite) => {
     for (const seed of seedsOf(Math.ceil(suite.count / 10))) {
       const again = await observe(current, suite.programOf(seed), SEED + suite.count + seed);
@@ -141,22 +151,18 @@ describe("the comparison finds", () => {
   });
 
   test.for(Object.keys(MUTANTS))("that %s", async (name) => {
-    const mutant = current.damaged(MUTANTS[name]);
-    const difference = await firstDifference(mutant);
-    expect(difference).toBeDefined();
+    const { damage, suite } = MUTANTS[name];
+    expect(await isFound(current.damaged(damage), suite)).toBe(true);
   });
 });
 
-/** Returns the first difference from the latest release that the current code does not have too. */
-async function firstDifference(mutant: Build): Promise<string | undefined> {
-  for (const seed of seedsOf(10, FIXED_SEED)) {
-    for (const suite of SUITES) {
-      const expected = await observed(latest, suite, seed);
-      const known = differencesOf(await observed(current, suite, seed), expected);
-      const found = differencesOf(await observe(mutant, suite.programOf(seed)), expected);
-      const first = found.find((line) => !known.includes(line));
-      if (first !== undefined) return first;
-    }
+/** Whether a mutant differs from the latest release in a fact in which the current code does not. */
+async function isFound(mutant: Build, suite: Suite): Promise<boolean> {
+  for (const seed of seedsOf(suite.count, FIXED_SEED)) {
+    const expected = await observed(latest, suite, seed);
+    const known = differencesOf(await observed(current, suite, seed), expected);
+    const found = differencesOf(await observe(mutant, suite.programOf(seed)), expected);
+    if (found.some((line) => !known.includes(line))) return true;
   }
-  return undefined;
+  return false;
 }

@@ -3,7 +3,7 @@
 import { getOrMake } from "../../../runtime/index.js";
 import { METHODS } from "./methods/index.js";
 import { ADAPTERS, targetOf } from "./methods/method.js";
-import { isSequential, type Call, type Program } from "./program.js";
+import { isSequential, LONG_PAUSE_MS, type Call, type Program } from "./program.js";
 import type { Outcome, Run } from "./run.js";
 import { show, type View } from "./show.js";
 import type { Span } from "./subscriber.js";
@@ -68,9 +68,9 @@ function* overlappingFacts(program: Program, run: Run): Generator<Fact> {
     const outcome = run.outcomes[index];
     const fact = factMaker(program, index);
     const isCertain = keysOf(call).every((key) => !uncertain.has(key));
-    if (isCertain || !failsByValue(call)) {
+    if ((isCertain || !failsByValue(call)) && !racesWithClose(program, index)) {
       yield fact("outcome", describe(outcome));
-      if (outcome?.error) yield fact("error", show(outcome.error, { beganAt }));
+      if (outcome?.error && !mayHaveQueued(program, run, index)) yield fact("error", show(outcome.error, { beganAt }));
     }
     if (mayHaveWritten(call, outcome)) for (const key of keysOf(call)) uncertain.add(key);
     if (!hasResolved(outcome)) continue;
@@ -141,6 +141,25 @@ function keysOf({ method, key, otherKey }: Call): string[] {
 const hasResolved = (outcome: Outcome | undefined): outcome is Outcome => outcome !== undefined && !outcome.error;
 const failsByValue = ({ method }: Call): boolean => method === "clerk.increment" || method === "clerk.getJSON";
 const codeOf = (error: NonNullable<Outcome["error"]>): string => error.code ?? String(error);
+
+/**
+ * Whether a write was cancelled while an earlier call may have been in flight. Timing then decides whether it had been
+ * sent, and so its `maybeApplied`.
+ */
+function mayHaveQueued({ calls }: Program, { outcomes }: Run, index: number): boolean {
+  const { error, settledBefore } = outcomes[index]!;
+  const isCancelled = error?.code === "TIMEOUT" || error?.code === "ABORTED";
+  if (!isCancelled || METHODS[calls[index].method].kind === "read") return false;
+  return settledBefore < index || !outcomes.slice(0, index).every(hasResolved);
+}
+
+/**
+ * `close` cannot wait for the later steps of a call on a wrapped Clerk, so timing decides whether they come too late.
+ */
+function racesWithClose({ calls, wrapper, closeBefore }: Program, index: number): boolean {
+  if (wrapper === "none" || METHODS[calls[index].method].kind !== "compound" || index >= closeBefore) return false;
+  return calls[closeBefore - 1].atMs! - calls[index].atMs! < LONG_PAUSE_MS;
+}
 
 /** A compound call may fail in its read, after its write. */
 function mayHaveWritten({ method }: Call, outcome: Outcome | undefined): boolean {

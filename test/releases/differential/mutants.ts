@@ -1,23 +1,34 @@
 // Faults that are planted in a copy of the build, to show that the generated programs would find them.
 
 import type { Damage } from "../build.js";
+import { BURSTS, REAL_TOURS, TOURS, type Suite } from "./suites.js";
 
-const inBundle = (from: Damage["from"], to: string): Damage => ({ files: /^bundle.*\.c?js$/, from, to });
+export interface Mutant {
+  readonly damage: Damage;
+  /** The suite that must find it. */
+  readonly suite: Suite;
+}
 
-export const MUTANTS: Readonly<Record<string, Damage>> = {
-  "a write that has timed out is never maybeApplied": inBundle(
+function mutant(suite: Suite, from: Damage["from"], to: string): Mutant {
+  return { suite, damage: { files: /^bundle.*\.c?js$/, from, to } };
+}
+
+export const MUTANTS: Readonly<Record<string, Mutant>> = {
+  "a cancelled write is never maybeApplied": mutant(
+    BURSTS,
     "errorOf(call.carrier.hasSent?.() ?? call.wasSent)",
     "errorOf(false)",
   ),
-  "the adapters drop TTLs": inBundle("ttlMs: Math.ceil(ttlMs)", "ttlMs: undefined"),
-  "the adapters stop escaping keys": inBundle("name.replace(reserved, (character) => ESCAPES[character])", "name"),
-  "a session's touch keeps the old cookie": inBundle("cookie: session.cookie", "cookie: stored.cookie"),
-  "a refused putIf returns a negative version": inBundle("version: Math.abs(result)", "version: result"),
-  "an error has another code": inBundle('super("NOT_INTEGER"', 'super("NOT_A_NUMBER"'),
-  "an exact watch also reports longer keys": inBundle("this.isExact = Boolean(exact)", "this.isExact = false"),
-  "a job ignores its offset": inBundle(/const \{ ttlMs, offsetMs = 0,/g, "const offsetMs = 0, { ttlMs,"),
-  "a traced call has no key": inBundle('key: typeof key === "string" ? key : void 0', "key: void 0"),
-  "the default timeout of openStore replaces a call's options": inBundle(
+  "the adapters drop TTLs": mutant(TOURS, "ttlMs: Math.ceil(ttlMs)", "ttlMs: undefined"),
+  "the adapters stop escaping keys": mutant(TOURS, "name.replace(reserved, (character) => ESCAPES[character])", "name"),
+  "a session's touch keeps the old cookie": mutant(TOURS, "cookie: session.cookie", "cookie: stored.cookie"),
+  "a refused putIf returns a negative version": mutant(TOURS, "version: Math.abs(result)", "version: result"),
+  "an error has another code": mutant(TOURS, 'super("NOT_INTEGER"', 'super("NOT_A_NUMBER"'),
+  "an exact watch also reports longer keys": mutant(TOURS, "this.isExact = Boolean(exact)", "this.isExact = false"),
+  "a job ignores its offset": mutant(TOURS, "const { ttlMs, offsetMs = 0,", "const offsetMs = 0, { ttlMs,"),
+  "a traced call has no key": mutant(TOURS, 'key: typeof key === "string" ? key : void 0', "key: void 0"),
+  "a default timeout replaces a call's options": mutant(
+    REAL_TOURS,
     /\.\.\.inheritedBy\(options\),\s*\.\.\.options,/g,
     "",
   ),

@@ -35,6 +35,8 @@ export interface Program {
   readonly closeBy: string;
 }
 
+/** A longer pause separates two bursts of calls. */
+export const LONG_PAUSE_MS = 1000;
 export const OUTAGE = { fromMs: 10_000, untilMs: 70_000 };
 /** The timeout of the adapters, and of some calls of the Clerk. It ends only the first two bursts of the outage. */
 export const TIMEOUT_MS = 40_000;

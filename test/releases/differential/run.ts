@@ -6,19 +6,23 @@ import type { Build } from "../build.js";
 import { RUN_WITH, type Store } from "./hosts.js";
 import { METHODS } from "./methods/index.js";
 import type { Targets } from "./methods/method.js";
-import { isSequential, OUTAGE, type Call, type Program } from "./program.js";
+import { isSequential, LONG_PAUSE_MS, OUTAGE, type Call, type Program } from "./program.js";
 import { Subscriber, type Span } from "./subscriber.js";
 import { adaptersOf, methodNamesOf, wrap } from "./targets.js";
 
 export interface Outcome {
   /** The call's place in the order in which the callers saw their outcomes. */
   readonly place: number;
+  /** The number of calls that had settled when this one began. */
+  readonly settledBefore: number;
   readonly tookMs: number;
   readonly result?: unknown;
   readonly error?: { readonly name: string; readonly code?: string; readonly maybeApplied?: boolean };
   /** What the call has passed to its option `callback`. */
   readonly revisions: readonly number[];
 }
+
+type Ending = Omit<Outcome, "place" | "settledBefore">;
 
 export interface Run {
   /** The wall-clock time of the start. */
@@ -38,8 +42,6 @@ export interface Run {
 
 /** The time that the last calls and `close` get in a simulation. */
 const SETTLE_MS = 20_000;
-/** In real time, a program does not sleep through a pause of this length. It awaits its pending calls instead. */
-const LONG_PAUSE_MS = 1000;
 const POLL_MS = 5;
 
 export async function runProgram(build: Build, program: Program, timingSeed = program.seed): Promise<Run> {
@@ -80,10 +82,13 @@ async function runCalls(build: Build, program: Program, store: Store, subscriber
   let nowMs = 0;
   for (const [index, call] of program.calls.entries()) {
     const pauseMs = (call.atMs ?? 0) - nowMs;
+    // In real time, a program awaits its pending calls instead of sleeping until the next burst.
     if (pauseMs > 0) await (isReal && pauseMs > LONG_PAUSE_MS ? Promise.all(pending) : clock.sleep(pauseMs));
     nowMs += pauseMs;
     const spansBefore = subscriber.spans.length;
-    pending.push(perform(targets, clock, call, (outcome) => (outcomes[index] = { ...outcome, place: places++ })));
+    const settledBefore = places;
+    const record = (ending: Ending) => (outcomes[index] = { ...ending, settledBefore, place: places++ });
+    pending.push(perform(targets, clock, call, record));
     if (isSequential(program)) await pending.at(-1);
     traces.push(subscriber.spans.slice(spansBefore));
     if (index + 1 !== program.closeBefore) continue;
@@ -101,7 +106,7 @@ async function perform(
   targets: Targets,
   clock: Clock,
   { method, key, otherKey = key, value, awaits = 0, timeoutMs, abortAfterMs, callback }: Call,
-  record: (outcome: Omit<Outcome, "place">) => void,
+  record: (ending: Ending) => void,
 ): Promise<void> {
   const controller = new AbortController();
   const revisions: number[] = [];

@@ -19,12 +19,13 @@ function suite(generate: typeof tour, host: Program["host"], count: number): Sui
 export const TOURS = suite(tour, "makeClerk", byDepth(25, 125));
 export const BURSTS = suite(bursts, "makeClerk", byDepth(200, 500));
 export const POPULAR_KEYS = suite(popularKeys, "makeClerk", byDepth(20, 100));
+export const REAL_TOURS = suite(tour, "openStore", byDepth(10, 50));
 
 export const SUITES: readonly Suite[] = [
   TOURS,
   BURSTS,
   POPULAR_KEYS,
-  suite(tour, "openStore", byDepth(10, 50)),
+  REAL_TOURS,
   suite(bursts, "openStore", byDepth(30, 150)),
   suite(popularKeys, "openStore", byDepth(5, 25)),
   suite(tour, "simulateStore", byDepth(6, 30)),

@@ -54,7 +54,7 @@ function surround(random: Random, call: Call): Call[] {
   const [write, read] = PLAIN_METHODS[targetOf(call.method)];
   const { key } = call;
   const before = random.next() < 0.5 ? [{ method: write, key, value: pick(random, VALUES) }] : [];
-  const after = METHODS[call.method].kind !== "read" && random.next() < 0.5 ? [{ method: read, key, value: "" }] : [];
+  const after = METHODS[call.method].kind !== "read" && random.next() < 0.8 ? [{ method: read, key, value: "" }] : [];
   return [...before, call, ...after];
 }
 
