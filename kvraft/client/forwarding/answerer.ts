@@ -48,6 +48,11 @@ export class Answerer {
     return this.#steps.first === undefined;
   }
 
+  hasCallBefore(call: Call): boolean {
+    const { first } = this.#steps;
+    return first !== undefined && first.call !== call && first.sequence <= call.sequence;
+  }
+
   add(step: Step): void {
     step.isCovered = true;
     this.#steps.add(step);
@@ -77,7 +82,7 @@ export class Answerer {
     this.#isAdvancing = true;
     for (let step = this.#steps.first; step !== undefined; step = this.#steps.first) {
       if (!step.call.isOver && step.forwarded !== undefined) this.#answer(step.call, step.forwarded);
-      if (step.ending === undefined) break;
+      if (step.ending === undefined || step.jointTurn?.arrive(this) === false) break;
       if (step.kind === "write") this.#noteWrite(step.op, step.ending);
       this.#steps.remove(step);
       step.unwatch?.();

@@ -4,6 +4,7 @@
 
 import type { Call, Ending } from "../../../service/internal.js";
 import { Answerer } from "./answerer.js";
+import type { JointTurn } from "./joint-turn.js";
 import { LoggedGets } from "./logged-gets.js";
 import { Prober } from "./prober.js";
 import { abandon, Step, type Host } from "./step.js";
@@ -38,6 +39,11 @@ export class BusyKey {
     return this.#steps.has(call);
   }
 
+  /** Whether a call that has just ended must wait for the result of an earlier one. */
+  hasCallBefore(call: Call): boolean {
+    return this.#answerer.hasCallBefore(call);
+  }
+
   add(call: Call): void {
     const step = new Step(call, this.#host.clock);
     this.#steps.set(call, step);
@@ -45,9 +51,10 @@ export class BusyKey {
   }
 
   /** Takes a call's result or error, which the caller gets in its turn. */
-  end(call: Call, ending: Ending): void {
+  end(call: Call, ending: Ending, jointTurn?: JointTurn): void {
     const step = this.#steps.get(call) as Step;
     step.ending = ending;
+    step.jointTurn = jointTurn;
     this.#loggedGets.noteResult(step);
     this.#prober.remove(step);
     this.#answerer.end(step);

@@ -23,9 +23,10 @@
 // delete of its key. If a write that sets the key's TTL is in flight, the read and the later writes wait for that sync.
 // A value over 4 KiB also costs a sync if the call is a `read`, or follows a pending `append`, `touch` or `putIf`.
 
-import { afterMicrotasks, KeyMap, KeySet, MICROTASK, type Runtime } from "../../../runtime/index.js";
+import { afterMicrotasks, getOrMake, KeyMap, KeySet, MICROTASK, type Runtime } from "../../../runtime/index.js";
 import type { Call, Ending, OrderControl, QueryForwarder } from "../../../service/internal.js";
 import { BusyKey } from "./busy-key.js";
+import { JointTurn, type KeyQueue } from "./joint-turn.js";
 import { isCancelled, type Host } from "./step.js";
 
 export class ReadForwarder implements QueryForwarder {
@@ -35,6 +36,8 @@ export class ReadForwarder implements QueryForwarder {
   #waitingTurns = 0;
   /** The calls of other keys that share the last waiting turn. It is undefined if that turn belongs to a busy key. */
   #sharedTurn: Ending[] | undefined;
+  /** The keys that a `JointTurn` is letting go on. */
+  readonly #woken: KeyQueue[] = [];
 
   constructor(control: OrderControl, { atTurnEnd, clock }: Runtime) {
     this.#host = {
@@ -50,8 +53,7 @@ export class ReadForwarder implements QueryForwarder {
   add(call: Call): void {
     call.onEnd = this.#onEnd;
     const { key } = call;
-    if (key !== undefined && call.isHeld && call.options.reads !== undefined && !this.#busyKeys.has(key))
-      this.#busyKeys.set(key, new BusyKey(this.#host, key));
+    if (key !== undefined && call.isHeld && call.options.reads !== undefined) this.#makeBusy(key);
     if (this.#busyKeys.size > 0) for (const busyKey of this.#busyKeysOf(call)) busyKey.add(call);
   }
 
@@ -70,12 +72,27 @@ export class ReadForwarder implements QueryForwarder {
     if (isCancelled(ending)) {
       ending.deliver();
       for (const busyKey of busyKeys) busyKey.cancel(call);
+    } else if (call.span !== undefined && busyKeys.some((busyKey) => busyKey.hasCallBefore(call))) {
+      this.#endJointly(call, call.span.keys, ending);
     } else if (busyKeys.length > 0) {
-      const shared = busyKeys.length === 1 ? ending : deliveredByLast(ending, busyKeys.length);
-      for (const busyKey of busyKeys) busyKey.end(call, shared);
+      for (const busyKey of busyKeys) busyKey.end(call, ending);
     } else if (this.#waitingTurns > 0) this.#deliverAfterTurns(ending);
     else ending.deliver();
   };
+
+  /** Ends a call on several keys that must wait for its turn. All its keys become busy, so that their later calls wait. */
+  #endJointly(call: Call, keys: readonly string[], ending: Ending): void {
+    const busyKeys = new Set(keys.map((key) => this.#makeBusy(key)));
+    const turn = new JointTurn(busyKeys.size, this.#woken);
+    for (const busyKey of busyKeys) {
+      if (!busyKey.has(call)) busyKey.add(call);
+      busyKey.end(call, ending, turn);
+    }
+  }
+
+  #makeBusy(key: string): BusyKey {
+    return getOrMake(this.#busyKeys, key, () => new BusyKey(this.#host, key));
+  }
 
   /** Delays the call of a key that is not busy, because a write must not overtake the earlier writes of other keys. */
   #deliverAfterTurns(ending: Ending): void {
@@ -102,13 +119,4 @@ export class ReadForwarder implements QueryForwarder {
       run();
     });
   }
-}
-
-/** Returns the ending of a call on several busy keys. The caller gets it once each key has delivered it. */
-function deliveredByLast(ending: Ending, keys: number): Ending {
-  let left = keys;
-  const deliver = (): void => {
-    if (--left === 0) ending.deliver();
-  };
-  return { ...ending, deliver };
 }

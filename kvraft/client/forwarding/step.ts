@@ -3,6 +3,7 @@
 
 import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runtime/index.js";
 import { endEarly, type Call, type Ending, type OrderControl, type Sequenced } from "../../../service/internal.js";
+import type { JointTurn } from "./joint-turn.js";
 import type { KeyState, KeyWrite } from "./key-state.js";
 
 /** The parts that all busy keys of one Clerk share. */
@@ -41,6 +42,8 @@ export class Step implements Sequenced {
   /** Set once a read is forwarded. Such a read is never sent. */
   forwarded: Forwarded | undefined;
   ending: Ending | undefined;
+  /** Set if the call has several keys, and must wait for an earlier call on one of them. */
+  jointTurn: JointTurn | undefined;
   /** Stops watching the deadline of a call that has ended, but has to wait for its turn. */
   unwatch: (() => void) | undefined;
 
