@@ -8,13 +8,14 @@
 
 import {
   JOBS,
-  KVClerk,
   LOCKS,
   MAX_TTL_MS,
+  readValue,
+  unwrappedFacadeOf,
   type Clerk,
+  type ClerkFacade,
   type Entry,
   type ListOptions,
-  type Shortcuts,
   type Value,
 } from "../kvraft/internal.js";
 import {
@@ -58,13 +59,13 @@ export class PrefixedKeys {
   readonly prefix: string;
   readonly limits: CallOptions;
   /**
-   * Lets a call wait for another call's read of the same key (shared-reads.ts). It is set only within `keepOpen`, and
-   * only if the program has not replaced the Clerk's method `entry`.
+   * The Clerk's facade, if a call may share another call's read of the same key (shared-reads.ts). Only the keys that
+   * `keepOpen` passes on may, and only if the program has not wrapped the Clerk's `entry`.
    */
-  readonly sharing: Pick<Shortcuts, "awaitEntry"> | undefined;
+  readonly sharing: ClerkFacade | undefined;
   readonly #separator: string;
 
-  constructor(source: ClerkSource, prefix: string, limits: CallOptions, sharing?: Shortcuts) {
+  constructor(source: ClerkSource, prefix: string, limits: CallOptions, sharing?: ClerkFacade) {
     this.source = source;
     this.prefix = prefix;
     this.limits = limits;
@@ -87,11 +88,11 @@ export class PrefixedKeys {
    */
   keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
     return this.use((clerk) => {
-      const shortcuts = KVClerk.shortcutsOf(clerk);
-      if (shortcuts === undefined) return work(this);
-      return shortcuts.keepOpen((admitted) => {
+      const facade = unwrappedFacadeOf(clerk);
+      if (facade === undefined) return work(this);
+      return facade.keepOpen((admitted) => {
         const source: ClerkSource = { clerk: admitted, use: (step) => step(admitted) };
-        return work(new PrefixedKeys(source, this.prefix, this.limits, KVClerk.shortcutsOf(clerk, "entry")));
+        return work(new PrefixedKeys(source, this.prefix, this.limits, unwrappedFacadeOf(clerk, "entry")));
       });
     });
   }
@@ -119,7 +120,8 @@ export class PrefixedKeys {
   async value(name: string): Promise<Value | null> {
     const entry = await this.use((clerk) => {
       const key = this.keyOf(name);
-      return KVClerk.shortcutsOf(clerk, "entry")?.value(key, this.limits) ?? clerk.entry(key, this.limits);
+      const facade = unwrappedFacadeOf(clerk, "entry");
+      return facade === undefined ? clerk.entry(key, this.limits) : readValue(facade, key, this.limits);
     });
     return entry && entry.value;
   }

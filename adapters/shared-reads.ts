@@ -3,10 +3,10 @@
 // A Clerk's `entry` waits for its earlier writes of the key, and holds up its later ones. If reads and writes
 // alternate, each pair therefore costs a sync. So once a write waits behind a read, further reads wait here and share
 // the next one. No caller joins a read that has begun, because that could miss another process's write, such as a
-// logout. Each waiter has its own timeout. The reads of a wrapped Clerk are not shared, because its timeout and its
-// `close` are out of reach.
+// logout. Each waiter has its own timeout. The reads of a wrapped Clerk are not shared, because a wrapper may pick
+// a tenant by its caller, and its timeout and its `close` are out of reach.
 
-import type { Entry } from "../kvraft/internal.js";
+import { awaitEntry, type Entry } from "../kvraft/internal.js";
 import { getOrMake } from "../runtime/index.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
 
@@ -45,7 +45,7 @@ export class SharedReads {
     state.hasNewWaiter = true;
     let waiter: Waiter;
     const read: Read = new Promise((resolve) => state.waiters.add((waiter = { keys, resolve })));
-    return keys.sharing.awaitEntry(read, keys.limits).finally(() => state.waiters.delete(waiter));
+    return awaitEntry(keys.sharing, read, keys.limits).finally(() => state.waiters.delete(waiter));
   }
 
   /** Like `entry`, but returns null if the read may have followed a later call that replaces or deletes the value. */

@@ -2,7 +2,7 @@
  * The key/value store: its client, the `Clerk`, and its server.
  * @module kvraft/kvraft
  */
-export { makeClerk, type ClerkOptions } from "./client/clerk.js";
+export { makeClerk, type ClerkOptions } from "./client/facade.js";
 export { countKeys } from "./client/count-keys.js";
 export { listOptions, type ReadBounds } from "./client/ranges/bounds.js";
 export { parseJSON } from "./client/parse-json.js";

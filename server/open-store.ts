@@ -5,9 +5,9 @@
 import { fileURLToPath } from "node:url";
 
 import {
+  ClerkFacade,
   fakeTimeGate,
   KV_SERVICE,
-  KVClerk,
   withDefaultTimeout,
   type Clerk,
   type KVServer,
@@ -148,9 +148,10 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
   }
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
-  const clerk = withDefaultTimeout(owningClerk(node, runtime), timeoutMs);
+  const facade = owningClerk(node, runtime);
+  const clerk = withDefaultTimeout(facade.clerk, timeoutMs);
   const fake = runtime.clock[Internal.fake];
-  if (fake !== undefined) KVClerk.intercept(clerk, fakeTimeGate(fake));
+  if (fake !== undefined) facade.intercept(fakeTimeGate(fake));
   return Object.assign(clerk, { backup: node.backup.bind(node) });
 }
 
@@ -222,23 +223,23 @@ function checkStoreOptions(options: GivenOptions): void {
 /**
  * Returns a clerk of the node's store. Closing it closes the node too, even if its pending calls do not finish in time.
  */
-function owningClerk(node: KvNode, runtime: Runtime): Clerk {
+function owningClerk(node: KvNode, runtime: Runtime): ClerkFacade {
   const owner = { name: "the store", isClosed: false };
   const group = node.groupOf(DEFAULT_GROUP);
   const end: GatedEnd = group.wasEmpty
     ? { ...group.localEnd, isOpen: () => true }
     : afterLocalLeases(group.localEnd, group.kv as KVServer);
-  const clerk = new KVClerk({
+  const facade = new ClerkFacade({
     name: KV_SERVICE,
     servers: [untilClosed(untilFailed(group, end), owner)],
     runtime,
     maxBytes: resolveLimits().maxClientFrameBytes,
     [Internal.readLocally]: new LocalReads(group, runtime, end.isOpen).answer,
   });
-  KVClerk.useLocalLeases(clerk);
-  stopAfterClosing(clerk, runtime.clock, (limits) => {
+  facade.plain.useLocalLeases();
+  stopAfterClosing(facade, runtime.clock, (limits) => {
     owner.isClosed = true;
     return node[Internal.prepareToClose](limits).then(() => node.close());
   });
-  return clerk;
+  return facade;
 }

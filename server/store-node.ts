@@ -1,7 +1,7 @@
 // Helpers for the single node behind an embedded store: its options, its shutdown when the store's clerk closes, and
 // the errors of calls after it has failed. open-store.ts uses them, and so does a store that several processes share.
 
-import { KVClerk, remainingOf, StoppedError, type MethodCall, type Dispatch } from "../kvraft/internal.js";
+import { remainingOf, StoppedError, type ClerkFacade, type MethodCall, type Dispatch } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
 import type { NodeOptions } from "./parts/node-options.js";
@@ -26,7 +26,11 @@ export function storeNodeOptions(given: Readonly<Record<string, unknown>>, runti
 }
 
 /** Makes a clerk call `stop` once, after it has closed, even if its pending calls do not finish in time. */
-export function stopAfterClosing(clerk: KVClerk, clock: Clock, stop: (limits: CallOptions) => Promise<void>): void {
+export function stopAfterClosing(
+  facade: ClerkFacade,
+  clock: Clock,
+  stop: (limits: CallOptions) => Promise<void>,
+): void {
   let stopping: Promise<void> | undefined;
   const closeAndStop = async (call: MethodCall, next: Dispatch): Promise<void> => {
     const [options = {}] = call.name === "close" ? (call.args as [CallOptions?]) : [];
@@ -39,7 +43,7 @@ export function stopAfterClosing(clerk: KVClerk, clock: Clock, stop: (limits: Ca
       await (stopping ??= stop(timeLeft));
     }
   };
-  KVClerk.intercept(clerk, (call, next) => (call.facts.closes ? closeAndStop(call, next) : next(call)));
+  facade.intercept((call, next) => (call.facts.closes ? closeAndStop(call, next) : next(call)));
 }
 
 /** A store that has failed cannot end the clerk's session, which is no reason for `close` to fail. */

@@ -6,7 +6,7 @@
 // one revision. Every write compares the versions that it was based on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
-import { KVClerk } from "../kvraft/internal.js";
+import { facadeOf } from "../kvraft/internal.js";
 import type { Clerk, Comparison, Entry, KvCallOptions, Transaction, TxnOp } from "../kvraft/internal.js";
 import { withoutIdentity, type ShardConfig, type ShardGroup } from "./config.js";
 import { NotShardedError } from "./errors.js";
@@ -229,7 +229,7 @@ export class ShardMap {
 
   /** Returns the cluster version of the store that holds the map, or 0 if it is below 3 or the clerk cannot tell. */
   async clusterVersion(options: CallOptions): Promise<number> {
-    return await KVClerk.clusterVersion(this.clerk, STATE, options);
+    return (await facadeOf(this.clerk)?.plain.clusterVersion(STATE, options)) ?? 0;
   }
 
   async configAt(number: number, options: CallOptions): Promise<ShardConfig | undefined> {

@@ -1,7 +1,7 @@
 // Intercepts the calls of a Clerk in a `simulateStore` test. The HTML page of a failed seed shows the calls. The fault
 // injector (chaos.ts) learns from them when a program holds a lock, and which TTLs and timeouts it uses.
 
-import { DEFAULT_TTL_MS, KVClerk, type Changes, type HeldLock, type Lock } from "../kvraft/internal.js";
+import { DEFAULT_TTL_MS, type Changes, type ClerkFacade, type HeldLock, type Lock } from "../kvraft/internal.js";
 import type { MethodCall, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
 import { hashString, Internal, rejectAtCaller, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
@@ -49,8 +49,8 @@ export class CallObserver {
     return [...this.#locks].some(({ signal }) => !signal.aborted);
   }
 
-  attach(clerk: KVClerk): void {
-    KVClerk.intercept(clerk, (call, next) => (call.name === Symbol.asyncDispose ? next(call) : this.#call(call, next)));
+  attach(facade: ClerkFacade): void {
+    facade.intercept((call, next) => (call.name === Symbol.asyncDispose ? next(call) : this.#call(call, next)));
   }
 
   /** Notes the start of an HTTP request of the same process. Only the first call of the returned function counts. */

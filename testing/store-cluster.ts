@@ -1,7 +1,7 @@
 // The `cluster` object that `simulateStore` passes to a test. It ties together the store's servers, the programs under
 // test, the partitions and the fault injector. contract.ts documents its methods.
 
-import { KV_SERVICE, KVClerk, type Clerk } from "../kvraft/internal.js";
+import { ClerkFacade, KV_SERVICE, type Clerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { checkIsOptions, forkRandom, integer, Internal, InvalidArgumentError, listOf } from "../runtime/index.js";
 import { mustBe, nonEmpty, oneOf, positive, someOf, timeOfDay, withDeadline } from "../runtime/index.js";
@@ -353,12 +353,12 @@ export class StoreCluster implements SimulatedCluster {
   }
 
   #makeClerk(member: Member, calls: CallObserver, servers: readonly ClientEnd[], runtime: Runtime): Clerk {
-    const clerk = new KVClerk({ name: KV_SERVICE, servers, runtime: { ...runtime, warn: this.#context.warn } });
-    this.#context.history.attach(KVClerk.clientOf(clerk));
-    calls.attach(clerk);
+    const facade = new ClerkFacade({ name: KV_SERVICE, servers, runtime: { ...runtime, warn: this.#context.warn } });
+    this.#context.history.attach(facade.plain.client);
+    calls.attach(facade);
     this.#observers.set(member, calls);
-    this.#members.set(clerk, member);
-    return clerk;
+    this.#members.set(facade.clerk, member);
+    return facade.clerk;
   }
 
   #membersOf(side: unknown): Member[] {

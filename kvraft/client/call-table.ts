@@ -5,8 +5,8 @@
 // creates a Clerk may add more, such as a default timeout. An interceptor decides by this table, and keeps no list of
 // names.
 //
-// An interceptor that delays a call must delay the later ones too, or they would overtake it. The chain ends in
-// clerk.ts.
+// An interceptor that delays a call must delay the later ones too, or they would overtake it. The chain is in
+// facade.ts.
 
 import { rejectAtCaller, type CallOptions } from "../../runtime/index.js";
 import { isArrayCallback } from "../surplus-arguments.js";
@@ -71,6 +71,8 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
   [Symbol.asyncDispose]: { optionsAt: null, known: [], closes: true },
 };
 
+export const METHOD_NAMES = Reflect.ownKeys(CALLS) as readonly (keyof Clerk)[];
+
 /** One call of a Clerk's method. It may take several calls of the service client (`Call` in service/client/call.ts). */
 export interface MethodCall {
   readonly name: keyof Clerk;
@@ -79,9 +81,9 @@ export interface MethodCall {
   readonly args: unknown[];
   /** Whether a lock, a job or another part of the Clerk makes the call, instead of the program. */
   readonly isInternal: boolean;
-  /** Whether the call belongs to an operation that `close` waits for. See `Shortcuts.keepOpen`. */
+  /** Whether the call belongs to an operation that `close` waits for. See `ClerkFacade.keepOpen`. */
   readonly isAdmitted?: true;
-  /** An internal operation (shortcuts.ts) that runs in place of the method. */
+  /** A shortcut (shortcuts.ts) that runs in place of the method. */
   readonly run?: Method;
 }
 
@@ -92,7 +94,7 @@ export type Method = (...args: unknown[]) => unknown;
 
 /** Returns the methods of a Clerk. They ignore `this`, so a program can pass them anywhere. */
 export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
-  const methods = (Reflect.ownKeys(CALLS) as (keyof Clerk)[]).map((name) => {
+  const methods = METHOD_NAMES.map((name) => {
     const facts = CALLS[name];
     // A function takes its name from the property of an object literal.
     const named = { [name]: (...args: unknown[]) => dispatch({ name, facts, args, isInternal }) };

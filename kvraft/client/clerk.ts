@@ -1,14 +1,8 @@
-// The implementation of `Clerk` (contract.ts), the client of the key/value store.
+// The Clerk, the client of the key/value store. contract.ts documents its methods.
 //
-// It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service
+// Each method validates its arguments, encodes a command or query (commands.ts), and decodes the result. The service
 // `Client` does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and
-// jobs have their own files.
-//
-// `clerk.append` is not the `append` that you read below. The constructor shadows every method with an own property
-// (`methodsOf` in call-table.ts), for two reasons: a method then works without `this`, as in `const { get } = clerk`,
-// and every call passes the same interceptors, which trace it, check its options and may add a default timeout. The
-// dispatcher at the end of that chain (see `#intercepted`) finds the original method through the prototype. It does so
-// at each call, so that a test's spy on the prototype sees the call.
+// jobs have their own files. A program's calls arrive through facade.ts, which traces them and checks their options.
 //
 // Invariant: a call takes its place in the order of its key before its first await. So a program can overlap calls and
 // still rely on their order.
@@ -17,10 +11,8 @@
 // string, its key, while every other query is a tuple. (A Get with `onRevision` is sent as an `entry` query instead.)
 // For both, read service/client/client.ts next.
 
-import type { ClientEnd } from "../../labrpc/internal.js";
 import {
   checkOptions,
-  endsArgument,
   forkRandom,
   ignoreExpected,
   Internal,
@@ -28,8 +20,6 @@ import {
   isCount,
   mustBe,
   rejectAtCaller,
-  runtimeArgument,
-  withArguments,
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { Client, DISPOSE_TIMEOUT_MS, VersionError } from "../../service/internal.js";
@@ -38,12 +28,11 @@ import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
 import type { ReadResult, ResultOf, Value } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
-import { KV_SERVICE } from "../service-name.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
-import { checkSurplus } from "../surplus-arguments.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
-import { warnOfBounds } from "./ranges/bounds.js";
+import { spanOfBounds, warnOfBounds, type ReadBounds } from "./ranges/bounds.js";
+import { countSpan } from "./ranges/count.js";
 import type {
   DeleteBounds,
   IncrementOptions,
@@ -52,7 +41,6 @@ import type {
   PutOptions,
   TransactionOptions,
 } from "./call-options.js";
-import { checkCall, methodsOf, type Dispatch, type Interceptor, type Method } from "./call-table.js";
 import { accepted, callOf, query, readOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./transactions/compare.js";
@@ -79,129 +67,44 @@ import { observe, type Holder } from "./locks/observe.js";
 import { list } from "./ranges/ranges.js";
 import { RenewedLeases } from "./leases/renewed-leases.js";
 import { scan } from "./ranges/scan.js";
-import { Shortcuts } from "./shortcuts.js";
-import { traceCall } from "./tracing.js";
 import type { Transaction } from "./transactions/transaction.js";
 import { runTransaction, type Transactor } from "./transactions/transactor.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
 import { Watches, type WatchOptions } from "./watches/watch.js";
 
-/** The options of a `Clerk`, the client of the key/value store. */
-export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
-
-export class KVClerk implements Clerk {
-  readonly #client: StoreClient;
-  readonly #runtime: Runtime;
+/** The Clerk's operations. Programs never hold this object, so its further methods are the package's alone. */
+export class PlainClerk implements Clerk {
+  readonly client: StoreClient;
+  readonly runtime: Runtime;
+  /** Returns the Clerk that this one's locks and jobs call, so that their calls are traced too. */
+  readonly #self: () => Clerk;
   /** The leases that this clerk renews, including one for each lock that it holds or waits for. */
   readonly #leases: RenewedLeases;
   readonly #watches: Watches;
-  /** The methods that the constructor has installed, by which the clerk notices that a program has replaced one. */
-  readonly #original: Clerk;
-  readonly #shortcuts: Shortcuts;
   #cachedStore: (LockStore & LeaseStore) | undefined;
   #transactor: Transactor | undefined;
   #hasLocalLeases = false;
-  #cachedInternal: Clerk | undefined;
-  #defaultTimeoutMs = Infinity;
-  /** Runs a call whose options have been checked: the added interceptors, and then the method on the prototype. */
-  #intercepted: Dispatch = (call) =>
-    this.#shortcuts.refuse(call) ?? (call.run ?? this.#inherited(call.name)).apply(this, call.args);
-
-  readonly #dispatch: Dispatch = (call) => {
-    const { tracer } = this.#runtime;
-    if (!tracer?.hasSubscribers) return checkCall(call, this.#intercepted);
-    return traceCall(tracer, call, (traced) => checkCall(traced, this.#intercepted));
-  };
 
   /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
-  constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
-    this.#client = new Client(
+  constructor(options: ClientOptions, self: () => Clerk, batchers?: BatcherPool, streams?: ClientStreams) {
+    this.client = new Client(
       {
         ...options,
         sizeOf,
         gate: VERSION_GATE,
         [Internal.keepsOrder]: true,
-        [Internal.isDraining]: () => this.#shortcuts.isDraining,
         [Internal.forwardReads]: (control) => new ReadForwarder(control, options.runtime),
       },
       batchers,
     );
-    this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
+    this.runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
+    this.#self = self;
     this.#leases = new RenewedLeases(options.runtime);
     this.#watches = new Watches(
-      this.#client,
-      streams ?? new ClientStreams(this.#client as never, this.#runtime),
-      this.#runtime,
+      this.client,
+      streams ?? new ClientStreams(this.client as never, this.runtime),
+      this.runtime,
     );
-    this.#shortcuts = new Shortcuts({
-      clerk: this,
-      client: this.#client,
-      runtime: this.#runtime,
-      dispatch: this.#dispatch,
-      isOriginal: (name) => this.#isOriginal(name),
-      defaultTimeoutMs: () => this.#defaultTimeoutMs,
-    });
-    this.#original = methodsOf(this.#dispatch, false);
-    Object.assign(this, this.#original);
-  }
-
-  /**
-   * Returns a clerk's shortcuts (shortcuts.ts), which the caller wants to use in place of `methods`. Returns undefined
-   * if the program has wrapped the clerk or replaced one of those methods, or if the clerk is closing. The caller must
-   * then use the public methods.
-   */
-  static shortcutsOf(clerk: object, ...methods: (keyof Clerk)[]): Shortcuts | undefined {
-    if (!(#shortcuts in clerk) || clerk.#client[Internal.isClosing]) return undefined;
-    return methods.every((name) => clerk.#isOriginal(name)) ? clerk.#shortcuts : undefined;
-  }
-
-  #isOriginal(name: keyof Clerk): boolean {
-    return this[name] === this.#original[name] && this.#inherited(name) === ORIGINAL_PROTOTYPE[name]?.value;
-  }
-
-  #inherited(name: keyof Clerk): Method {
-    return (Object.getPrototypeOf(this) as Clerk)[name] as Method;
-  }
-
-  /** Records the timeout that an interceptor gives to calls without one, for the waits of `Shortcuts`. */
-  static noteDefaultTimeout(clerk: Clerk, timeoutMs: number): void {
-    (clerk as KVClerk).#defaultTimeoutMs = timeoutMs;
-  }
-
-  /** Adds an interceptor to a clerk of this class. It sees each call before those that were added earlier. */
-  static intercept(clerk: Clerk, interceptor: Interceptor): void {
-    const own = clerk as KVClerk;
-    const next = own.#intercepted;
-    own.#intercepted = (call) => interceptor(call, next);
-  }
-
-  /** The methods for the clerk's own locks and jobs. A program's spies and stubs do not affect them. */
-  get #internal(): Clerk {
-    return (this.#cachedInternal ??= methodsOf(this.#dispatch, true));
-  }
-
-  /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
-  static loseLeases(clerk: KVClerk, isLost?: (key: string) => boolean): void {
-    clerk.#leases.loseAll(isLost);
-  }
-
-  static clientOf(clerk: KVClerk): StoreClient {
-    return clerk.#client;
-  }
-
-  /** Marks the leases that a clerk will renew as ones that end with this process, because the store runs in it. */
-  static useLocalLeases(clerk: KVClerk): void {
-    clerk.#hasLocalLeases = true;
-  }
-
-  /**
-   * Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3 or the clerk is a program's
-   * own.
-   */
-  static async clusterVersion(clerk: object, prefix: string, options: CallOptions): Promise<number> {
-    if (!(#client in clerk)) return 0;
-    const probe = await query(clerk.#client, [QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
-    return probe[PROBE_VERSION_AT] ?? 0;
   }
 
   async get(key: string, options?: KvCallOptions): Promise<string> {
@@ -209,17 +112,27 @@ export class KVClerk implements Clerk {
     return item === null ? "" : textOf("get", key, item[ReadResultAt.value]);
   }
 
-  async getJSON<T>(key: string, options?: KvCallOptions): Promise<T | null> {
-    const item = await this.#read("getJSON", key, options, "value");
-    return item && (fromJson("getJSON", key, item[ReadResultAt.value]) as T);
-  }
-
   async put(key: string, value: Value, options?: PutOptions): Promise<void> {
     await this.#put("put", key, value, options);
   }
 
-  async putJSON(key: string, value: unknown, options?: PutOptions): Promise<void> {
-    await this.#put("putJSON", key, toJson("putJSON", value, this.#runtime), options);
+  async append(key: string, value: string, options?: KvCallOptions): Promise<void> {
+    checkKey(value, "value");
+    await this.#write("append", [OpKind.append, key, value], options);
+  }
+
+  #read(name: string, key: string, options: KvCallOptions | undefined, reads: Reads): Promise<ReadResult> {
+    checkKey(key);
+    if (options?.onRevision === undefined) return query(this.client, key, readOf(name, options, key, reads));
+    return this.#entry(name, key, options, reads).then((entry) => entry && [entry.value, entry.version]);
+  }
+
+  async #write<const Op extends KeyWrite>(name: string, op: Op, options?: KvCallOptions): Promise<ResultOf<Op>> {
+    const [, key] = op;
+    checkKey(key);
+    const result = accepted<ResultOf<Op>>(name, key, await submit(this.client, op, callOf(name, options, key)));
+    options?.onRevision?.(revisionIn(result));
+    return result;
   }
 
   #put(name: string, key: string, value: Value, options: PutOptions | undefined): Promise<unknown> {
@@ -231,16 +144,20 @@ export class KVClerk implements Clerk {
     return this.#write(name, [OpKind.putFor, key, op[PutAt.value], op[PutAt.lease] as number, ttlMs], options);
   }
 
-  async append(key: string, value: string, options?: KvCallOptions): Promise<void> {
-    checkKey(value, "value");
-    await this.#write("append", [OpKind.append, key, value], options);
+  async getJSON<T>(key: string, options?: KvCallOptions): Promise<T | null> {
+    const item = await this.#read("getJSON", key, options, "value");
+    return item && (fromJson("getJSON", key, item[ReadResultAt.value]) as T);
+  }
+
+  async putJSON(key: string, value: unknown, options?: PutOptions): Promise<void> {
+    await this.#put("putJSON", key, toJson("putJSON", value, this.runtime), options);
   }
 
   async increment(key: string, by = 1, options: IncrementOptions = {}): Promise<number> {
     const name = "increment";
     if (!Number.isSafeInteger(by)) throw mustBe("the amount of increment", "a safe integer", by);
     const lifetime = lifetimeOf(name, { ttlMs: options.ttlMs }, this.#newLease);
-    const { clock } = this.#runtime;
+    const { clock } = this.runtime;
     const beganAt = clock.now();
     try {
       const [, sum] = await this.#write(name, [OpKind.increment, key, by, ...lifetime], options);
@@ -297,7 +214,7 @@ export class KVClerk implements Clerk {
 
   async #entry(name: string, key: string, options: KvCallOptions | undefined, reads?: Reads): Promise<Entry | null> {
     checkKey(key);
-    const result = await query(this.#client, [QueryKind.entry, key, 0], readOf(name, options, key, reads));
+    const result = await query(this.client, [QueryKind.entry, key, 0], readOf(name, options, key, reads));
     options?.onRevision?.(result[0]);
     return entryWithLease(result);
   }
@@ -306,17 +223,17 @@ export class KVClerk implements Clerk {
     prefix: string,
     options: ListOptions = {},
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
-    warnOfBounds(this.#runtime, "list", prefix, options);
-    return await list(this.#client, this.#runtime.clock, prefix, options);
+    warnOfBounds(this.runtime, "list", prefix, options);
+    return await list(this.client, this.runtime.clock, prefix, options);
   }
 
   scan(prefix: string, options: ListOptions = {}): AsyncIterable<Entry> {
-    warnOfBounds(this.#runtime, "scan", prefix, options);
-    return scan(this.#client, prefix, options);
+    warnOfBounds(this.runtime, "scan", prefix, options);
+    return scan(this.client, prefix, options);
   }
 
   async deleteRange(prefix: string, options: KvCallOptions & DeleteBounds = {}): Promise<number> {
-    return await deleteRange(this.#client, this.#runtime, prefix, options);
+    return await deleteRange(this.client, this.runtime, prefix, options);
   }
 
   async transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
@@ -326,13 +243,13 @@ export class KVClerk implements Clerk {
 
   #transact<T>(name: string, body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions): Promise<T> {
     this.#transactor ??= {
-      client: this.#client,
+      client: this.client,
       newLease: this.#newLease,
       contention: new Contention({
-        runtime: this.#runtime,
+        runtime: this.runtime,
         lock: (lockName, passed) => this.#queue(LOCKS, lockName).acquire("", passed, true, false),
         count: async (prefix, limit, callOptions) =>
-          (await this.#internal.list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
+          (await this.#self().list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
       }),
     };
     return runTransaction(this.#transactor, name, body, options);
@@ -344,7 +261,7 @@ export class KVClerk implements Clerk {
     otherwise: readonly TxnOp[] = [],
     options: KvCallOptions = {},
   ): Promise<TxnResult> {
-    return await compare(this.#client, this.#runtime, [comparisons, then, otherwise], options);
+    return await compare(this.client, this.runtime, [comparisons, then, otherwise], options);
   }
 
   async lease(options: LeaseOptions = {}): Promise<Lease> {
@@ -392,10 +309,10 @@ export class KVClerk implements Clerk {
 
   every(name: string, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions = {}): Job {
     const queue = this.#queue(JOBS, name);
-    const runtime = this.#runtime;
+    const runtime = this.runtime;
     const store = {
       runtime,
-      clerk: this.#internal,
+      clerk: this.#self(),
       closed: this.#leases.closed,
       queue,
       name,
@@ -412,16 +329,16 @@ export class KVClerk implements Clerk {
 
   get #store(): LockStore & LeaseStore {
     return (this.#cachedStore ??= lockStoreOf({
-      client: this.#client,
-      runtime: this.#runtime,
-      clerk: this.#internal,
+      client: this.client,
+      runtime: this.runtime,
+      clerk: this.#self(),
       leases: this.#leases,
       watches: this.#watches,
-      newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.#runtime),
+      newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.runtime),
     }));
   }
 
-  readonly #newLease = (): number => newLeaseId(this.#runtime);
+  readonly #newLease = (): number => newLeaseId(this.runtime);
 
   watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
     checkKey(prefix);
@@ -434,56 +351,54 @@ export class KVClerk implements Clerk {
     checkKey(prefix);
     const { coalesce, exact, signal } = passed ?? {};
     checkFlag("coalesce", coalesce ?? false);
-    const source = isExact(this.#runtime, exact) ? exactSource(this.#internal) : this.#store;
+    const source = isExact(this.runtime, exact) ? exactSource(this.#self()) : this.#store;
     return follow(source, prefix, { coalesce, signal }, this.#watches.isClosed);
   }
 
   async close(options?: CallOptions): Promise<void> {
-    KVClerk.closeLeasesAndWatches(this, options);
-    await this.#client.close(options);
+    this.closeLeasesAndWatches(options);
+    await this.client.close(options);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    KVClerk.closeLeasesAndWatches(this, { timeoutMs: DISPOSE_TIMEOUT_MS });
-    return this.#client[Symbol.asyncDispose]();
+    this.closeLeasesAndWatches({ timeoutMs: DISPOSE_TIMEOUT_MS });
+    return this.client[Symbol.asyncDispose]();
   }
+
+  // The remaining public methods are not part of `Clerk`.
 
   /** The first step of closing. The client stays open for the keep-alives and releases of locks that are in use. */
-  static closeLeasesAndWatches(clerk: KVClerk, options: CallOptions = {}): void {
-    const draining = clerk.#leases.close(options);
-    if (draining !== undefined) clerk.#client.track(() => draining).catch(ignoreExpected);
-    clerk.#watches.close();
+  closeLeasesAndWatches(options: CallOptions = {}): void {
+    const draining = this.#leases.close(options);
+    if (draining !== undefined) this.client.track(() => draining).catch(ignoreExpected);
+    this.#watches.close();
   }
 
-  #read(name: string, key: string, options: KvCallOptions | undefined, reads: Reads): Promise<ReadResult> {
-    checkKey(key);
-    if (options?.onRevision === undefined) return query(this.#client, key, readOf(name, options, key, reads));
-    return this.#entry(name, key, options, reads).then((entry) => entry && [entry.value, entry.version]);
+  /** Aborts the locks and leases, or those of the keys for which `isLost` holds. */
+  loseLeases(isLost?: (key: string) => boolean): void {
+    this.#leases.loseAll(isLost);
   }
 
-  async #write<const Op extends KeyWrite>(name: string, op: Op, options?: KvCallOptions): Promise<ResultOf<Op>> {
-    const [, key] = op;
-    checkKey(key);
-    const result = accepted<ResultOf<Op>>(name, key, await submit(this.#client, op, callOf(name, options, key)));
-    options?.onRevision?.(revisionIn(result));
-    return result;
+  /** Marks the leases that this clerk will renew as ones that end with this process, because the store runs in it. */
+  useLocalLeases(): void {
+    this.#hasLocalLeases = true;
   }
-}
 
-const ORIGINAL_PROTOTYPE: PropertyDescriptorMap = Object.getOwnPropertyDescriptors(KVClerk.prototype);
+  /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
+  async clusterVersion(prefix: string, options: CallOptions): Promise<number> {
+    const probe = await query(this.client, [QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
+    return probe[PROBE_VERSION_AT] ?? 0;
+  }
 
-/**
- * Creates a Clerk on RPC endpoints that the caller supplies, as the labs and simulations do. An application gets its
- * Clerk from `kvraft/server` instead: `openStore` runs a store in its own process, and `connect` reaches a cluster.
- *
- * `servers` may be in any order. The clerk sends nothing before its first call.
- */
-export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk;
-export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, ...surplus: unknown[]): Clerk {
-  const args = { servers: endsArgument(servers), runtime: runtimeArgument(options?.runtime) };
-  return withArguments("makeClerk(servers, { runtime })", args, () => {
-    checkSurplus("makeClerk", surplus);
-    checkOptions("makeClerk", options, Known.clerk);
-    return new KVClerk({ ...options, name: KV_SERVICE, servers });
-  });
+  /** Counts a range on the server. */
+  async countKeys(prefix: string, options: CallOptions & ReadBounds): Promise<number> {
+    const span = spanOfBounds(prefix, options);
+    warnOfBounds(this.runtime, "countKeys", prefix, options);
+    return await countSpan(this.client, this.runtime.clock, span, options);
+  }
+
+  /** Like `entry`, but only the key and the value are certain, so it is as fast as a `get` among writes of the key. */
+  entryForValue(key: string, options: CallOptions): Promise<Pick<Entry, "key" | "value"> | null> {
+    return this.#entry("entry", key, options, "value");
+  }
 }

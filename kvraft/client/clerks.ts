@@ -8,7 +8,7 @@ import {
 } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/internal.js";
-import { KVClerk, type ClerkOptions } from "./clerk.js";
+import { ClerkFacade, type ClerkOptions } from "./facade.js";
 import { Known, sizeOf } from "./arguments.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { VERSION_GATE } from "../command-versions.js";
@@ -29,7 +29,7 @@ export class Clerks implements AsyncDisposable {
   /** Sends the queries of the watch stream, which all clerks share. */
   readonly #streamClient: Client<never, unknown, StreamQuery>;
   readonly #streams: ClientStreams;
-  readonly #open = new Set<KVClerk>();
+  readonly #open = new Set<ClerkFacade>();
   #closing: Promise<void> | undefined;
 
   /** `makeRouter` is called if the servers hold a shard map, or at once if `servers` is empty. */
@@ -47,10 +47,10 @@ export class Clerks implements AsyncDisposable {
    */
   make(): Clerk {
     if (this.#closing !== undefined) throw new ClosedError();
-    const onClosed = (): void => void this.#open.delete(clerk);
-    const clerk: KVClerk = new KVClerk({ ...this.#options, onClosed }, this.#batchers, this.#streams);
-    this.#open.add(clerk);
-    return clerk;
+    const onClosed = (): void => void this.#open.delete(facade);
+    const facade: ClerkFacade = new ClerkFacade({ ...this.#options, onClosed }, this.#batchers, this.#streams);
+    this.#open.add(facade);
+    return facade.clerk;
   }
 
   /**
@@ -60,12 +60,12 @@ export class Clerks implements AsyncDisposable {
   onRestored(): void {
     this.#batchers.retireSessions();
     this.#streams.plain.forgetSupport();
-    for (const clerk of this.#open) KVClerk.loseLeases(clerk);
+    for (const { plain } of this.#open) plain.loseLeases();
   }
 
   /** @internal Gives up the locks and leases in the shards of a group that was restored from a backup. */
   loseLeases(isLost: (key: string) => boolean): void {
-    for (const clerk of this.#open) KVClerk.loseLeases(clerk, isLost);
+    for (const { plain } of this.#open) plain.loseLeases(isLost);
   }
 
   /** Closes all clerks, and then their sessions. */
@@ -73,13 +73,13 @@ export class Clerks implements AsyncDisposable {
     checkOptions("close", options, CALL_OPTIONS);
     const refused = refusal("close", options);
     if (refused) throw refused;
-    for (const clerk of this.#open) KVClerk.closeLeasesAndWatches(clerk, options);
+    for (const { plain } of this.#open) plain.closeLeasesAndWatches(options);
     this.#closing ??= this.#end();
     await withDeadline(this.#options.runtime.clock, "close", options, this.#closing);
   }
 
   async #end(): Promise<void> {
-    await Promise.all(Array.from(this.#open, (clerk) => clerk.close()));
+    await Promise.all(Array.from(this.#open, ({ clerk }) => clerk.close()));
     await this.#streamClient.close();
     await this.#batchers.close();
   }

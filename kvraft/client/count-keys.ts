@@ -2,8 +2,8 @@ import { CALL_OPTIONS, checkOptions, mustBe, type CallOptions } from "../../runt
 import { toByteString } from "../keys.js";
 import { BOUNDS } from "./arguments.js";
 import { spanOfBounds, type ReadBounds } from "./ranges/bounds.js";
-import { KVClerk } from "./clerk.js";
 import type { Clerk } from "./contract.js";
+import { countOnServer, unwrappedFacadeOf } from "./shortcuts.js";
 
 /**
  * Counts the keys with a prefix, without fetching them. The count is exact at one revision of each shard, and needs the
@@ -19,8 +19,8 @@ export async function countKeys(
   checkOptions("countKeys", options ?? undefined, [...CALL_OPTIONS, ...BOUNDS]);
   const { from, after, before, signal, timeoutMs } = options ?? {};
   const limits = { signal, timeoutMs } as CallOptions;
-  const shortcuts = KVClerk.shortcutsOf(clerk, "list", "scan");
-  if (shortcuts !== undefined) return await shortcuts.countKeys(prefix, { ...limits, from, after, before });
+  const facade = unwrappedFacadeOf(clerk, "list", "scan");
+  if (facade !== undefined) return await countOnServer(facade, prefix, { ...limits, from, after, before });
   // The bounds are applied here, because a Clerk that was written for an earlier release does not know all of them.
   const [, start = "", end = ""] = spanOfBounds(prefix, { from, after, before }).map(toByteString);
   let count = 0;

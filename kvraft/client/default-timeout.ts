@@ -1,12 +1,13 @@
 import type { CallOptions } from "../../runtime/index.js";
-import { KVClerk } from "./clerk.js";
 import type { Clerk } from "./contract.js";
+import { facadeOf, type ClerkFacade } from "./facade.js";
 
 /** Limits the program's calls that have no timeout of their own. The calls that locks and jobs make stay unlimited. */
 export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
   if (timeoutMs === Infinity) return clerk;
-  KVClerk.noteDefaultTimeout(clerk, timeoutMs);
-  KVClerk.intercept(clerk, (call, next) => {
+  const facade = facadeOf(clerk) as ClerkFacade;
+  facade.defaultTimeoutMs = timeoutMs;
+  facade.intercept((call, next) => {
     const { optionsAt, waits } = call.facts;
     if (call.isInternal || waits || optionsAt === null) return next(call);
     const options = (call.args[optionsAt] ?? {}) as CallOptions;

@@ -1,7 +1,7 @@
 // The clients with which a node calls its own cluster: for the program that embeds it, for etcd's API, and for its own
 // writes to the system group. Each client is created at its first use, and closed with the node.
 
-import { KV_SERVICE, KVClerk, type Clerk } from "../../kvraft/internal.js";
+import { ClerkFacade, KV_SERVICE, type Clerk } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { closeWithin, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import {
@@ -51,10 +51,10 @@ export class OwnClients {
       if (group.kv === null) {
         throw new InvalidArgumentError(`group "${group.name}" is not a key/value group; use rsm("${group.name}")`);
       }
-      const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => KVClerk.loseLeases(clerk, isLost));
+      const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => facade.plain.loseLeases(isLost));
       const own = { name: KV_SERVICE, servers: this.#ends(group), makeRouter };
-      const clerk: KVClerk = new KVClerk({ ...this.#common(group), ...own });
-      return clerk;
+      const facade: ClerkFacade = new ClerkFacade({ ...this.#common(group), ...own });
+      return facade.clerk;
     });
   }
 

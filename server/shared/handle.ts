@@ -2,7 +2,14 @@
 // with a session of its own, which has no socket, and no timer while it is idle. All handles of a thread use one
 // `Participant`, which leads their calls to the store's current owner.
 
-import { KV_SERVICE, KVClerk, StoppedError, StoreFullError, type Clerk, type Query } from "../../kvraft/internal.js";
+import {
+  ClerkFacade,
+  KV_SERVICE,
+  StoppedError,
+  StoreFullError,
+  type Clerk,
+  type Query,
+} from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { backgroundRuntime, emitWarning, getOrMake, Internal, ProcessRef, processWide } from "../../runtime/index.js";
 import { realRuntime, TimeoutError, type CallOptions } from "../../runtime/index.js";
@@ -142,7 +149,7 @@ function handleOf(
   const { runtime } = participant.sharing;
   const calls = runtime[Internal.processRef] as ProcessRef;
   const state = { name: "the store", isClosed: false };
-  const clerk = new KVClerk({
+  const facade = new ClerkFacade({
     name: KV_SERVICE,
     servers: [untilClosed(participant.endOf("store"), state)],
     runtime,
@@ -152,7 +159,7 @@ function handleOf(
     [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
   });
   let ownerAtClose: string | undefined;
-  stopAfterClosing(clerk, runtime.clock, (limits) => {
+  stopAfterClosing(facade, runtime.clock, (limits) => {
     ownerAtClose = participant.endOf("store").about?.().name;
     state.isClosed = true;
     return leave(limits);
@@ -162,7 +169,7 @@ function handleOf(
     throw error;
   };
   const explainLimit = (error: unknown): never => namingOwnerOfLimits(participant, error);
-  KVClerk.intercept(clerk, (call, next) => {
+  facade.intercept((call, next) => {
     let result = next(call) as Promise<unknown>;
     // `returns` is undefined for a method that returns a promise.
     if (call.facts.returns === undefined && !READS.has(call.name)) result = result.catch(explainLimit);
@@ -182,5 +189,5 @@ function handleOf(
     call: <R>(_id: number, method: string, args: unknown) => node.call<R>(method, args),
     fatalError: () => (state.isClosed ? new StoppedError("the store was closed before the backup completed") : null),
   };
-  return { clerk, node, backup: (options) => onlineBackup(route, options) };
+  return { clerk: facade.clerk, node, backup: (options) => onlineBackup(route, options) };
 }

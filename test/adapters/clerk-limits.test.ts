@@ -11,7 +11,8 @@ import { KeyvKvraft } from "../../adapters/keyv.js";
 import { wallClock } from "../../adapters/prefixed-keys.js";
 import { kvraftDriver } from "../../adapters/unstorage.js";
 import { makeClerk } from "../../kvraft/index.js";
-import { KVClerk, withDefaultTimeout } from "../../kvraft/internal.js";
+import { KVClerk } from "../../kvraft/client/facade.js";
+import { withDefaultTimeout } from "../../kvraft/internal.js";
 import { countKeys, openStore } from "../../server/index.js";
 import { withSlowSyncs } from "../harness/sim/slow-syncs.js";
 

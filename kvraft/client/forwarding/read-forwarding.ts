@@ -80,7 +80,9 @@ export class ReadForwarder implements QueryForwarder {
     else ending.deliver();
   };
 
-  /** Ends a call on several keys that must wait for its turn. All its keys become busy, so that their later calls wait. */
+  /**
+   * Ends a call on several keys that must wait for its turn. All its keys become busy, so that their later calls wait.
+   */
   #endJointly(call: Call, keys: readonly string[], ending: Ending): void {
     const busyKeys = new Set(keys.map((key) => this.#makeBusy(key)));
     const turn = new JointTurn(busyKeys.size, this.#woken);

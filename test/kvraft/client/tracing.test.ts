@@ -3,8 +3,9 @@ import { tracingChannel } from "node:diagnostics_channel";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { KVClerk } from "../../../kvraft/internal.js";
-import { openStore } from "../../../server/index.js";
+import { KeyvKvraft } from "../../../adapters/keyv.js";
+import { KVClerk } from "../../../kvraft/client/facade.js";
+import { countKeys, openStore } from "../../../server/index.js";
 import { expectWarnings } from "../../harness/warnings.js";
 
 const channel = tracingChannel("kvraft:call");
@@ -33,6 +34,17 @@ describe("the tracing channel kvraft:call", () => {
       { method: "put", key: "a", result: undefined },
       { method: "increment", key: "a", error: expect.objectContaining({ code: "NOT_INTEGER" }) },
       { method: "delete", key: "a", result: true },
+    ]);
+  });
+
+  test("has a count as a list, and an adapter's read as an entry, with results of those shapes", async () => {
+    const { kv, ended } = await traced();
+    await kv.put("cache/a", "text");
+    expect(await countKeys(kv, "cache/")).toBe(1);
+    expect(await new KeyvKvraft(kv, { prefix: "cache/" }).get("a")).toBe("text");
+    expect(ended.slice(1, 3)).toEqual([
+      { method: "list", key: "cache/", result: { entries: [], revision: 0, more: false } },
+      { method: "entry", key: "cache/a", result: await kv.entry("cache/a") },
     ]);
   });
 

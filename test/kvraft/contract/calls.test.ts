@@ -4,7 +4,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { CALLS } from "../../../kvraft/client/call-table.js";
-import { KVClerk } from "../../../kvraft/internal.js";
+import { KVClerk } from "../../../kvraft/client/facade.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { onEveryClerk } from "./clerks.js";
 
@@ -106,6 +106,14 @@ onEveryClerk("a method works wherever it is passed, with its default timeout", a
   await close("SIGTERM", 15);
   await dispose();
   await expect(kv.get(KEY)).rejects.toMatchObject({ code: "CLOSED" });
+});
+
+onEveryClerk("a program reaches none of the package's own methods", async ({ kv }) => {
+  const prototype = Object.getPrototypeOf(kv);
+  expect(new Set(Reflect.ownKeys(prototype))).toEqual(new Set(["constructor", ...Reflect.ownKeys(CALLS)]));
+  expect(Reflect.ownKeys(kv).filter((name) => !(name in CALLS) && name !== "backup")).toEqual([]);
+  expect(Reflect.ownKeys(kv.constructor).sort()).toEqual(["length", "name", "prototype"]);
+  expect([kv.constructor.name, prototype.put.name, prototype.put.length]).toEqual(["KVClerk", "put", 3]);
 });
 
 onEveryClerk("a spy sees the program's calls, and none that the Clerk makes itself", async ({ kv }) => {

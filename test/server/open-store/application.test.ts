@@ -3,7 +3,7 @@ import { runInNewContext } from "node:vm";
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { KVClerk } from "../../../kvraft/internal.js";
+import { KVClerk } from "../../../kvraft/client/facade.js";
 import { DirectoryLockedError } from "../../../runtime/index.js";
 import { connect, openStore } from "../../../server/index.js";
 import { anchorsOf, readText } from "../../harness/documents.js";

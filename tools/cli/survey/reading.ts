@@ -3,7 +3,8 @@
 
 import {
   CompactedError,
-  KVClerk,
+  facadeOf,
+  type ClerkFacade,
   RecalledError,
   Surveyor,
   type Entry,
@@ -20,7 +21,7 @@ export const isUnknownRequest = (error: unknown): boolean =>
   error instanceof RemoteError && (error.code === "HANDLER_FAILED" || error.code === "UNKNOWN_METHOD");
 
 export function surveyorOf({ client, limits }: StoreContext): Surveyor {
-  return new Surveyor(KVClerk.clientOf(client.clerk as KVClerk), limits);
+  return new Surveyor((facadeOf(client.clerk) as ClerkFacade).plain.client, limits);
 }
 
 /**

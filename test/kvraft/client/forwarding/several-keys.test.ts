@@ -1,5 +1,5 @@
-// A call on several keys resolves after the earlier calls of each key, and before the later ones, even while the read of
-// a popular key is slow. So a cache that stores each value once its write has resolved ends with the store's value.
+// A call on several keys resolves after the earlier calls of each key, and before the later ones, even while the read
+// of a popular key is slow. So a cache that stores each value once its write has resolved ends with the store's value.
 
 import { expect, test } from "vitest";
 

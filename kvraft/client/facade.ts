@@ -1,0 +1,159 @@
+// The Clerk as programs see it. The operations are in clerk.ts, and this file has all that surrounds them:
+//
+//     kv.put(...)  →  tracing  →  the check of its options  →  interceptors  →  `PlainClerk.put`
+//
+// A program holds a `KVClerk`. Its methods are own properties that ignore `this`, so `const { get } = kv` works. Its
+// prototype has the same methods, which skip the interceptors. A call that has passed them looks there, so that a
+// test's spy on the prototype sees it.
+
+import type { ClientEnd } from "../../labrpc/internal.js";
+import {
+  checkOptions,
+  endsArgument,
+  ignoreExpected,
+  Internal,
+  runtimeArgument,
+  withArguments,
+} from "../../runtime/index.js";
+import { ClosedError, type BatcherPool, type ClientOptions } from "../../service/internal.js";
+import { KV_SERVICE } from "../service-name.js";
+import { checkSurplus } from "../surplus-arguments.js";
+import { Known } from "./arguments.js";
+import { checkCall, METHOD_NAMES, methodsOf } from "./call-table.js";
+import type { Dispatch, Interceptor, Method, MethodCall } from "./call-table.js";
+import { PlainClerk } from "./clerk.js";
+import type { Clerk } from "./contract.js";
+import { traceCall } from "./tracing.js";
+import type { ClientStreams } from "./watches/client-streams.js";
+
+/** The options of a `Clerk`, the client of the key/value store. */
+export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
+
+/**
+ * Creates a Clerk on RPC endpoints that the caller supplies, as the labs and simulations do. An application gets its
+ * Clerk from `kvraft/server` instead: `openStore` runs a store in its own process, and `connect` reaches a cluster.
+ *
+ * `servers` may be in any order. The clerk sends nothing before its first call.
+ */
+export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk;
+export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, ...surplus: unknown[]): Clerk {
+  const args = { servers: endsArgument(servers), runtime: runtimeArgument(options?.runtime) };
+  return withArguments("makeClerk(servers, { runtime })", args, () => {
+    checkSurplus("makeClerk", surplus);
+    checkOptions("makeClerk", options, Known.clerk);
+    return new ClerkFacade({ ...options, name: KV_SERVICE, servers }).clerk;
+  });
+}
+
+const facades = new WeakMap<object, ClerkFacade>();
+
+/** Returns undefined if `clerk` is a program's own, or a wrapper such as a proxy or a copy. */
+export function facadeOf(clerk: object): ClerkFacade | undefined {
+  return facades.get(clerk);
+}
+
+/** Joins a `PlainClerk` to the object that a program holds. */
+export class ClerkFacade {
+  /** The object for the program. */
+  readonly clerk: Clerk;
+  readonly plain: PlainClerk;
+  /** The timeout that an interceptor gives to calls without one. */
+  defaultTimeoutMs = Infinity;
+  /** The methods that `clerk` had at first, by which the facade notices that a program has replaced one. */
+  readonly #original: Clerk;
+  /** The methods for the Clerk's own locks and jobs. A spy on `clerk` does not see their calls. */
+  #internal: Clerk | undefined;
+  /** The methods that `keepOpen` passes on. */
+  #admitted: Clerk | undefined;
+  /** The number of operations that are running in `keepOpen`. */
+  #keptOpen = 0;
+
+  /** Traces a call, checks its options, and passes it through the interceptors. */
+  readonly dispatch: Dispatch = (call) => {
+    const { tracer } = this.plain.runtime;
+    if (!tracer?.hasSubscribers) return checkCall(call, this.#intercepted);
+    return traceCall(tracer, call, (traced) => checkCall(traced, this.#intercepted));
+  };
+
+  /** The chain of interceptors, which begins as its last step. */
+  #intercepted: Dispatch = (call) => {
+    const { name, args, run } = call;
+    if (this.#isDraining && isTooLate(call)) return refusalOf(call);
+    if (run !== undefined) return run(...args);
+    const inherited = this.#inherited(name);
+    // Without a spy, the prototype's method would only push the caller's frame out of a stack trace.
+    if (inherited === PROTOTYPE_METHODS.get(name)) return (this.plain[name] as Method)(...args);
+    return inherited.apply(this.clerk, args);
+  };
+
+  /** `batchers` and `streams` are shared with other Clerks. If they are omitted, the Clerk creates its own. */
+  constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
+    const internal = (): Clerk => (this.#internal ??= methodsOf(this.dispatch, true));
+    const isDraining = (): boolean => this.#isDraining;
+    this.plain = new PlainClerk({ ...options, [Internal.isDraining]: isDraining }, internal, batchers, streams);
+    this.#original = methodsOf(this.dispatch, false);
+    this.clerk = Object.assign(new KVClerk(), this.#original);
+    facades.set(this.clerk, this);
+  }
+
+  /** Adds an interceptor. It sees each call before those that were added earlier. */
+  intercept(interceptor: Interceptor): void {
+    const next = this.#intercepted;
+    this.#intercepted = (call) => interceptor(call, next);
+  }
+
+  /** Whether the program has replaced a method neither on its Clerk nor on the prototype. */
+  isOriginal(name: keyof Clerk): boolean {
+    return this.clerk[name] === this.#original[name] && this.#inherited(name) === PROTOTYPE_METHODS.get(name);
+  }
+
+  #inherited(name: keyof Clerk): Method {
+    return (Object.getPrototypeOf(this.clerk) as Clerk)[name] as Method;
+  }
+
+  /** Runs an operation of several calls. `close` waits for it, and meanwhile admits only the calls of `admitted`. */
+  keepOpen<T>(work: (admitted: Clerk) => Promise<T>): Promise<T> {
+    const result = work((this.#admitted ??= methodsOf(this.#admit, false)));
+    this.#keptOpen++;
+    const end = (): void => void this.#keptOpen--;
+    this.plain.client.track(() => result.then(end, end)).catch(ignoreExpected);
+    return result;
+  }
+
+  readonly #admit: Dispatch = (call) => {
+    if (this.isOriginal(call.name)) return this.dispatch({ ...call, isAdmitted: true });
+    return (this.clerk[call.name] as Method)(...call.args);
+  };
+
+  /** Whether the Clerk is closing, but its client must still accept the calls of `keepOpen`. */
+  get #isDraining(): boolean {
+    return this.#keptOpen > 0 && this.plain.client[Internal.isClosing];
+  }
+}
+
+/** Whether a draining Clerk must refuse a call. A watch or a job notices by itself that the Clerk is closing. */
+function isTooLate({ facts, isInternal, isAdmitted }: MethodCall): boolean {
+  const noticesClosing = facts.returns !== undefined && facts.waits;
+  return !(isInternal || isAdmitted || facts.closes || noticesClosing);
+}
+
+function refusalOf({ facts }: MethodCall): unknown {
+  const fail = (): Promise<never> => Promise.reject(new ClosedError());
+  return facts.returns === undefined ? fail() : { [Symbol.asyncIterator]: () => ({ next: fail }) };
+}
+
+/** The class of the objects that programs hold. Its prototype gets its methods below. */
+export class KVClerk {}
+
+const PROTOTYPE_METHODS = new Map(METHOD_NAMES.map((name) => [name, addToPrototype(name)]));
+
+/** Gives the prototype a method that calls the plain Clerk's, and has the same name and number of parameters. */
+function addToPrototype(name: keyof Clerk): unknown {
+  function method(this: Clerk, ...args: unknown[]): unknown {
+    return ((facadeOf(this) as ClerkFacade).plain[name] as Method)(...args);
+  }
+  const plain = PlainClerk.prototype[name] as Method;
+  Object.defineProperties(method, { name: { value: plain.name }, length: { value: plain.length } });
+  Object.defineProperty(KVClerk.prototype, name, { value: method, writable: true, configurable: true });
+  return method;
+}
