@@ -180,7 +180,7 @@ class Declarations {
 function childrenOf(node: ts.Node): readonly ts.Node[] {
   const children = node.getChildren().filter((child) => !isInternal(child));
   // The compiler writes `import("./file.js").Name` for a type that the source does not import.
-  if (ts.isImportTypeNode(node) && node.qualifier !== undefined && /^"\./.test(node.argument.getText())) {
+  if (ts.isImportTypeNode(node) && node.qualifier !== undefined && node.argument.getText().startsWith('".')) {
     const { qualifier } = node;
     return children.filter((child) => child.kind === ts.SyntaxKind.TypeOfKeyword || child.pos >= qualifier.pos);
   }
