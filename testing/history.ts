@@ -9,7 +9,7 @@ import { AppendAt, DeleteAt, DeleteRangeAt, EntryQueryAt, OpKind, QueryKind } fr
 import { isRefusal, touchedByWrite, TransactionAt } from "../kvraft/internal.js";
 import type { KeyValue, Query, ReadResult, StoreClient, WriteOp } from "../kvraft/internal.js";
 import { getOrMake, type Clock, type KvraftError } from "../runtime/index.js";
-import type { Reads } from "../service/internal.js";
+import type { InternalCallOptions, Reads } from "../service/internal.js";
 import { checkLinearizable, type CheckResult } from "../sim/internal.js";
 import type { HistoryEvent, HistoryEventType, HistoryValue } from "../sim/internal.js";
 
@@ -39,7 +39,7 @@ export class StoreHistory {
       this.#recordWrite(op, result);
       return result;
     };
-    client.query = (asked, options) => {
+    client.query = (asked, options?: InternalCallOptions) => {
       const result = query(asked, options);
       this.#recordRead(asked, options?.reads, result);
       return result;
