@@ -1,7 +1,7 @@
 // The *shortcuts* of `countKeys` and the adapters, which get their Clerk from a program. A shortcut does what no public
 // method can, such as counting keys on the server. It would bypass a program's wrapper around the Clerk, so only a
 // Clerk that is not wrapped has shortcuts. To the interceptors and the tracer, each is a call of a public method, and
-// its result has that method's shape.
+// its result has that method's fields.
 
 import { Internal, withDeadline, type CallOptions } from "../../runtime/index.js";
 import type { Entry } from "../entry.js";

@@ -32,6 +32,9 @@ import { isCancelled, type Host } from "./step.js";
 export class ReadForwarder implements QueryForwarder {
   readonly #host: Host;
   readonly #busyKeys = new KeyMap<BusyKey>();
+  /** The prefixes of the range deletes that wait for their turn. Their queues hold only calls that have ended. */
+  readonly #busyRanges = new KeyMap<BusyKey>();
+  readonly #rangeHost: Host;
   /** The number of callbacks that wait in `#inTurn`. */
   #waitingTurns = 0;
   /** The calls of other keys that share the last waiting turn. It is undefined if that turn belongs to a busy key. */
@@ -47,6 +50,11 @@ export class ReadForwarder implements QueryForwarder {
       defer: atTurnEnd ?? ((run) => void MICROTASK.then(run)),
       inTurn: (run) => this.#inTurn(run),
       onIdle: (key) => void this.#busyKeys.delete(key),
+    };
+    this.#rangeHost = {
+      ...this.#host,
+      control: { ...control, commandsOn: () => [] },
+      onIdle: (prefix) => void this.#busyRanges.delete(prefix),
     };
   }
 
@@ -72,23 +80,43 @@ export class ReadForwarder implements QueryForwarder {
     if (isCancelled(ending)) {
       ending.deliver();
       for (const busyKey of busyKeys) busyKey.cancel(call);
-    } else if (call.span !== undefined && busyKeys.some((busyKey) => busyKey.hasCallBefore(call))) {
-      this.#endJointly(call, call.span.keys, ending);
+      return;
+    }
+    const overlapping = call.isCommand ? this.#overlappingBefore(call) : [];
+    if (
+      overlapping.length > 0 ||
+      (call.span !== undefined && busyKeys.some((busyKey) => busyKey.hasCallBefore(call)))
+    ) {
+      this.#endJointly(call, deliveredOnce(ending), overlapping);
     } else if (busyKeys.length > 0) {
-      for (const busyKey of busyKeys) busyKey.end(call, ending);
+      const shared = busyKeys.length === 1 ? ending : deliveredOnce(ending);
+      for (const busyKey of busyKeys) busyKey.end(call, shared);
     } else if (this.#waitingTurns > 0) this.#deliverAfterTurns(ending);
     else ending.deliver();
   };
 
-  /**
-   * Ends a call on several keys that must wait for its turn. All its keys become busy, so that their later calls wait.
-   */
-  #endJointly(call: Call, keys: readonly string[], ending: Ending): void {
-    const busyKeys = new Set(keys.map((key) => this.#makeBusy(key)));
-    const turn = new JointTurn(busyKeys.size, this.#woken);
-    for (const busyKey of busyKeys) {
-      if (!busyKey.has(call)) busyKey.add(call);
-      busyKey.end(call, ending, turn);
+  /** Returns the queues with an earlier call that a command overlaps through a prefix: its own, or a range delete's. */
+  #overlappingBefore(call: Call): BusyKey[] {
+    const prefixes = call.span?.prefixes ?? [];
+    if (prefixes.length === 0 && this.#busyRanges.size === 0) return [];
+    const names = [...keysOf(call), ...prefixes];
+    const isCovered = (name: string): boolean => prefixes.some((prefix) => name.startsWith(prefix));
+    const keys = prefixes.length === 0 ? [] : [...this.#busyKeys].filter(([key]) => isCovered(key));
+    const ranges = [...this.#busyRanges].filter(
+      ([prefix]) => isCovered(prefix) || names.some((name) => name.startsWith(prefix)),
+    );
+    return [...keys, ...ranges].map(([, queue]) => queue).filter((queue) => queue.hasCallBefore(call));
+  }
+
+  /** Ends a call that must wait for its turn. All its keys and prefixes become busy, so that their later calls wait. */
+  #endJointly(call: Call, ending: Ending, overlapping: readonly BusyKey[]): void {
+    const queues = new Set([...overlapping, ...keysOf(call).map((key) => this.#makeBusy(key))]);
+    for (const prefix of call.span?.prefixes ?? [])
+      queues.add(getOrMake(this.#busyRanges, prefix, () => new BusyKey(this.#rangeHost, prefix)));
+    const turn = new JointTurn(queues.size, this.#woken);
+    for (const queue of queues) {
+      if (!queue.has(call)) queue.add(call);
+      queue.end(call, ending, turn);
     }
   }
 
@@ -121,4 +149,16 @@ export class ReadForwarder implements QueryForwarder {
       run();
     });
   }
+}
+
+const keysOf = ({ key, span }: Call): readonly string[] => span?.keys ?? (key === undefined ? [] : [key]);
+
+/** Returns the ending of a call that several queues deliver. */
+function deliveredOnce(ending: Ending): Ending {
+  let isDelivered = false;
+  const deliver = (): void => {
+    if (!isDelivered) ending.deliver();
+    isDelivered = true;
+  };
+  return { ...ending, deliver };
 }

@@ -50,7 +50,7 @@ export class Step implements Sequenced {
   constructor(call: Call, clock: Clock) {
     this.sequence = call.sequence;
     this.call = call;
-    if (call.isCommand) this.kind = call.span === undefined ? "write" : "fence";
+    if (call.isCommand) this.kind = call.span === undefined && !call.isOver ? "write" : "fence";
     else this.kind = call.options.reads === undefined ? "fence" : "read";
     this.op = call.what as KeyWrite;
     this.beganAt = call.options.timeoutMs === undefined ? 0 : clock.now();

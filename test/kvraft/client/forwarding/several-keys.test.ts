@@ -45,6 +45,8 @@ const putAll = (kv: Clerk, ...keys: string[]) =>
     keys.map((key) => ["put", key, "old"]),
   );
 
+const deleteState = (kv: Clerk, ...more) => kv.compare([], [["deleteRange", "state/"], ...more]);
+
 test.each([
   ["popular", (kv) => [kv.put("state", "a"), kv.get("state"), kv.put("state", "b")]],
   ["not popular", () => []],
@@ -54,6 +56,20 @@ test.each([
     return [putAll(kv, "state", "log"), kv.put("state", "new")];
   });
   expect(order).toEqual(["read", 0, 1]);
+});
+
+test.each([
+  [
+    "a put under the range that a compare deletes",
+    (kv) => [deleteState(kv, ["put", "log", ""]), kv.put("state/a", "")],
+  ],
+  ["a range delete of a compare's key", (kv) => [putAll(kv, "state/a", "log"), kv.deleteRange("state/")]],
+  ["a range delete in a later compare", (kv) => [putAll(kv, "state/a", "log"), deleteState(kv)]],
+  ["a narrower range delete", (kv) => [deleteState(kv, ["put", "log", ""]), kv.deleteRange("state/a/")]],
+  ["a put after a range delete of the key that is read", (kv) => [kv.deleteRange("lo"), kv.put("lot", "")]],
+])("%s waits for its turn, and other keys do not", async (_, makeCalls) => {
+  const order = await orderBehindSlowRead((kv) => [...makeCalls(kv), kv.put("apart", "")]);
+  expect(order).toEqual([2, "read", 0, 1]);
 });
 
 test("a long chain of such calls keeps its order", { tags: "slow" }, async () => {
