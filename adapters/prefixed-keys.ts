@@ -89,7 +89,7 @@ export class PrefixedKeys {
   keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
     return this.use((clerk) => {
       const facade = unwrappedFacadeOf(clerk);
-      if (facade === undefined) return work(this);
+      if (facade === undefined || facade.isClosing) return work(this);
       return facade.keepOpen((admitted) => {
         const source: ClerkSource = { clerk: admitted, use: (step) => step(admitted) };
         return work(new PrefixedKeys(source, this.prefix, this.limits, unwrappedFacadeOf(clerk, "entry")));

@@ -111,6 +111,10 @@ export class ClerkFacade {
     return (Object.getPrototypeOf(this.clerk) as Clerk)[name] as Method;
   }
 
+  get isClosing(): boolean {
+    return this.plain.client[Internal.isClosing];
+  }
+
   /** Runs an operation of several calls. `close` waits for it, and meanwhile admits only the calls of `admitted`. */
   keepOpen<T>(work: (admitted: Clerk) => Promise<T>): Promise<T> {
     const result = work((this.#admitted ??= methodsOf(this.#admit, false)));
@@ -127,7 +131,7 @@ export class ClerkFacade {
 
   /** Whether the Clerk is closing, but its client must still accept the calls of `keepOpen`. */
   get #isDraining(): boolean {
-    return this.#keptOpen > 0 && this.plain.client[Internal.isClosing];
+    return this.#keptOpen > 0 && this.isClosing;
   }
 }
 

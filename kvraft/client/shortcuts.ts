@@ -12,12 +12,11 @@ import type { ReadBounds } from "./ranges/bounds.js";
 
 /**
  * Returns a Clerk's facade, for shortcuts in place of `methods`. Returns undefined if the program has wrapped the Clerk
- * or replaced one of those methods, or if the Clerk is closing. The caller must then use the public methods.
+ * or replaced one of those methods. The caller must then use the public methods.
  */
 export function unwrappedFacadeOf(clerk: object, ...methods: (keyof Clerk)[]): ClerkFacade | undefined {
   const facade = facadeOf(clerk);
-  if (facade === undefined || facade.plain.client[Internal.isClosing]) return undefined;
-  return methods.every((name) => facade.isOriginal(name)) ? facade : undefined;
+  return facade !== undefined && methods.every((name) => facade.isOriginal(name)) ? facade : undefined;
 }
 
 /** Counts a range on the server, as a `list` that finds an empty page. */

@@ -48,6 +48,13 @@ describe("the tracing channel kvraft:call", () => {
     ]);
   });
 
+  test("has a count as a list also once the Clerk is closed", async () => {
+    const { kv, begun } = await traced();
+    await kv.close();
+    await expect(countKeys(kv, "")).rejects.toMatchObject({ code: "CLOSED" });
+    expect(begun).toEqual(["close", "list"]);
+  });
+
   test("has a loop as one call, which ends when the loop does", async () => {
     const { kv, ended } = await traced();
     await kv.put("a/1", "");

@@ -34,6 +34,12 @@ const ANNOUNCED: readonly Announcement[] = [
   { version: "0.9.0", covers: (fact) => fact.value === "CLOSED" && uses(fact, "limiter.increment") },
   // A subscriber sees `countKeys` as a list without entries, and not as a number.
   { version: "0.10.0", undoes: "0.9.0", covers: (fact) => fact.topic === "traced results" && fact.calls.some(counts) },
+  // It does so on a Clerk that is closing too, and not as a scan.
+  {
+    version: "0.10.0",
+    undoes: "0.9.0",
+    covers: (fact) => fact.topic === "trace" && fact.calls.some(counts) && fact.value.includes("scan"),
+  },
   // A subscriber sees an adapter's read as an entry, and not as `{ value }`.
   {
     version: "0.10.0",
