@@ -62,6 +62,9 @@ export const SINCE = {
   sharedLimits: 4,
   /** Snapshots hold pages of records, and short items count against the memory instead of the heap. */
   packedPages: 4,
+
+  /** A step of a transaction adds to an integer, within bounds. */
+  incrementSteps: 5,
 } as const;
 
 export type Feature = keyof typeof SINCE;
