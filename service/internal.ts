@@ -30,7 +30,7 @@ export { NO_LIMITS, stepsOfEntry } from "./state-machine.js";
 export type { LimitBasis, MemoryReport } from "./state-machine.js";
 export { SINCE, supports } from "./features.js";
 export { FIRST_RULES } from "./versions.js";
-export { CLUSTER_VERSION, versionTooLow, type ClusterView } from "./versions.js";
+export { CLUSTER_VERSION, RESTING_CLUSTER_VERSION, versionTooLow, type ClusterView } from "./versions.js";
 export { NotLeaderReplyAt, OkReplyAt } from "./messages.js";
 export {
   BatchAt,

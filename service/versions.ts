@@ -3,7 +3,7 @@
 // Replicas of different releases apply the same log during a rolling upgrade. So a change to entries, snapshots or
 // `apply` never takes effect with a release, but with a version entry in the log. The leader polls all members, and
 // proposes that entry once each of them supports the version. A new cluster has nothing to stay compatible with, and
-// does not wait for absent servers.
+// does not wait for absent servers. An embedded store rests at an older version until a client needs a newer one.
 
 import { ignoreExpected, isCount, type Clock, type TimerHandle } from "../runtime/index.js";
 import { callPeer, type ClientEnd } from "../labrpc/internal.js";
@@ -15,7 +15,9 @@ import type { StateLimits } from "./state-machine.js";
 /** The cluster version of a log that has no version entry. */
 export const FIRST_CLUSTER_VERSION = 1;
 /** The newest cluster version that this release supports. features.ts lists what each one adds. */
-export const CLUSTER_VERSION: number = 4;
+export const CLUSTER_VERSION: number = 5;
+/** An embedded store rises above this cluster version only on demand, so that release 0.9.0 can still open it. */
+export const RESTING_CLUSTER_VERSION: number = 4;
 /** The first state machine version with client sessions. Version 0 stands for logs in the format of release 0.1. */
 export const FIRST_RULES = 1;
 
@@ -35,6 +37,8 @@ export interface ClusterView {
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
+  /** If set, the cluster version rises above this one only for a client that needs more. */
+  readonly restingVersion?: number;
 }
 
 /** The reply to a version poll. Servers of cluster version 1 send only the first field. */
@@ -69,9 +73,12 @@ export class Upgrader {
   /** The poll in progress. */
   #round: Promise<void> | undefined;
   #timer: TimerHandle | undefined;
+  /** The cluster version to rise to, if all servers support and allow it. */
+  #goal: number;
 
   constructor(options: UpgraderOptions) {
     this.#options = options;
+    this.#goal = options.view.restingVersion ?? CLUSTER_VERSION;
     options.log.onStateChange(() => this.#poll());
   }
 
@@ -88,10 +95,24 @@ export class Upgrader {
     if (inForce().rules < FIRST_RULES) await this.#raise();
   }
 
+  /**
+   * Raises a resting server to the cluster version that a client needs, unless it is held below that. Other servers
+   * rise without being asked. Rejects as `Rsm.submit` does.
+   */
+  async riseTo(needed: number): Promise<void> {
+    const { inForce, max, view } = this.#options;
+    if (view.restingVersion === undefined || needed > max.cluster || needed <= inForce().cluster) return;
+    this.#goal = Math.max(this.#goal, needed);
+    // A poll in progress may already have proposed the previous goal.
+    await this.#round;
+    if (this.#canRise()) await this.#raise();
+  }
+
   #canRise(): boolean {
     const { max, view, inForce } = this.#options;
     const { cluster, rules } = inForce();
-    return cluster < Math.max(max.cluster, view.reachedVersion()) || Math.max(rules, FIRST_RULES) < max.rules;
+    const highest = Math.max(Math.min(max.cluster, this.#goal), view.reachedVersion());
+    return cluster < highest || Math.max(rules, FIRST_RULES) < max.rules;
   }
 
   /**
@@ -105,7 +126,7 @@ export class Upgrader {
     if (!log.getState().isLeader) return;
     // Keep the upgrade timer even if `maxClusterVersion` holds this leader back: another group may reach a higher
     // version.
-    if (this.#options.inForce().cluster >= CLUSTER_VERSION && !this.#canRise()) return;
+    if (this.#options.inForce().cluster >= this.#goal && !this.#canRise()) return;
     this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
     if (!this.#canRise()) return;
     // Ignore an upgrade that failed from lost leadership or overload: the next poll, or the next leader, tries again.
@@ -154,7 +175,7 @@ export class Upgrader {
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
     const now = inForce();
     return {
-      cluster: Math.max(cluster, now.cluster, view.reachedVersion()),
+      cluster: Math.max(Math.min(cluster, this.#goal), now.cluster, view.reachedVersion()),
       rules: Math.max(rules, now.rules, FIRST_RULES),
     };
   }

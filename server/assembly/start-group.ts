@@ -5,7 +5,7 @@ import { Internal } from "../../runtime/index.js";
 import type { Member } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { resolveLimits } from "../../transport/index.js";
-import { supports, type ClusterView } from "../../service/internal.js";
+import { RESTING_CLUSTER_VERSION, supports, type ClusterView } from "../../service/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { stateLimitsOf } from "../config/state-limits.js";
 import { engineOptionsOf } from "../group/config.js";
@@ -76,7 +76,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       maxSessions: config.maxSessions,
       limits: stateLimitsOf(config, runtime),
       maxClusterVersion: config.maxClusterVersion,
-      clusterView: node.clusterView,
+      clusterView: hasPort ? node.clusterView : { ...node.clusterView, restingVersion: RESTING_CLUSTER_VERSION },
     },
     integrity: {
       intervalMs: config.verifyInterval,

@@ -25,8 +25,9 @@ export class VersionCheck {
    * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
    */
   async check(calls: readonly Call[]): Promise<boolean> {
-    // The argument `true` means that only the leader may answer.
-    const reply = await this.#batcher.send(this.#options.methods.rules, [true]);
+    // `true` means that only the leader may answer. An embedded store first rises to the cluster version that follows.
+    const args = this.#options.gate?.followsClusterVersion === true ? [true, this.#neededBy(calls)] : [true];
+    const reply = await this.#batcher.send(this.#options.methods.rules, args);
     if (reply?.[0] !== Status.ok) return false;
     // Member discovery may have replaced the list of servers during the request.
     const { gate, servers } = this.#options;
@@ -37,6 +38,10 @@ export class VersionCheck {
       fail(call, new VersionError(why));
     }
     return true;
+  }
+
+  #neededBy(calls: readonly Call[]): number {
+    return calls.reduce((highest, call) => Math.max(highest, this.#minVersion(call)), 0);
   }
 
   /**

@@ -9,7 +9,7 @@
 // An Append arrives as "Request", and goes on to proposal-batcher.ts. A Get arrives as "Ask", passes the steps of
 // `read`, and goes on to queries.ts.
 
-import { decode, encode, Internal, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { decode, encode, Internal, isCount, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { END_SESSION, EntryKind, NO_SESSION, parseFields, REGISTER } from "../entries.js";
 import type { Entry, Proof, Slot } from "../entries.js";
@@ -223,9 +223,14 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return reply;
   }
 
+  /** A client asks the leader, and may name the cluster version that its calls need. A peer's poll has no arguments. */
   #reportVersions(args: unknown): Reply | Promise<Reply> {
     const report = (): Reply => [Status.ok, this.id, this.#upgrader.report()];
-    return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
+    const [isForLeader, needed] = Array.isArray(args) ? (args as unknown[]) : [];
+    if (isForLeader !== true) return report();
+    return this.#withVersions(() =>
+      isCount(needed) ? this.#upgrader.riseTo(needed).then(report, this.#onError) : report(),
+    );
   }
 
   /**
