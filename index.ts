@@ -65,6 +65,7 @@ export {
   NotIntegerError,
   NotJsonError,
   NotTextError,
+  OutOfBoundsError,
   OverflowError,
   ReadTooLargeError,
   SessionExpiredError,
@@ -75,7 +76,14 @@ export {
   ValueTooLargeError,
   VersionError,
 } from "./kvraft/index.js";
-export { countKeys, listOptions, parseJSON, type ReadBounds } from "./kvraft/index.js";
+export {
+  countKeys,
+  incrementOnCommit,
+  listOptions,
+  parseJSON,
+  type IncrementOnCommitOptions,
+  type ReadBounds,
+} from "./kvraft/index.js";
 export { Client, NotPermittedError, OverloadedError, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";

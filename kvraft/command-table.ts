@@ -8,6 +8,7 @@ import { isCount } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
 import { AppendAt, CheckpointAt, DeleteRangeAt, ExpireAt, GrantAt, IncrementAt, OpAt, OpKind } from "./commands.js";
 import { FIRST_SHARD_KIND, isQueueKey, isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
+import { INCREMENT_STEP, IncrementStepAt, type IncrementStep } from "./commands.js";
 import { PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt, TransactionAt } from "./commands.js";
 import type { LeaderOp, Touched, TransactionOp, WriteOp } from "./commands.js";
 import { isEtcdOp } from "./etcd-checks.js";
@@ -72,7 +73,7 @@ const ONE_KEY = {
   touches: writesKey,
   isQuick: true,
   hasSmallResult: always,
-  servesLock: (op: Command) => isQueueKey(op[OpAt.key] as string),
+  servesLock: (op: readonly unknown[]) => isQueueKey(op[OpAt.key] as string),
 };
 const NO_KEY = { keysAt: [], touches: noKeys, isQuick: false };
 const NO_TTL = { usesLease: never, setsTtl: never, stampAt: null };
@@ -113,7 +114,18 @@ const OF_ETCD = {
   hasSmallResult: never,
 };
 
-const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind], 0>]: Facts<CommandOf<Kind>> } = {
+const INCREMENT = {
+  ...ONE_KEY,
+  // The sum reveals the value, and so does a refusal.
+  touches: ([, key]: readonly [number, string, ...unknown[]]): Touched => ({ read: [key], write: [key] }),
+  addsData: always,
+  usesLease: never,
+};
+const isBound = (bound: unknown): boolean => bound === null || Number.isSafeInteger(bound);
+
+type Table = { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind], 0>]: Facts<CommandOf<Kind>> };
+
+const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
   [OpKind.put]: {
     ...PUT,
     isValid: (op) => endsWithLease(op, PutAt.lease) && isValue(op[PutAt.value]),
@@ -181,16 +193,26 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
     stampAt: null,
   },
   [OpKind.increment]: {
-    ...ONE_KEY,
+    ...INCREMENT,
     places: NO_STEP,
     isValid: (op) =>
       (op.length === 3 || endsWithNewLease(op, IncrementAt.lease)) && Number.isSafeInteger(op[IncrementAt.by]),
     minVersion: (op) => (op[IncrementAt.ttlMs] === undefined ? SINCE.increment : SINCE.ttlCalls),
-    touches: ([, key]) => ({ read: [key], write: [key] }),
-    addsData: always,
-    usesLease: never,
     setsTtl: (op) => op[IncrementAt.ttlMs] !== undefined,
     stampAt: IncrementAt.ttlMs + 1,
+  },
+  [INCREMENT_STEP]: {
+    ...INCREMENT,
+    places: ["transaction"],
+    isValid: (op) =>
+      (op.length === IncrementStepAt.lease || endsWithNewLease(op, IncrementStepAt.lease)) &&
+      Number.isSafeInteger(op[IncrementStepAt.by]) &&
+      isBound(op[IncrementStepAt.atLeast]) &&
+      isBound(op[IncrementStepAt.atMost]),
+    minVersion: () => SINCE.incrementSteps,
+    setsTtl: (op) => op[IncrementStepAt.ttlMs] !== undefined,
+    isQuick: false,
+    stampAt: null,
   },
   [OpKind.touch]: {
     ...ONE_KEY,

@@ -103,6 +103,25 @@ export type Relation = "=" | "!=" | "<" | ">";
 export type TransactionOp = SimpleOp | readonly [kind: typeof OpKind.get, key: string];
 export const GetAt = { key: 1 } as const;
 
+/** The kind of an `IncrementStep`. It is not in `OpKind`, because programs switch over the exported kinds. */
+export const INCREMENT_STEP = 19;
+/**
+ * An increment within a transaction, from cluster version 5 on. It acts like the command, but is refused if the sum
+ * would be outside a bound. Its result is the sum.
+ */
+export type IncrementStep = readonly [
+  kind: typeof INCREMENT_STEP,
+  key: string,
+  by: number,
+  atLeast: number | null,
+  atMost: number | null,
+  lease?: number,
+  ttlMs?: number,
+];
+export const IncrementStepAt = { key: 1, by: 2, atLeast: 3, atMost: 4, lease: 5, ttlMs: 6 } as const;
+/** All that a branch of a transaction can hold. The exported `WriteOp` names only the `TransactionOp`s. */
+export type TransactionStep = TransactionOp | IncrementStep;
+
 /** A command of the key/value store, in the form in which it is sent and stored in the log. */
 export type WriteOp =
   | SimpleOp
@@ -173,6 +192,21 @@ export const Refused = {
  */
 export type Refusal = readonly [why: (typeof Refused)[keyof typeof Refused], wanted: number, limit: number];
 const RefusalAt = { why: 0, limit: 2 } as const;
+
+/** The reason for refusing an `IncrementStep` whose sum would be outside its bounds. Like that step, it is internal. */
+export const OUT_OF_BOUNDS = 10;
+/** The refusal of an `IncrementStep`: its position in the branch, and for `OUT_OF_BOUNDS` the value that it found. */
+export type IncrementRefusal = readonly [
+  why: typeof Refused.notInteger | typeof Refused.overflow | typeof OUT_OF_BOUNDS,
+  step: number,
+  found: number,
+];
+
+export function isIncrementRefusal(result: unknown): result is IncrementRefusal {
+  if (!isRefusal(result)) return false;
+  const why: number = result[RefusalAt.why];
+  return why === Refused.notInteger || why === Refused.overflow || why === OUT_OF_BOUNDS;
+}
 
 /**
  * Returns whether a write was refused. With `why`, only that reason counts. A refusal is recognized by its shape: no
@@ -387,22 +421,24 @@ export function isRange(condition: Condition | RangeCondition): condition is Ran
   return condition[ConditionAt.field] === RANGE;
 }
 
-/** Returns the id of the lease that a put or putIf names, whether it exists or is new. */
-export function leaseOfPut(op: WriteOp | TransactionOp): number | undefined {
+/** Returns the id of the lease that a put, putIf or `IncrementStep` names, whether it exists or is new. */
+export function leaseOfPut(op: WriteOp | TransactionStep): number | undefined {
   return keepsLease(op) ? undefined : leaseFieldOf(op);
 }
 
-/** Returns the TTL of a put or putIf that grants a dedicated lease. */
-export function ttlOfPut(op: TransactionOp): number | undefined {
+/** Returns the TTL of a put, putIf or `IncrementStep` that grants a dedicated lease. */
+export function ttlOfPut(op: TransactionStep): number | undefined {
+  if (op[0] === INCREMENT_STEP) return op[IncrementStepAt.ttlMs];
   return op[0] === OpKind.put ? op[PutAt.ttlMs] : op[0] === OpKind.putIf ? op[PutIfAt.ttlMs] : undefined;
 }
 
 /** Whether a put or putIf leaves the key's TTL or lease as it is. */
-export function keepsLease(op: WriteOp | TransactionOp): boolean {
+export function keepsLease(op: WriteOp | TransactionStep): boolean {
   return leaseFieldOf(op) === KEEP_LEASE;
 }
 
-function leaseFieldOf(op: WriteOp | TransactionOp): number | undefined {
+function leaseFieldOf(op: WriteOp | TransactionStep): number | undefined {
+  if (op[0] === INCREMENT_STEP) return op[IncrementStepAt.lease];
   return op[0] === OpKind.put ? op[PutAt.lease] : op[0] === OpKind.putIf ? op[PutIfAt.lease] : undefined;
 }
 

@@ -79,6 +79,26 @@ export class OverflowError extends KvraftError {
   }
 }
 
+/**
+ * The sum of an `incrementOnCommit` would be below its `atLeast` or above its `atMost`, so the transaction wrote
+ * nothing. Code `OUT_OF_BOUNDS`.
+ */
+export class OutOfBoundsError extends KvraftError {
+  static override kvraftName = "OutOfBoundsError";
+
+  readonly key: string;
+  /** The number that the increment found, including the transaction's earlier writes. An absent key counts as 0. */
+  readonly value: number;
+
+  constructor(call: string, key: string, value: number, by: number, bound: number) {
+    const where = value + by < bound ? `below atLeast (${bound})` : `above atMost (${bound})`;
+    const what = `${valueOf(key)} is ${value}, and adding ${by} would put it ${where}`;
+    super("OUT_OF_BOUNDS", `${call}: ${what}; nothing was written, so refuse the request or try again later`);
+    this.key = key;
+    this.value = value;
+  }
+}
+
 /** The abort reason of a lock's `signal`: the lock's lease was not renewed in time. Code `LOCK_LOST`. */
 export class LockLostError extends KvraftError {
   static override kvraftName = "LockLostError";

@@ -10,6 +10,13 @@ export type { KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
 export { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf } from "./store/items/items.js";
+export {
+  INCREMENT_STEP,
+  IncrementStepAt,
+  OUT_OF_BOUNDS,
+  type IncrementStep,
+  type TransactionStep,
+} from "./commands.js";
 export { isRefusal, JOBS } from "./commands.js";
 export { oldFormat } from "./store/snapshots/old-format.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/snapshots/rebase.js";

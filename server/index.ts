@@ -104,7 +104,14 @@ export type {
 } from "../kvraft/internal.js";
 export type { DeleteBounds, IncrementOptions, TransactionOptions } from "../kvraft/internal.js";
 export type { PutOptions, Transaction, TxnOp, TxnResult, Value, WatchOptions } from "../kvraft/internal.js";
-export { countKeys, listOptions, parseJSON, type ReadBounds } from "../kvraft/internal.js";
+export {
+  countKeys,
+  incrementOnCommit,
+  listOptions,
+  parseJSON,
+  type IncrementOnCommitOptions,
+  type ReadBounds,
+} from "../kvraft/internal.js";
 export type { HeldLock, Lifetime, RangeOptions } from "../kvraft/internal.js";
 export {
   ClockSkewError,
@@ -116,6 +123,7 @@ export {
   NotIntegerError,
   NotJsonError,
   NotTextError,
+  OutOfBoundsError,
   OverflowError,
   ReadTooLargeError,
   SessionExpiredError,

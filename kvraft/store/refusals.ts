@@ -2,7 +2,7 @@
 // is a result and not an exception, because it arises in `apply`, where every replica must decide alike.
 
 import { supports, type ApplyContext } from "../../service/internal.js";
-import { Refused, type Refusal } from "../commands.js";
+import { OUT_OF_BOUNDS, Refused, type IncrementRefusal, type IncrementStep, type Refusal } from "../commands.js";
 import { bytesOf, countsTheSame, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./items/footprint.js";
 import type { Item } from "./items/items.js";
 import type { Keyspace } from "./keyspace.js";
@@ -66,4 +66,17 @@ export function sumOf(value: StoredValue | undefined, by: number): number | Refu
   if (!Number.isSafeInteger(Number(text)) || !Number.isSafeInteger(sum)) return [Refused.overflow, 0, 0];
   // Adding 0 turns -0 into 0.
   return sum + 0;
+}
+
+/** Like `sumOf`, within the bounds of the step at `position` of a transaction. */
+export function boundedSumOf(
+  value: StoredValue | undefined,
+  step: IncrementStep,
+  position: number,
+): number | IncrementRefusal {
+  const [, , by, atLeast, atMost] = step;
+  const sum = sumOf(value, by);
+  if (typeof sum !== "number") return [sum[0] as IncrementRefusal[0], position, 0];
+  const isWithin = sum >= (atLeast ?? -Infinity) && sum <= (atMost ?? Infinity);
+  return isWithin ? sum : [OUT_OF_BOUNDS, position, sum - by];
 }

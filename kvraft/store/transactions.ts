@@ -5,6 +5,7 @@ import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import {
   GetAt,
+  INCREMENT_STEP,
   isRange,
   leaseOfPut,
   MAX_READ_BYTES,
@@ -14,7 +15,7 @@ import {
   ttlOfPut,
 } from "../commands.js";
 import type { Condition, KeyValue, RangeCondition, Refusal, SimpleOp } from "../commands.js";
-import type { TransactionOp, TransactionResult, WriteOp } from "../commands.js";
+import type { IncrementStep, TransactionStep, TransactionResult, WriteOp } from "../commands.js";
 import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
 import { holds, rowOf, type UnknownRevision, type ValueObserver } from "./items/items.js";
 import type { Keyspace } from "./keyspace.js";
@@ -29,6 +30,8 @@ export interface TransactionTarget {
   readonly unknown: UnknownRevision;
   readonly onValue: ValueObserver;
   write(op: SimpleOp, context: WriteContext): Steps<number | Refusal>;
+  /** A refusal names the step by its `position` in the branch. */
+  increment(step: IncrementStep, position: number, context: WriteContext): Steps<number | Refusal>;
   revision(): number;
   /** Undoes all writes of this transaction. */
   rollBack(): Steps;
@@ -43,9 +46,9 @@ export function* applyTransaction(
   const ops = isTrue ? then : otherwise;
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
   const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
-  const dryResult = dryOps && (yield* run(store, dryOps, withoutStoreLimits(context), isTrue, true));
+  const dryResult = dryOps && (yield* run(store, ops, withoutStoreLimits(context), isTrue, dryOps));
   // A refusal begins with a number, and a transaction's result with a boolean.
-  return dryResult && typeof dryResult[0] === "number" ? dryResult : yield* run(store, ops, context, isTrue, false);
+  return dryResult && typeof dryResult[0] === "number" ? dryResult : yield* run(store, ops, context, isTrue);
 }
 
 function* areMet(
@@ -74,25 +77,27 @@ function* isUnchanged(condition: RangeCondition, { floor, items }: Keyspace): St
  * Whether a new lease has the id of an existing one or of another new one. A rollback revives leases by id, so an id
  * must mean one lease throughout the transaction, even if an earlier step ends that lease.
  */
-function* reusesLease(ops: readonly TransactionOp[], keys: Keyspace): Steps<boolean> {
+function* reusesLease(ops: readonly TransactionStep[], keys: Keyspace): Steps<boolean> {
   const ids = ops.filter((op) => ttlOfPut(op) !== undefined).map((op) => leaseOfPut(op) as number);
   if (ids.length === 0) return false;
   return new Set(ids).size < ids.length || (yield* someInSteps(ids, (id) => keys.leaseOf(id) !== undefined));
 }
 
+/** Runs a branch. With `dryOps`, it runs those instead, and rolls them back. */
 function* run(
   store: TransactionTarget,
-  ops: Iterable<TransactionOp | null>,
+  branch: readonly TransactionStep[],
   context: WriteContext,
   isTrue: boolean,
-  isDry: boolean,
+  dryOps?: Iterable<TransactionStep | null>,
 ): Steps<TransactionResult | Refusal> {
+  const isDry = dryOps !== undefined;
   const { items, leases } = store.keys;
   leases.beginTransaction();
   const results: (number | KeyValue | null)[] = [];
   let readBytes = 0;
   let refusal: Refusal | undefined;
-  for (const op of ops) {
+  for (const op of dryOps ?? branch) {
     if (mustPause()) yield;
     if (op === null) continue;
     if (op[0] === OpKind.get) {
@@ -101,7 +106,9 @@ function* run(
       if (readBytes > MAX_READ_BYTES) refusal = [Refused.readBytes, readBytes, MAX_READ_BYTES];
       else results.push(item === undefined ? null : rowOf(item, store.unknown));
     } else {
-      const result = yield* store.write(op, context);
+      const result = yield* op[0] === INCREMENT_STEP
+        ? store.increment(op, isDry ? branch.indexOf(op) : results.length, context)
+        : store.write(op, context);
       if (typeof result === "number") results.push(result);
       else refusal = result;
     }

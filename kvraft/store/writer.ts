@@ -29,7 +29,7 @@ import {
   RevokeAt,
   ttlOfPut,
 } from "../commands.js";
-import type { LeaderOp, Refusal, ResultOf, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
+import type { IncrementStep, LeaderOp, Refusal, ResultOf, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
 import type { EtcdPut, Int64 } from "../etcd-commands.js";
 import { stampOf } from "../stamps.js";
 import { removalOf, type Step } from "./history/changeset.js";
@@ -43,6 +43,7 @@ import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases/leases.js";
 import { boundsOf } from "./reads.js";
 import {
+  boundedSumOf,
   heapRefusalOf,
   leaseObjectRefusalOf,
   MAX_VALUE_BYTES,
@@ -209,11 +210,32 @@ export class Writer {
     const item = this.#keys.items.get(key);
     const sum = sumOf(item?.value, by);
     if (typeof sum !== "number") return sum;
+    return this.#putSum(key, item, sum, [lease, ttlMs], context) ?? [this.#revision, sum];
+  }
+
+  *#incrementStep(step: IncrementStep, position: number, context: WriteContext): Steps<number | Refusal> {
+    const [, key, , , , lease, ttlMs] = step;
+    if (this.#keys.hasGarbage) yield* this.#keys.makeRoom(maxGrowthOf(key, ""), context);
+    const item = this.#keys.items.get(key);
+    const sum = boundedSumOf(item?.value, step, position);
+    // The exported type `Refusal` lacks the reason `OUT_OF_BOUNDS`, but has the same shape.
+    if (typeof sum !== "number") return sum as Refusal;
+    return this.#putSum(key, item, sum, [lease, ttlMs], context) ?? sum;
+  }
+
+  /** Stores the sum of an increment, and returns null unless that is refused. Only a new key gets the TTL. */
+  #putSum(
+    key: string,
+    item: Item | undefined,
+    sum: number,
+    [lease, ttlMs]: readonly (number | undefined)[],
+    context: WriteContext,
+  ): Refusal | null {
     const result =
       item === undefined && ttlMs !== undefined
         ? this.#putFor(key, String(sum), { lease: lease as number, ttlMs, isRenewed: false }, context)
         : this.#put(key, item, String(sum), context, item?.lease);
-    return typeof result === "number" ? [this.#revision, sum] : result;
+    return typeof result === "number" ? null : result;
   }
 
   #touch([, key, lease, ttlMs]: Touch, context: WriteContext): ResultOf<Touch> | Refusal {
@@ -270,6 +292,7 @@ export class Writer {
       onValue: this.#listener.onValue,
       unknown: supports(context.rules, "etcdApi") ? 1 : 0,
       write: (step, stepContext) => this.#write(step, stepContext),
+      increment: (step, position, stepContext) => this.#incrementStep(step, position, stepContext),
       revision: () => this.#revision,
       rollBack: this.#undo(context),
     });

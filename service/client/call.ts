@@ -78,6 +78,10 @@ export interface Span {
   readonly keys: readonly string[];
   /** The call also touches every key that begins with one of these prefixes. */
   readonly prefixes?: readonly string[];
+  /**
+   * @internal A command only increments this many of the first keys, so it need not follow other increments of them.
+   */
+  readonly commuting?: number;
 }
 
 /**
@@ -100,6 +104,8 @@ export interface Claim {
    * read.
    */
   addPrefix(prefix: string): void;
+  /** @internal Like `add` for a write, but later commands that only increment the key do not wait. */
+  addIncrement(key: string): void;
   /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */
   isFirst(key: string): boolean;
   /** Returns whether an earlier operation of the client is about to write this key, or with `isPrefix` one under it. */

@@ -93,6 +93,11 @@ export class KeyOrder {
    * All keys and prefixes of the multi-call operations, read or written. No call waits here: only `followsClaim` asks.
    */
   readonly #claimed = new Barriers();
+  /**
+   * The keys that multi-call operations are going to increment. Whatever waits for a claimed write waits here too,
+   * except a command that only increments the key, because increments commute.
+   */
+  readonly #increments = new Barriers();
   /** The sequence numbers of the multi-call operations (claims) in progress. */
   readonly #claims = new Set<number>();
   /** The number of calls and multi-call operations whose per-key order is being tracked. */
@@ -117,7 +122,7 @@ export class KeyOrder {
     const ticket = this.#issue(call);
     if (!this.#park(ticket, call)) return true;
     call.isHeld = true;
-    if (call.isCommand) ticket.untilSent = holdAll(ticket, call, this.#commands);
+    if (call.isCommand) ticket.untilSent = holdAll(ticket, call, this.#commands, this.#increments);
     return false;
   }
 
@@ -139,7 +144,10 @@ export class KeyOrder {
   }
 
   followsClaim({ key, sequence }: Call): boolean {
-    return this.#claimed.find(key as string, false, sequence) !== undefined;
+    return (
+      (this.#claimed.find(key as string, false, sequence) ?? this.#increments.find(key as string, false, sequence)) !==
+      undefined
+    );
   }
 
   /** Removes a call that has ended or needs no ordering any more. Returns the calls that this unblocks, in order. */
@@ -183,7 +191,11 @@ export class KeyOrder {
         (prefixes ??= new KeySet()).add(prefix);
         hold(prefix, true);
       },
-      isFirst: (key: string): boolean => this.#commands.find(key, false, claim.sequence ?? Infinity) === undefined,
+      addIncrement: (key: string): void => {
+        if (claim.sequence !== undefined)
+          ticket.untilOver = this.#increments.hold(ticket, key, false, ticket.untilOver);
+      },
+      isFirst: (key: string): boolean => this.#commandAt(key, false, claim.sequence ?? Infinity) === undefined,
       followsWrite: (key: string, isPrefix = false): boolean =>
         claim.sequence !== undefined && this.#writeAt(key, isPrefix, sequence) !== undefined,
       release: (): void => {
@@ -234,22 +246,35 @@ export class KeyOrder {
     return true;
   }
 
-  #barrierAt(name: string, isPrefix: boolean, { isCommand, sequence }: Call): Barrier | undefined {
-    return isCommand ? this.#commands.find(name, isPrefix, sequence) : this.#writeAt(name, isPrefix, sequence);
+  #barrierAt(name: string, isPrefix: boolean, { isCommand, sequence }: Call, commutes = false): Barrier | undefined {
+    return isCommand ? this.#commandAt(name, isPrefix, sequence, commutes) : this.#writeAt(name, isPrefix, sequence);
+  }
+
+  /** Returns the barrier at which a command at position `sequence` must wait, if there is one. */
+  #commandAt(name: string, isPrefix: boolean, sequence: number, commutes = false): Barrier | undefined {
+    const barrier = this.#commands.find(name, isPrefix, sequence);
+    return barrier ?? (commutes ? undefined : this.#increments.find(name, isPrefix, sequence));
   }
 
   /** Returns the barrier of an earlier write that a query at position `sequence` must wait for, if there is one. */
   #writeAt(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
     return (
       this.#queries.find(name, isPrefix, sequence) ??
-      (this.#claims.has(sequence) ? this.#claimedWrites.find(name, isPrefix, sequence) : undefined)
+      (this.#claims.has(sequence)
+        ? (this.#claimedWrites.find(name, isPrefix, sequence) ?? this.#increments.find(name, isPrefix, sequence))
+        : undefined)
     );
   }
 
-  #barrierIn({ keys, prefixes = NO_KEYS }: Span, ticket: Ticket): Barrier | undefined {
+  #barrierIn({ keys, prefixes = NO_KEYS, commuting = 0 }: Span, ticket: Ticket): Barrier | undefined {
     for (; ticket.passed < keys.length + prefixes.length; ticket.passed++) {
       const name = (keys[ticket.passed] ?? prefixes[ticket.passed - keys.length]) as string;
-      const barrier = this.#barrierAt(name, ticket.passed >= keys.length, ticket.call as Call);
+      const barrier = this.#barrierAt(
+        name,
+        ticket.passed >= keys.length,
+        ticket.call as Call,
+        ticket.passed < commuting,
+      );
       if (barrier !== undefined) return barrier;
     }
     return undefined;
@@ -275,10 +300,12 @@ export class KeyOrder {
   }
 }
 
-function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers): Link | undefined {
+/** Holds a call's keys in `barriers`, and those that it only increments in `increments`. */
+function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers, increments = barriers): Link | undefined {
   if (span === undefined) return barriers.hold(ticket, key as string, false, undefined);
   let links: Link | undefined;
-  for (const each of span.keys) links = barriers.hold(ticket, each, false, links);
+  let commuting = span.commuting ?? 0;
+  for (const each of span.keys) links = (commuting-- > 0 ? increments : barriers).hold(ticket, each, false, links);
   for (const prefix of span.prefixes ?? NO_KEYS) links = barriers.hold(ticket, prefix, true, links);
   return links;
 }

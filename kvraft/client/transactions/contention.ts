@@ -16,7 +16,7 @@ import {
   type Runtime,
   type TimerHandle,
 } from "../../../runtime/index.js";
-import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../../commands.js";
+import { LOCKS, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
 import { LOCK_SUFFIX } from "../calls.js";
 import { HeldCommits } from "./held-commits.js";
@@ -204,8 +204,12 @@ export class Contender {
    * Returns false if the attempt must not commit, because it has read an outdated value (`isStale`), has read a key
    * that an earlier call of this clerk is about to write, or has to join a wait queue first.
    */
-  mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[], isStale: boolean): boolean {
-    this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
+  mayCommit(
+    conditions: readonly (Condition | RangeCondition)[],
+    written: readonly string[],
+    isStale: boolean,
+  ): boolean {
+    this.#written = written.slice(0, MAX_QUEUES);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
     this.#conflict = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));

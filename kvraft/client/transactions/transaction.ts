@@ -2,16 +2,17 @@
 // at one revision and buffers the writes. It commits them with one command, on the condition that nothing that it has
 // read has changed. Otherwise the function runs again. transactor.ts connects the attempts to the Clerk.
 
-import { InvalidArgumentError, KeyMap, onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
+import { InvalidArgumentError, KeyMap, KeySet, onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
+import { VersionError } from "../../../service/internal.js";
 import {
   Field,
+  INCREMENT_STEP,
   keepsLease,
   KeyValueAt,
   ListFlag,
   ListResultAt,
   MAX_TRANSACTION_OPS,
   MAX_TRANSACTION_RANGES,
-  OpAt,
   OpKind,
   PutAt,
   RANGE,
@@ -20,7 +21,6 @@ import {
   type EntryResult,
   type ListResult,
   type RangeCondition,
-  type SimpleOp,
   type TimedKeyValue,
   type Value,
 } from "../../commands.js";
@@ -33,6 +33,7 @@ import type { RangeOptions } from "../call-options.js";
 import { textOf } from "../calls.js";
 import { hasOrderChanged, rangeOf, restOf, type Range } from "../ranges/ranges.js";
 import type { TransactionOrder } from "./transaction-order.js";
+import { errorOfIncrement, isIncrement, valueAfter, withSums, WriteBuffer, type Write } from "./write-buffer.js";
 import { fromJson, ownOf, putOf, toJson, type Lifetime } from "../values.js";
 
 /**
@@ -40,6 +41,8 @@ import { fromJson, ownOf, putOf, toJson, type Lifetime } from "../values.js";
  * transaction's own writes. Writes are buffered until the function returns, and then commit atomically.
  * If it returns while reads are pending, the commit waits for them and for the writes that directly follow, unless the
  * transaction has the option `endAtReturn`. Any later write throws.
+ *
+ * To add to a counter that many transactions change, pass it to `incrementOnCommit`.
  */
 export interface Transaction {
   /** Returns the key's value, or `""` if the key does not exist. */
@@ -80,8 +83,13 @@ export interface TransactionHost {
   readonly onLateReads: () => void;
   /** Called after a commit that includes a write which was made after the function had returned. */
   readonly onLateWrite: (key: string) => void;
-  /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
-  readonly commit: (conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]) => Promise<boolean>;
+  /**
+   * Tries to commit. Resolves to false if a key that the attempt read has changed. Without writes, it only finds that
+   * out.
+   */
+  readonly commit: (conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]) => Promise<boolean>;
+  /** Whether a commit has found that the cluster version is too low for an increment. */
+  lacksIncrements: boolean;
   /**
    * Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing.
    */
@@ -138,7 +146,9 @@ const GRACE_MICROTASKS = 6;
 const MAX_SILENT_ROUNDS = 10;
 const RESOLVED = Promise.resolve();
 
-class Attempt implements Transaction {
+type Increment = readonly [key: string, by: number, atLeast: number | null, atMost: number | null];
+
+export class Attempt implements Transaction {
   readonly #host: TransactionHost;
   /** The revision that all reads see. Undefined until the first read returns. */
   #revision: number | undefined;
@@ -146,8 +156,7 @@ class Attempt implements Transaction {
   readonly #readSet = new KeyMap<Condition>();
   /** For each range that was listed, the condition under which it is unchanged. */
   readonly #ranges = new KeyMap<RangeCondition>();
-  /** The buffered writes by key. The last write to a key wins. */
-  readonly #writes = new KeyMap<SimpleOp>();
+  readonly #writes = new WriteBuffer();
   #pendingReads = 0;
   /** Called when the last pending read has ended. It is set only once the function has returned before its reads. */
   #onReadsEnded: (() => void) | undefined;
@@ -216,37 +225,45 @@ class Attempt implements Transaction {
 
   async get(key: string, ...surplus: unknown[]): Promise<string> {
     checkOnlyKey("tx.get", key, surplus);
-    const value = this.#writes.has(key) ? await this.#buffered(key) : (await this.entry(key))?.value;
+    const value = this.#isBuffered(key) ? await this.#buffered(key) : (await this.entry(key))?.value;
     return value === undefined ? "" : textOf("get", key, value);
   }
 
   async getJSON<T>(key: string, ...surplus: unknown[]): Promise<T | null> {
     checkOnlyKey("tx.getJSON", key, surplus);
-    const value = this.#writes.has(key) ? await this.#buffered(key) : (await this.entry(key))?.value;
+    const value = this.#isBuffered(key) ? await this.#buffered(key) : (await this.entry(key))?.value;
     return value === undefined ? null : (fromJson("tx.getJSON", key, value) as T);
   }
 
-  /** Returns the value of a key's buffered write, or undefined for a delete. */
+  /** Whether the key's last write is a put or a delete, so that its value needs no read. */
+  #isBuffered(key: string): boolean {
+    const last = this.#writes.lastOf(key);
+    return last !== undefined && !isIncrement(last);
+  }
+
+  /** Returns the value of a key's buffered put, or undefined for a delete. */
   async #buffered(key: string): Promise<Value | undefined> {
     this.#check(key);
-    const written = this.#writes.get(key);
+    const written = this.#writes.deciding(key);
     // This read stays pending for two microtasks, because `run` takes one to notice that the function has returned.
     this.#pendingReads++;
     await Promise.resolve();
     await Promise.resolve();
     this.#endRead();
-    return written?.[0] === OpKind.put ? written[PutAt.value] : undefined;
+    return valueAfter(written, undefined);
   }
 
   async entry(key: string, ...surplus: unknown[]): Promise<Entry | null> {
     checkOnlyKey("tx.entry", key, surplus);
     this.#check(key);
-    const written = this.#writes.get(key);
+    const written = this.#writes.deciding(key);
     const found = await this.#read(key, false, (at) => this.#host.read(key, at));
     const [, row] = found;
     this.#readSet.set(key, unchanged(key, row));
-    if (written === undefined) return entryWithLease(found);
-    return written[0] === OpKind.put ? afterPut(key, written[PutAt.value], entryOf(row)) : null;
+    if (written.length === 0) return entryWithLease(found);
+    const stored = entryOf(row);
+    const value = valueAfter(written, stored?.value);
+    return value === undefined ? null : afterPut(key, value, stored);
   }
 
   async list(
@@ -264,15 +281,16 @@ class Attempt implements Transaction {
     // order.
     const [start, from, to] = span.map(toByteString) as [string, string, string];
     const isInSpan = (key: string): boolean => key.startsWith(start) && key >= from && (to === "" || key < to);
-    const written = [...this.#writes.values()].filter(([, key]) => isInSpan(toByteString(key)));
+    const writtenKeys = [...this.#writes.keys()].filter((key) => isInSpan(toByteString(key)));
+    const written = writtenKeys.map((key) => [key, this.#writes.deciding(key)] as const);
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
     const stored = await this.#readRange({ span, limit: limit && limit + written.length + 1, keysOnly, flags });
     const byKey = new KeyMap(stored.map((row) => [toByteString(row[KeyValueAt.key]), entryOf(row)]));
-    for (const op of written) {
-      const bytes = toByteString(op[OpAt.key]);
-      if (op[0] === OpKind.put)
-        byKey.set(bytes, afterPut(op[PutAt.key], keysOnly ? "" : op[PutAt.value], byKey.get(bytes)));
-      else byKey.delete(bytes);
+    for (const [key, writes] of written) {
+      const bytes = toByteString(key);
+      const entry = byKey.get(bytes);
+      if (writes.at(-1)?.[0] === OpKind.delete) byKey.delete(bytes);
+      else byKey.set(bytes, afterPut(key, keysOnly ? "" : (valueAfter(writes, entry?.value) as Value), entry));
     }
     const keys = written.length === 0 ? [...byKey.keys()] : [...byKey.keys()].sort();
     if (written.length > 0 && flags === ListFlag.reverse) keys.reverse();
@@ -355,7 +373,7 @@ class Attempt implements Transaction {
     checkValue(value);
     checkArguments("tx.put", options, Known.putStep, surplus);
     const op = putOf(key, value, options, this.#host.newLease);
-    const earlier = keepsLease(op) ? this.#writes.get(key) : undefined;
+    const earlier = keepsLease(op) && this.#isBuffered(key) ? this.#writes.lastOf(key) : undefined;
     // The put replaces an earlier buffered write, so it keeps the lifetime that this write has given the key.
     const lifetime = (earlier ?? op).slice(PutAt.lease) as [lease?: number, ttlMs?: number];
     this.#write(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
@@ -372,15 +390,31 @@ class Attempt implements Transaction {
     this.#write(key, [OpKind.delete, key]);
   }
 
-  #write(key: string, op: SimpleOp): void {
+  /** Buffers an increment. It is static, because `tx` may be any object that a program passes. */
+  static increment(tx: Transaction, increment: Increment, ttlMs: number | undefined): void {
+    if (typeof tx !== "object" || tx === null || !(#writes in tx)) {
+      throw new InvalidArgumentError(
+        "incrementOnCommit takes the `tx` that a Clerk's transaction passes to its function, not a wrapper or a copy " +
+          "of it. Pass that object, or read the key and put the sum",
+      );
+    }
+    const [key] = increment;
+    tx.#check(key);
+    const lifetime: [lease?: number, ttlMs?: number] = ttlMs === undefined ? [] : [tx.#host.newLease(), ttlMs];
+    tx.#write(key, [INCREMENT_STEP, ...increment, ...lifetime]);
+  }
+
+  #write(key: string, write: Write): void {
     if (this.#hasReturned) this.#lateKey ??= key;
-    this.#writes.set(key, op);
-    this.#host.order.write(key);
+    this.#writes.add(write);
+    if (isIncrement(write)) this.#host.order.claim.addIncrement(key);
+    else this.#host.order.write(key);
   }
 
   async commit(): Promise<boolean> {
+    const writes = this.#writes.all;
     // A read-only transaction needs no commit, because all its reads saw one revision.
-    if (this.#writes.size === 0) {
+    if (writes.length === 0) {
       this.#host.onReadOnly(this.#revision ?? 0);
       return true;
     }
@@ -390,17 +424,59 @@ class Attempt implements Transaction {
       );
     }
     const reads = this.#readSet.size + this.#ranges.size;
-    if (Math.max(reads, this.#writes.size) > MAX_TRANSACTION_OPS) {
-      const found = `this one reads ${reads} and writes ${this.#writes.size}`;
-      throw new InvalidArgumentError(
-        `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
-      );
-    }
+    // An incremented key counts as read, so that the limit does not depend on the cluster version.
+    if (reads + writes.length > MAX_TRANSACTION_OPS) checkSize(reads + this.#unreadIncrements().length, writes.length);
     const conditions = [...this.#readSet.values(), ...this.#ranges.values()];
-    const isCommitted = await this.#host.commit(conditions, [...this.#writes.values()]);
+    const isCommitted = await (writes.some(isIncrement)
+      ? this.#commitIncrements(conditions)
+      : this.#host.commit(conditions, writes));
     if (isCommitted && this.#lateKey !== undefined) this.#host.onLateWrite(this.#lateKey);
     return isCommitted;
   }
+
+  #incrementedKeys(): string[] {
+    return [...new KeySet(this.#writes.all.filter(isIncrement).map(([, key]) => key)).values()];
+  }
+
+  #unreadIncrements(): string[] {
+    return this.#incrementedKeys().filter((key) => !this.#readSet.has(key));
+  }
+
+  async #commitIncrements(conditions: readonly (Condition | RangeCondition)[]): Promise<boolean> {
+    const host = this.#host;
+    try {
+      if (!host.lacksIncrements) return await host.commit(conditions, this.#writes.all);
+    } catch (error) {
+      if (!(error instanceof VersionError) || error.maybeApplied) throw error;
+      host.lacksIncrements = true;
+    }
+    return await this.#commitSums(conditions);
+  }
+
+  /** Reads the incremented keys, and puts their sums. The commit checks these reads, so they may see any revision. */
+  async #commitSums(conditions: readonly (Condition | RangeCondition)[]): Promise<boolean> {
+    const host = this.#host;
+    const read = async (key: string): Promise<[string, EntryResult]> => [
+      key,
+      (await host.order.read(key, false, host.read(key, 0))) as EntryResult,
+    ];
+    const found = await Promise.all(this.#incrementedKeys().map(read));
+    const unread = found.filter(([key]) => !this.#readSet.has(key));
+    const checked = [...unread.map(([key, [, row]]) => unchanged(key, row)), ...conditions];
+    const sums = withSums(this.#writes.all, new KeyMap(found));
+    if ("puts" in sums) return await host.commit(checked, sums.puts);
+    // As on the server, a stale read takes precedence over a refusal.
+    if (await host.commit(checked, [])) throw errorOfIncrement(this.#writes.all, sums.refusal);
+    return false;
+  }
+}
+
+function checkSize(reads: number, writes: number): void {
+  if (Math.max(reads, writes) <= MAX_TRANSACTION_OPS) return;
+  const found = `this one reads ${reads} and writes ${writes}`;
+  throw new InvalidArgumentError(
+    `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
+  );
 }
 
 function checkOnlyKey(call: string, key: string, surplus: readonly unknown[]): void {

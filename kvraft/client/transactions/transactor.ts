@@ -6,18 +6,26 @@
 // `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` and `HeldCommits` skip a
 // commit that would fail.
 
-import { Internal, within, type CallOptions, type LastReply } from "../../../runtime/index.js";
+import { Internal, KeySet, within, type CallOptions, type LastReply } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
-import { OpAt, OpKind, QueryKind } from "../../commands.js";
+import {
+  isIncrementRefusal,
+  OpAt,
+  OpKind,
+  QueryKind,
+  type Condition,
+  type RangeCondition,
+  type SimpleOp,
+} from "../../commands.js";
 import { checkBytes } from "../arguments.js";
 import type { TransactionOptions } from "../call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
-import { spanOf } from "./compare.js";
 import { Contender, type Contention } from "./contention.js";
 import { listQueryOf } from "../ranges/ranges.js";
 import { StaleReads } from "./stale-reads.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
+import { errorOfIncrement, isIncrement, type Write } from "./write-buffer.js";
 import { warnOnce } from "../warn-once.js";
 
 /** The state that the transactions of one clerk share. */
@@ -86,23 +94,26 @@ export function runTransaction<T>(
       endsAtReturn: Boolean(options.endAtReturn),
       onLateReads: () => warnOnce(runtime, "late reads", LATE_READS),
       onLateWrite: (key) => warnOnce(runtime, "a late write", lateWriteOf(key)),
-      commit: async (conditions, ops) => {
+      lacksIncrements: false,
+      commit: async (conditions, writes) => {
+        // The exported type of a transaction does not name the increments.
+        const ops = writes as readonly SimpleOp[];
         const op = [OpKind.transaction, conditions, ops, []] as const;
         checkBytes(op);
         lastKey = ops[0]?.[OpAt.key] ?? lastKey;
-        if (!contender.mayCommit(conditions, ops, reads.isStale)) return false;
+        const span = spanOfCommit(conditions, writes);
+        if (!contender.mayCommit(conditions, span.keys.slice(span.commuting), reads.isStale)) return false;
         let call: Call | undefined;
         const onBegin = (begun: Call): void => void (call = begun);
-        // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a
-        // common key do not wait for each other.
-        const sent = submit(client, op, trackedCall(undefined, spanOf([], ops), onBegin));
+        const sent = submit(client, op, trackedCall(undefined, span, onBegin));
         contender.onCommitSent();
         const result = await (call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent);
         if (result === null) return false;
+        if (isIncrementRefusal(result)) throw errorOfIncrement(writes, result);
         const [isTrue, revision] = accepted(name, onlyKeyOf(ops), result);
         if (!isTrue) return false;
         contention.heldCommits.cancelReadersOf(ops);
-        options.onRevision?.(revision);
+        if (ops.length > 0) options.onRevision?.(revision);
         return true;
       },
       onReadOnly: (revision) => options.onRevision?.(revision),
@@ -122,4 +133,17 @@ export function runTransaction<T>(
     }
   };
   return client.track(() => within(clock, name, options, attempts, describeStall));
+}
+
+/**
+ * Returns the keys by which a commit is ordered among the clerk's calls. Those are only the written ones, so that
+ * transactions which read a common key do not wait for each other.
+ */
+function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): Span {
+  const keys = writes.filter((write) => !isIncrement(write)).map(([, key]) => key);
+  if (keys.length === writes.length) return { keys };
+  const ordered = new KeySet([...keys, ...conditions.map(([key]) => key)]);
+  const commuting: string[] = [];
+  for (const [, key] of writes.filter(isIncrement)) (ordered.has(key) ? keys : commuting).push(key);
+  return { keys: [...commuting, ...keys], commuting: commuting.length };
 }

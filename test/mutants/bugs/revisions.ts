@@ -45,8 +45,8 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("transaction-deletes-nothing", "a transaction leaves out the keys that it should delete", 40, [
     TRANSACTION,
-    "[...this.#writes.values()]);",
-    "[...this.#writes.values()].filter((op) => op[0] !== OpKind.delete));",
+    "this.#host.commit(conditions, writes)",
+    "this.#host.commit(conditions, writes.filter((op) => op[0] !== OpKind.delete))",
   ]),
   told("range-with-its-end", "a range delete includes its exclusive end key", 1500, [
     "kvraft/store/reads.ts",

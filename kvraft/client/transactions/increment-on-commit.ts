@@ -1,0 +1,76 @@
+// `incrementOnCommit`, and the checks of its arguments. It is a function, because programs implement `Transaction`.
+
+import { InvalidArgumentError, mustBe } from "../../../runtime/index.js";
+import { checkSurplus } from "../../surplus-arguments.js";
+import { checkTtl } from "../leases/lease.js";
+import { Attempt, type Transaction } from "./transaction.js";
+
+/** Options of `incrementOnCommit`. */
+export interface IncrementOnCommitOptions {
+  /** The lowest sum that is allowed. */
+  readonly atLeast?: number | undefined;
+  /** The highest sum that is allowed. */
+  readonly atMost?: number | undefined;
+  /** The TTL of the counter, if this increment creates it. An existing key keeps its own TTL, or none. */
+  readonly ttlMs?: number | undefined;
+}
+
+const NAME = "incrementOnCommit";
+const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (keyof IncrementOnCommitOptions)[];
+
+/**
+ * Adds `by` to a key's integer when the transaction commits, as `Clerk.increment` would. It reads nothing, so any
+ * number of transactions can increment one key without a conflict. It needs the rights to read and to write the key.
+ *
+ * A transaction's writes apply in their order, and each increment counts as one. If the function reads the key, it gets
+ * the sum so far, and conflicts with other writers as after any read.
+ *
+ * An increment does not wait for its Clerk's earlier transactions that only increment the key, so it may overtake one
+ * that runs again. Below cluster version 5, the transaction reads the key and puts the sum, which is slower.
+ *
+ * If a sum would be outside its bounds, the transaction writes nothing, and rejects with `OutOfBoundsError`. It runs
+ * again instead if a key that it has read has changed.
+ * @throws InvalidArgumentError for an unknown option, or if `tx` is not the object that a Clerk has passed.
+ *
+ * @example
+ * ```ts
+ * await kv.transaction((tx) => {
+ *   incrementOnCommit(tx, "shop/stock/lamp", -1, { atLeast: 0 });
+ *   tx.putJSON(`shop/orders/${id}`, order);
+ * });
+ * ```
+ */
+export function incrementOnCommit(tx: Transaction, key: string, by?: number, options?: IncrementOnCommitOptions): void;
+export function incrementOnCommit(
+  tx: Transaction,
+  key: string,
+  by = 1,
+  options?: IncrementOnCommitOptions,
+  ...surplus: unknown[]
+): void {
+  checkSurplus(NAME, surplus);
+  if (!Number.isSafeInteger(by)) throw mustBe(`the amount of ${NAME}`, "a safe integer", by);
+  const { atLeast = -Infinity, atMost = Infinity, ttlMs } = knownOptions(options ?? {});
+  if (ttlMs !== undefined) checkTtl(ttlMs);
+  const bounds = [boundOf("atLeast", atLeast, -Infinity), boundOf("atMost", atMost, Infinity)] as const;
+  if (atLeast > atMost)
+    throw new InvalidArgumentError(`${NAME}: atLeast (${atLeast}) is above atMost (${atMost}); swap them`);
+  Attempt.increment(tx, [key, by, ...bounds], ttlMs);
+}
+
+/** Other calls only warn of most unknown options. Here an ignored `min` would sell what is not in stock. */
+function knownOptions(options: IncrementOnCommitOptions): IncrementOnCommitOptions {
+  if (typeof options !== "object" || Array.isArray(options))
+    throw mustBe(`the options of ${NAME}`, "an object such as { atLeast: 0 }", options);
+  for (const name in options) {
+    if (!OPTIONS.includes(name))
+      throw new InvalidArgumentError(`${NAME} has no option ${JSON.stringify(name)}; it takes ${OPTIONS.join(", ")}`);
+  }
+  return options;
+}
+
+function boundOf(name: string, bound: number, none: number): number | null {
+  if (bound === none) return null;
+  if (Number.isSafeInteger(bound)) return bound;
+  throw mustBe(name, "a safe integer", bound);
+}
