@@ -20,6 +20,7 @@ import {
   type Embedded,
 } from "./lib/embedded/embedded.js";
 import { compareAdapters, compareWorkloads } from "./lib/embedded/embedded-mixes.js";
+import { compareSales } from "./lib/embedded/embedded-sale.js";
 import { grouped, markdownTable, percentile, timed } from "./lib/figures.js";
 import { INSTALLED } from "./lib/package.js";
 import { compareShared } from "./lib/embedded/shared.js";
@@ -40,8 +41,9 @@ It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder
   --mixes ycsb                  measure YCSB's workloads: any of A to F, A-uniform and A-one-key, or ycsb for all eight
   --adapters                    measure each adapter with one popular key and with spread keys
   --count                       measure countKeys beside a keys-only scan
+  --sale                        measure 64 buyers of one item, with increments and without, beside SQLite
   --callers 64                  with --mixes or --adapters, the operations in flight
-  --seconds 0.5                 with --mixes or --adapters, the length of a turn
+  --seconds 0.5                 with --mixes, --adapters or --sale, the length of a turn
   --shared                      measure a store that several processes share; it needs redis-server
   --guest-only                  with --shared, measure only the gets of a process that is not the owner
   --rounds 7                    turns of each store for each load; the table has the medians
@@ -55,6 +57,7 @@ const { values: options } = parseArgs({
     mixes: { type: "string" },
     adapters: { type: "boolean", default: false },
     count: { type: "boolean", default: false },
+    sale: { type: "boolean", default: false },
     callers: { type: "string", default: "64" },
     seconds: { type: "string", default: "0.5" },
     shared: { type: "boolean", default: false },
@@ -221,6 +224,7 @@ else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0
       markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])),
     );
   else if (options.count) await measureCount(folder);
+  else if (options.sale) console.log(markdownTable(await compareSales(folder, rounds, mixedTurns.ms)));
   else if (options.adapters) await measureAdapters(folder);
   else if (options.mixes !== undefined) await measureWorkloads(folder, mixesOf(options.mixes));
   else await main(folder);

@@ -6,6 +6,7 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";
 
+import { compareSales } from "./lib/cluster-sale.js";
 import { beginBenchmark } from "./lib/command.js";
 import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
 import type { Expiry } from "./lib/expiry.js";
@@ -40,6 +41,7 @@ const HELP = `npm run bench -- etcd [options]
                          or port, alone: the Go client on both sides, against kvraft's etcd port
                          or regions, alone: one client on each side, and nodes 30, 60 and 80 ms apart
                          or failover, alone: the gap after the leader is killed or frozen, once in each round
+                         or sale, alone: 64 buyers of one item, with increments and without; it needs no etcd
   --tls                  mutual TLS on all connections, as with Kubernetes; only for the parts port and failover
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
@@ -206,10 +208,18 @@ async function measureFailovers(): Promise<void> {
   console.log(describeHost());
 }
 
+async function measureSales(): Promise<void> {
+  const { rival, dir, seconds, rounds } = options;
+  if (rival !== "etcd" || options.tls) throw new Error("the part sale takes neither another --rival nor --tls");
+  const describeHost = watchHost();
+  await printTable(compareSales(dir, Number(rounds), Number(seconds) * 1000));
+  console.log(describeHost());
+}
+
 async function main(): Promise<void> {
   const { rival, dir } = options;
   const parts = (options.parts ?? (rival === "etcd" ? "calls,waiters,expiry" : "calls")).split(",").map((name) => {
-    if (name === "regions" || name === "failover") throw new Error(`the part ${name} needs a run of its own`);
+    if (["regions", "failover", "sale"].includes(name)) throw new Error(`the part ${name} needs a run of its own`);
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
     return part;
@@ -246,4 +256,5 @@ async function main(): Promise<void> {
 beginBenchmark(options, HELP);
 if (options.parts === "regions") await compareRegions();
 else if (options.parts === "failover") await measureFailovers();
+else if (options.parts === "sale") await measureSales();
 else await main();

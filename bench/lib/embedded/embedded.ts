@@ -65,6 +65,17 @@ async function openKvraft(dataDir: string, module: string): Promise<Embedded> {
   };
 }
 
+/** Opens a database that is tuned for one process. */
+export async function openSqlite(file: string): Promise<Sqlite> {
+  const { DatabaseSync } = (await import(SQLITE)) as { DatabaseSync: new (path: string) => Sqlite };
+  const db = new DatabaseSync(file);
+  // Like `openStore`, it keeps its lock, so a get makes no system call. Set first, this also avoids shared memory.
+  db.exec(`PRAGMA locking_mode = EXCLUSIVE; ${SQLITE_SETTINGS}`);
+  // At the default of 1,000 pages, every fourth batch of puts would pay for a checkpoint.
+  db.exec("PRAGMA wal_autocheckpoint = 10000");
+  return db;
+}
+
 /**
  * Opens each kind of store in a directory. The second argument is the path of a package that this repository does not
  * depend on.
@@ -78,12 +89,7 @@ export const OPEN = {
 
   /** A table without row ids is faster for small rows, but gives each row of 1 KB an overflow page. */
   async sqlite(dir: string, _path?: string, hasLargeRows = false): Promise<Embedded> {
-    const { DatabaseSync } = (await import(SQLITE)) as { DatabaseSync: new (path: string) => Sqlite };
-    const db = new DatabaseSync(join(dir, "db"));
-    // Like `openStore`, it keeps its lock, so a get makes no system call. Set first, this also avoids shared memory.
-    db.exec(`PRAGMA locking_mode = EXCLUSIVE; ${SQLITE_SETTINGS}`);
-    // At the default of 1,000 pages, every fourth batch of puts would pay for a checkpoint.
-    db.exec("PRAGMA wal_autocheckpoint = 10000");
+    const db = await openSqlite(join(dir, "db"));
     db.exec(`CREATE TABLE IF NOT EXISTS kv (key TEXT PRIMARY KEY, value TEXT) ${hasLargeRows ? "" : "WITHOUT ROWID"}`);
     // An upsert changes the row in place, while INSERT OR REPLACE would delete it and rewrite the index.
     const put = db.prepare("INSERT INTO kv VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value");
