@@ -232,6 +232,7 @@ export interface Clerk {
    *
    * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits
    * something other than `tx` for 100 ms. Transactions that keep conflicting queue up on a lock under `locks/KEY/`.
+   * To add to a counter without a conflict, use `incrementOnCommit`.
    * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example
