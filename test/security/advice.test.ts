@@ -9,7 +9,7 @@ import { runInThisContext } from "node:vm";
 
 import { beforeEach, expect, test } from "vitest";
 
-import type { Clerk, Job } from "../../kvraft/index.js";
+import { incrementOnCommit, type Clerk, type Job } from "../../kvraft/index.js";
 import { connect } from "../../server/index.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
@@ -243,7 +243,10 @@ const first = async (items: AsyncIterable<unknown>): Promise<void> => {
 };
 
 /** For each method of the Clerk: a call, and the prefixes that it needs to read and to write. */
-const NEEDS: Record<Exclude<keyof Clerk, "close" | symbol>, [(kv: Clerk) => Promise<unknown>, string, string]> = {
+const NEEDS: Record<
+  Exclude<keyof Clerk, "close" | symbol> | "incrementOnCommit",
+  [(kv: Clerk) => Promise<unknown>, string, string]
+> = {
   get: [(kv) => kv.get("k"), "k", ""],
   getJSON: [(kv) => kv.getJSON("k"), "k", ""],
   read: [(kv) => kv.read("k"), "k", ""],
@@ -256,6 +259,7 @@ const NEEDS: Record<Exclude<keyof Clerk, "close" | symbol>, [(kv: Clerk) => Prom
   putIf: [(kv) => kv.putIf("k", "1", 0), "", "k"],
   append: [(kv) => kv.append("k", "1"), "", "k"],
   increment: [(kv) => kv.increment("k", 1, { ttlMs: 600_000 }), "k", "k"],
+  incrementOnCommit: [(kv) => kv.transaction((tx) => incrementOnCommit(tx, "k", 1, { ttlMs: 600_000 })), "k", "k"],
   touch: [(kv) => kv.touch("k", 600_000), "", "k"],
   deleteRange: [(kv) => kv.deleteRange("l"), "", "l"],
   transaction: [(kv) => kv.transaction((tx) => ["b", "ab", "a"].forEach((key) => tx.put(key, ""))), "", "a,b"],

@@ -262,7 +262,7 @@ describe("kvraft in a program", () => {
 
 describe("the exports of kvraft/server", () => {
   const SIMULATED = ["connect", "KvClient", "openStore"];
-  const REAL = ["countKeys", "listOptions", "parseJSON"];
+  const REAL = ["countKeys", "incrementOnCommit", "listOptions", "parseJSON"];
   /** These need files or sockets, or the results of a call that does. */
   const REFUSED = [
     ["backupFromDirectory", "inspectBackup", "restore", "inspect", "formatInspection", "openStorage"],
@@ -281,12 +281,14 @@ describe("the exports of kvraft/server", () => {
   });
 
   test("the helpers work with a simulated Clerk", async () => {
-    const program = `import { connect, countKeys, listOptions, parseJSON } from "kvraft/server";
+    const program = `import { connect, countKeys, incrementOnCommit, listOptions, parseJSON } from "kvraft/server";
       const client = connect(); const { clerk } = client;
       await clerk.putJSON("posts/1", { title: "Lamps" });
+      await clerk.transaction((tx) => incrementOnCommit(tx, "views", 7));
       const { entries } = await clerk.list("posts/", listOptions({ after: undefined }));
-      console.log(parseJSON(entries[0]).title, await countKeys(clerk, "posts/")); await client.close();`;
-    expect(await outputOf(program)).toBe("Lamps 1\n");
+      console.log(parseJSON(entries[0]).title, await countKeys(clerk, "posts/"), await clerk.get("views"));
+      await client.close();`;
+    expect(await outputOf(program)).toBe("Lamps 1 7\n");
   });
 });
 
