@@ -52,6 +52,7 @@ export {
   withDeadline,
   watchDeadline,
   within,
+  type Stall,
 } from "./time/deadlines.js";
 export {
   argument,

@@ -1,5 +1,6 @@
-// The sale of the benchmarks `embedded` and `etcd`: many buyers lower one stock, add to one revenue, and store an order.
-// Every sale changes the same two keys, so ordinary transactions conflict with each other, and increments do not.
+// The sale of the benchmarks `embedded` and `etcd`: many buyers lower one stock, add to one revenue, and store an
+// order. Every sale changes the same two keys, so ordinary transactions conflict with each other, and increments do
+// not.
 
 import { countKeys, incrementOnCommit, type Clerk, type Transaction } from "kvraft/server";
 import { grouped, percentile, rateOf } from "./figures.js";

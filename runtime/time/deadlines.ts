@@ -40,9 +40,9 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
  */
 export type LimitError = (maybeApplied: boolean, lastReplies?: readonly LastReply[]) => TimeoutError | AbortError;
 
-function timedOut(what: string, timeoutMs: number): LimitError {
-  return (maybeApplied, lastReplies) =>
-    new TimeoutError(`${what} did not finish within ${timeoutMs} ms`, maybeApplied, lastReplies);
+function timedOut(what: string, timeoutMs: number, explanation?: string): LimitError {
+  const message = `${what} did not finish within ${timeoutMs} ms${explanation === undefined ? "" : `. ${explanation}`}`;
+  return (maybeApplied, lastReplies) => new TimeoutError(message, maybeApplied, lastReplies);
 }
 
 function aborted(what: string, signal: AbortSignal): LimitError {
@@ -144,6 +144,9 @@ export function withDeadline<T>(
   });
 }
 
+/** The servers' last replies to an operation that has timed out. An `explanation` becomes part of the message. */
+export type Stall = readonly LastReply[] | { readonly lastReplies: readonly LastReply[]; readonly explanation: string };
+
 /**
  * Runs an operation of several calls under one deadline. `work` gets options whose signal is aborted when the operation
  * times out or is aborted. The call in flight at that time determines `maybeApplied`. Without a timeout or a signal,
@@ -154,7 +157,7 @@ export function within<T>(
   what: string,
   options: CallOptions,
   work: (limits: CallOptions) => Promise<T>,
-  describeStall?: (timeoutMs: number) => readonly LastReply[],
+  describeStall?: (timeoutMs: number) => Stall,
 ): Promise<T> {
   const refused = refusal(what, options);
   if (refused !== undefined) return Promise.reject(refused);
@@ -167,14 +170,18 @@ async function withSignal<T>(
   what: string,
   options: CallOptions,
   work: (limits: CallOptions) => Promise<T>,
-  describeStall?: (timeoutMs: number) => readonly LastReply[],
+  describeStall?: (timeoutMs: number) => Stall,
 ): Promise<T> {
   const controller = new AbortController();
   let limit: LimitError | undefined;
   const release = watchDeadline(clock, what, options, (error) => {
     // The abort cancels the requests, so their state has to be read first.
-    const lastReplies = describeStall?.(options.timeoutMs ?? Infinity);
-    limit = (maybeApplied) => error(maybeApplied, lastReplies);
+    const { timeoutMs = Infinity } = options;
+    const stall = describeStall?.(timeoutMs);
+    limit =
+      stall !== undefined && "explanation" in stall
+        ? (maybeApplied) => timedOut(what, timeoutMs, stall.explanation)(maybeApplied, stall.lastReplies)
+        : (maybeApplied) => error(maybeApplied, stall);
     controller.abort();
   });
   try {

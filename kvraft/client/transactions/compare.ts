@@ -6,6 +6,7 @@ import { isWriteOp } from "../../command-checks.js";
 import { Field, OpKind } from "../../commands.js";
 import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Value } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
+import { show } from "../../errors.js";
 import { checkSurplus } from "../../surplus-arguments.js";
 import { checkArguments, checkBytes, checkKey, Known } from "../arguments.js";
 import { spanToDelete } from "../ranges/bounds.js";
@@ -13,6 +14,7 @@ import type { DeleteBounds, KvCallOptions } from "../call-options.js";
 import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
 import { newLeaseId } from "../ids.js";
 import { ownOf, putOf, type Lifetime } from "../values.js";
+import { warnOnce } from "../warn-once.js";
 
 /**
  * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`,
@@ -76,6 +78,7 @@ export async function compare(
   }
   checkBytes(op);
   const [, conditions, thenOps, otherwiseOps] = op;
+  warnOfOrderedValues(runtime, comparisons);
   const ops = [...thenOps, ...otherwiseOps];
   const result = await submit(client, op, callOf(name, options, undefined, spanOf(conditions, ops)));
   const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
@@ -83,10 +86,29 @@ export async function compare(
   return { ok, revision, results: results.map(resultOf) };
 }
 
+/** The types rule out `<` and `>` on a value, but JavaScript programs can pass them, and the servers accept them. */
+function warnOfOrderedValues(runtime: Runtime, comparisons: readonly Comparison[]): void {
+  for (const [key, field, relation] of comparisons) {
+    if (field !== "value" || !isOrdering(relation)) continue;
+    warnOnce(
+      runtime,
+      "an ordered value",
+      `compare tests the value of ${show(key)} with "${relation}", which is always false, because values can only be ` +
+        'compared with "=" and "!=". To keep a number within bounds, use incrementOnCommit with atLeast or atMost',
+    );
+  }
+}
+
+function isOrdering(relation: Relation): boolean {
+  return relation === "<" || relation === ">";
+}
+
 function checkComparison([key, field, relation, operand]: Comparison, place: string): void {
   checkKey(key, `key in ${place}`);
   checkChoice(`the field in ${place}`, field, ["version", "created", "modified", "value"]);
-  checkChoice(`the relation in ${place}`, relation, ["=", "!=", "<", ">"]);
+  // An ordering of values only causes a warning, so it is not the fault that this function looks for.
+  if (!isOrdering(relation))
+    checkChoice(`the relation in ${place}`, relation, field === "value" ? ["=", "!="] : ["=", "!=", "<", ">"]);
   if (field !== "value") {
     if (!isCount(operand)) throw mustBe(`the operand in ${place}`, "a non-negative integer", operand);
   } else if (operand !== null && !isBytes(operand)) {

@@ -6,19 +6,22 @@
 // the transaction just retries.
 //
 // A transaction's conditions say that the keys which it has read are unchanged; the `operand` of each is the revision
-// that it saw. Its `claim` is its place among the other calls of its own clerk (transaction-order.ts).
+// that it saw. Its `claim` is its place among the other calls of its own clerk (transaction-order.ts). Under
+// overload, a transaction that cannot commit in time gives up both places (busy-keys.ts).
 
 import {
   KeyMap,
   KeySet,
   KvraftError,
+  onAbort,
   type CallOptions,
   type Runtime,
   type TimerHandle,
 } from "../../../runtime/index.js";
-import { LOCKS, RANGE, type Condition, type RangeCondition } from "../../commands.js";
+import { ConditionAt, LOCKS, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
 import { LOCK_SUFFIX } from "../calls.js";
+import { BusyKeys, KeyWaiter } from "./busy-keys.js";
 import { HeldCommits } from "./held-commits.js";
 import type { Lock, LockOptions } from "../locks/lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
@@ -48,6 +51,8 @@ const MAX_QUEUES = 16;
 const TTL_MS = 3000;
 /** A transaction releases its locks after this time. The time doubles if it was too short for one attempt. */
 const INITIAL_HOLD_MS = 1000;
+/** An attempt that finds a wait queue, and joining that queue, take about as long as this many turns on the key. */
+const TURNS_TO_LOCK = 2;
 
 export interface ContentionStore {
   readonly runtime: Runtime;
@@ -80,6 +85,7 @@ interface Handover {
 export class Contention {
   readonly store: ContentionStore;
   readonly heldCommits: HeldCommits = new HeldCommits();
+  readonly busyKeys: BusyKeys = new BusyKeys();
   readonly #recent = new KeyMap<RecentKey>();
   readonly #handovers = new KeyMap<Handover>();
   readonly #warnedOf = new KeySet();
@@ -170,6 +176,11 @@ export class Contender {
   readonly #shared: Contention;
   readonly #order: TransactionOrder;
   readonly #beganAt: number;
+  readonly #timeoutMs: number;
+  /** Undefined until the transaction has to wait for a key. */
+  #waiter: KeyWaiter | undefined;
+  /** Cancels the wait for a lock. It is set only during that wait. */
+  #lockWait: AbortController | undefined;
   /** The keys whose locks this transaction wants. */
   #wanted: string[] = [];
   /** The locks that this transaction holds, in the same order as their keys in `#locked`. */
@@ -185,6 +196,7 @@ export class Contender {
   /** Whether a wait for a lock has failed. The transaction then joins no further wait queue. */
   #isRefused = false;
   #isFarBehind = false;
+  #isOver = false;
   #retries = 0;
   #lossesWithLocks = 0;
   #conditions: readonly (Condition | RangeCondition)[] = [];
@@ -194,21 +206,43 @@ export class Contender {
   /** The condition of the last read that was found to be outdated. A warning names its key. */
   #conflict: Condition | RangeCondition | undefined;
 
-  constructor(shared: Contention, order: TransactionOrder) {
+  constructor(shared: Contention, order: TransactionOrder, timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
     this.#shared = shared;
     this.#order = order;
     this.#beganAt = shared.store.runtime.clock.now();
   }
 
   /**
-   * Returns false if the attempt must not commit, because it has read an outdated value (`isStale`), has read a key
-   * that an earlier call of this clerk is about to write, or has to join a wait queue first.
+   * Notes that a read or the commit waits for an earlier call of this clerk. That call may be a transaction that needs
+   * this one's locks, or wait for such a transaction, so the locks are released.
+   */
+  onHeld(keys: readonly string[]): void {
+    this.#unlock();
+    // The keys that a commit only increments come first, and are the least likely cause.
+    const key = keys.findLast((each) => !this.#order.claim.isFirst(each));
+    if (key !== undefined) this.#waitFor(key);
+  }
+
+  onCommitAnswered(): void {
+    this.#waiter?.onCommitAnswered();
+  }
+
+  /** Returns an explanation of the timeout if the transaction has contended for a key. */
+  onTimeout(): string | undefined {
+    return this.#waiter?.onTimeout();
+  }
+
+  /**
+   * Returns false if the attempt must not commit, because it has been shed, has read an outdated value (`isStale`), has
+   * read a key that an earlier call of this clerk is about to write, or has to join a wait queue first.
    */
   mayCommit(
     conditions: readonly (Condition | RangeCondition)[],
     written: readonly string[],
     isStale: boolean,
   ): boolean {
+    if (this.#waiter?.isShed === true) return false;
     this.#written = written.slice(0, MAX_QUEUES);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
@@ -245,6 +279,8 @@ export class Contender {
   /** Waits until the next attempt may begin. Rejects if the wait times out or is aborted. */
   async beforeRetry(options: CallOptions): Promise<void> {
     const { clock, random } = this.#shared.store.runtime;
+    if (this.#conflict !== undefined && this.#conflict[ConditionAt.field] !== RANGE)
+      this.#waitFor(this.#conflict[ConditionAt.key]);
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
     // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
@@ -259,6 +295,7 @@ export class Contender {
     }
     const mustLock = this.#wanted.length > this.#locked.length && this.#mayQueue;
     if (mustLock) await this.#lockAll(options);
+    if (this.#waiter?.isShed === true) await untilAborted(options.signal as AbortSignal);
     // A backoff that grew with each loss would favour the transactions that have waited least.
     const maxBackoffMs = this.#lossesWithLocks < HOPELESS_LOSSES ? 1 : HOPELESS_BACKOFF_MS;
     await clock.sleep(mustLock ? 0 : random.next() * maxBackoffMs, options.signal);
@@ -266,6 +303,12 @@ export class Contender {
   }
 
   end(): void {
+    this.#isOver = true;
+    this.#waiter?.end();
+    this.#passOnLocks();
+  }
+
+  #passOnLocks(): void {
     const [key] = this.#locked;
     if (key !== undefined && this.#locked.length === 1 && this.#order.isBlocking) {
       // A clerk's transactions on a key run in order, and only the oldest queues for the lock, so it hands the lock to
@@ -281,14 +324,38 @@ export class Contender {
     this.#unlock();
   }
 
+  #waitFor(key: string): void {
+    // A read that the function has left behind may be repeated after the transaction has ended.
+    if (this.#isOver) return;
+    this.#waiter ??= new KeyWaiter(this.#shared.store.runtime.clock, this.#shared.busyKeys, key, {
+      beganAt: this.#beganAt,
+      timeoutMs: this.#timeoutMs,
+      isBehind: (busyKey) => this.#order.claim.followsWrite(busyKey),
+      turnsNeeded: (busyKey) => this.#turnsNeeded(busyKey),
+      onShed: () => {
+        this.#lockWait?.abort();
+        this.#passOnLocks();
+        this.#order.claim.release();
+      },
+    });
+    this.#waiter.waitFor(key);
+  }
+
+  #turnsNeeded(key: string): number {
+    if (this.#lockWait !== undefined) return 1;
+    if (!this.#order.claim.followsWrite(key)) return 0;
+    return this.#shared.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
+  }
+
   /** Returns the written keys for which other transactions are known to queue. */
   #queued(): string[] {
     return this.#written.filter((key) => this.#shared.hasQueue(key));
   }
 
-  /** A transaction must not hold a lock while it waits for an earlier one of its clerk, which may need that lock. */
+  /** A transaction joins no wait queue while its commit would be held, because `onHeld` would release the lock. */
   get #mayQueue(): boolean {
-    return !this.#isRefused && this.#written.every((key) => this.#order.claim.isFirst(key));
+    if (this.#isRefused || this.#waiter?.isShed === true) return false;
+    return this.#written.every((key) => this.#order.claim.isFirst(key));
   }
 
   /** Adds keys to those whose locks this transaction wants. Returns whether one of them is new. */
@@ -307,7 +374,7 @@ export class Contender {
       const handover = this.#shared.takeOver(key);
       const isInherited = handover !== undefined && this.#wanted.length === 1 && this.#beganAt < handover.acquiredAt;
       if (!isInherited) void handover?.lock.release();
-      const lock = isInherited ? handover.lock : await this.#shared.lock(key, options);
+      const lock = isInherited ? handover.lock : await this.#lock(key, options);
       if (lock === null) {
         this.#isRefused = true;
         return this.#unlock();
@@ -316,11 +383,24 @@ export class Contender {
       this.#locks.push(lock);
       this.#locked.push(key);
     }
+    this.#waiter?.onLocked();
     this.#hasRetriedWithLocks = false;
     this.#holdTimer = clock.setTimeout(() => {
       if (!this.#hasRetriedWithLocks) this.#holdMs *= 2;
       this.#unlock();
     }, this.#holdMs);
+  }
+
+  /** Waits for a lock until the transaction is aborted or shed. */
+  async #lock(key: string, { signal }: CallOptions): Promise<Lock | null> {
+    this.#waitFor(key);
+    if (signal === undefined || signal.aborted) return await this.#shared.lock(key, { signal });
+    const wait = (this.#lockWait = new AbortController());
+    const release = onAbort(signal, () => wait.abort());
+    const lock = await this.#shared.lock(key, { signal: wait.signal });
+    release();
+    this.#lockWait = undefined;
+    return lock;
   }
 
   #unlock(): void {
@@ -331,4 +411,8 @@ export class Contender {
     this.#locks = [];
     this.#locked = [];
   }
+}
+
+async function untilAborted(signal: AbortSignal): Promise<void> {
+  if (!signal.aborted) await new Promise<void>((resolve) => onAbort(signal, resolve));
 }

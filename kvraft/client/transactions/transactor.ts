@@ -6,7 +6,7 @@
 // `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` and `HeldCommits` skip a
 // commit that would fail.
 
-import { Internal, KeySet, within, type CallOptions, type LastReply } from "../../../runtime/index.js";
+import { Internal, KeySet, within, type CallOptions, type Stall } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
 import {
   isIncrementRefusal,
@@ -57,14 +57,22 @@ export function runTransaction<T>(
   const { clock } = runtime;
   /** The key of the latest request, which tells a timeout in a sharded store which shard to describe. */
   let lastKey: string | undefined;
-  const describeStall = (timeoutMs: number): readonly LastReply[] => client[Internal.describeStall](lastKey, timeoutMs);
+  let contender: Contender;
+  const describeStall = (timeoutMs: number): Stall => {
+    const lastReplies = client[Internal.describeStall](lastKey, timeoutMs);
+    const explanation = options.signal?.aborted === true ? undefined : contender.onTimeout();
+    return explanation === undefined ? lastReplies : { lastReplies, explanation };
+  };
   const attempts = async (callOptions: CallOptions): Promise<T> => {
     const order = new TransactionOrder(clock, (onBlocking) => client.claim(onBlocking));
-    const contender = new Contender(contention, order);
+    contender = new Contender(contention, order, options.timeoutMs ?? Infinity);
     // In a sharded store, all reads and writes must stay within the folder of the first key that the transaction reads.
     let route: string | undefined;
     let reads = new StaleReads();
-    const trackedCall = (key?: string, span?: Span, onBegin?: (call: Call) => void): InternalCallOptions =>
+    /** The latest read or commit, which `onBegin` sets before `query` or `submit` returns. */
+    let lastCall: Call | undefined;
+    const onBegin = (begun: Call): void => void (lastCall = begun);
+    const trackedCall = (key?: string, span?: Span): InternalCallOptions =>
       ({
         name,
         key,
@@ -80,6 +88,7 @@ export function runTransaction<T>(
         route ??= key;
         lastKey = key;
         const read = query(client, [QueryKind.entry, key, at], trackedCall(key));
+        if (lastCall?.isHeld === true) contender.onHeld([key]);
         return reads.track(key, at, order.claim.followsWrite(key), read);
       },
       list: (range, at) => {
@@ -87,7 +96,9 @@ export function runTransaction<T>(
         route ??= prefix;
         lastKey = prefix;
         const call = trackedCall(undefined, { keys: [], prefixes: [prefix] });
-        return query(client, listQueryOf(range, at), call);
+        const page = query(client, listQueryOf(range, at), call);
+        if (lastCall?.isHeld === true) contender.onHeld([]);
+        return page;
       },
       newLease,
       runtime,
@@ -103,12 +114,13 @@ export function runTransaction<T>(
         lastKey = ops[0]?.[OpAt.key] ?? lastKey;
         const span = spanOfCommit(conditions, writes);
         if (!contender.mayCommit(conditions, span.keys.slice(span.commuting), reads.isStale)) return false;
-        let call: Call | undefined;
-        const onBegin = (begun: Call): void => void (call = begun);
-        const sent = submit(client, op, trackedCall(undefined, span, onBegin));
+        const sent = submit(client, op, trackedCall(undefined, span));
+        const call = lastCall;
+        if (call?.isHeld === true) contender.onHeld(span.keys);
         contender.onCommitSent();
         const result = await (call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent);
         if (result === null) return false;
+        contender.onCommitAnswered();
         if (isIncrementRefusal(result)) throw errorOfIncrement(writes, result);
         const [isTrue, revision] = accepted(name, onlyKeyOf(ops), result);
         if (!isTrue) return false;

@@ -1,0 +1,170 @@
+// Deadline-aware load shedding for the transactions of one clerk that wait for a key.
+//
+// Transactions take turns on a key, first in, first out. If they arrive faster than they commit, each one reaches the
+// head of the queue just before its timeout, and wastes its turn. So once a waiter has timed out, the key counts as
+// overloaded, and a waiter with too little time left for a turn is shed: it leaves the queue, sends no further
+// commit, and fails at its timeout. The transactions that do commit keep their order.
+
+import { KeyMap, type Clock, type TimerHandle } from "../../../runtime/index.js";
+import { show } from "../../errors.js";
+
+/** A key counts as overloaded for at least this long after a waiter's timeout. */
+const MIN_OVERLOAD_MS = 1000;
+/** The weight of a new sample in the moving averages of a turn's duration. */
+const SAMPLE_WEIGHT = 1 / 4;
+/** A waiter is not shed while it has this share of its timeout left, so that new samples correct a high estimate. */
+const MAX_RESERVE_SHARE = 3 / 4;
+const TIMER_RESOLUTION_MS = 1;
+
+/** A key for which transactions wait. A turn lasts from reaching the head of its queue to the reply to the commit. */
+class BusyKey {
+  readonly key: string;
+  waiters = 0;
+  /** When the last turn ended, and so the current one began. */
+  turnBeganAt = -Infinity;
+  overloadedUntil = -Infinity;
+  #meanMs = 0;
+  #deviationMs = 0;
+
+  constructor(key: string) {
+    this.key = key;
+  }
+
+  /** A duration that few turns exceed, estimated like TCP's retransmission timeout. */
+  get turnMs(): number {
+    return this.#meanMs + 4 * this.#deviationMs;
+  }
+
+  addSample(sampleMs: number): void {
+    this.#meanMs ||= sampleMs;
+    // A single pause, such as an election, must not shed most of the queue.
+    const ms = Math.min(sampleMs, 2 * this.turnMs);
+    this.#deviationMs += SAMPLE_WEIGHT * (Math.abs(ms - this.#meanMs) - this.#deviationMs);
+    this.#meanMs += SAMPLE_WEIGHT * (ms - this.#meanMs);
+  }
+}
+
+/** The keys for which the transactions of one clerk wait. */
+export class BusyKeys {
+  readonly #byKey = new KeyMap<BusyKey>();
+  /** The overloaded key that last lost all its waiters. If many clerks share a load, each has waiters only at times. */
+  #lastOverloaded: BusyKey | undefined;
+
+  join(key: string): BusyKey {
+    const busy = this.#byKey.get(key) ?? (this.#lastOverloaded?.key === key ? this.#lastOverloaded : new BusyKey(key));
+    if (busy.waiters++ === 0) this.#byKey.set(key, busy);
+    return busy;
+  }
+
+  leave(busy: BusyKey, now: number): void {
+    if (--busy.waiters > 0) return;
+    this.#byKey.delete(busy.key);
+    if (now < busy.overloadedUntil) this.#lastOverloaded = busy;
+  }
+}
+
+/** What a `KeyWaiter` needs to know of its transaction. */
+export interface WaitingTransaction {
+  readonly beganAt: number;
+  /** Infinity if the transaction has no timeout. */
+  readonly timeoutMs: number;
+  /** Returns whether the transaction waits for an earlier write of its clerk. */
+  isBehind(key: string): boolean;
+  /** Returns the time that the transaction needs once its wait is over, in turns, or 0 if it does not wait. */
+  turnsNeeded(key: string): number;
+  onShed(): void;
+}
+
+/** A transaction that has had to wait for a key. If it waits for several keys, the latest one counts. */
+export class KeyWaiter {
+  isShed = false;
+  readonly #clock: Clock;
+  readonly #keys: BusyKeys;
+  readonly #transaction: WaitingTransaction;
+  readonly #deadline: number;
+  #busy: BusyKey;
+  #waitersAtJoin = 0;
+  /** The earliest time at which this transaction's turn can have begun. */
+  #readyAt = 0;
+  #timer: TimerHandle | undefined;
+
+  constructor(clock: Clock, keys: BusyKeys, key: string, transaction: WaitingTransaction) {
+    this.#clock = clock;
+    this.#keys = keys;
+    this.#transaction = transaction;
+    this.#deadline = transaction.beganAt + transaction.timeoutMs;
+    this.#busy = this.#join(key);
+  }
+
+  /** Notes that the transaction waits for `key` now, and sheds it if or when too little time is left. */
+  waitFor(key: string): void {
+    if (this.isShed) return;
+    if (key !== this.#busy.key) {
+      this.#keys.leave(this.#busy, this.#clock.now());
+      this.#busy = this.#join(key);
+    }
+    if (this.#deadline !== Infinity) this.#checkIn(0);
+  }
+
+  onLocked(): void {
+    this.#readyAt = this.#clock.now();
+  }
+
+  onCommitAnswered(): void {
+    const busy = this.#busy;
+    const now = this.#clock.now();
+    busy.addSample(now - Math.max(this.#readyAt, busy.turnBeganAt));
+    busy.turnBeganAt = now;
+  }
+
+  /** Marks the key as overloaded, and returns the explanation for the timeout's message. */
+  onTimeout(): string {
+    const busy = this.#busy;
+    const { timeoutMs } = this.#transaction;
+    busy.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
+    // A turn that is cut short has no duration. If the estimate did not back off, it could stay too low for any turn.
+    if (!this.isShed && this.#transaction.turnsNeeded(busy.key) === 0)
+      busy.addSample(Math.min(2 * busy.turnMs, timeoutMs));
+    const count = Math.max(busy.waiters, this.#waitersAtJoin);
+    return (
+      `It contended for the key ${show(busy.key)}, for which ${count} of this Clerk's transactions ` +
+      `${count === 1 ? "was" : "were"} waiting. If they only add to a number there, use incrementOnCommit, ` +
+      "which needs no turn"
+    );
+  }
+
+  end(): void {
+    const now = this.#clock.now();
+    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    if (!this.isShed && !this.#transaction.isBehind(this.#busy.key)) this.#busy.turnBeganAt = now;
+    this.#keys.leave(this.#busy, now);
+  }
+
+  #join(key: string): BusyKey {
+    const busy = this.#keys.join(key);
+    this.#waitersAtJoin = busy.waiters;
+    this.#readyAt = this.#clock.now();
+    return busy;
+  }
+
+  #checkIn(ms: number): void {
+    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    this.#timer = this.#clock.setTimeout(() => this.#check(), ms);
+  }
+
+  #check(): void {
+    const busy = this.#busy;
+    const now = this.#clock.now();
+    const leftMs = this.#deadline - now;
+    const turns = this.#transaction.turnsNeeded(busy.key);
+    if (turns === 0) return;
+    const reserveMs = Math.min(turns * busy.turnMs, MAX_RESERVE_SHARE * this.#transaction.timeoutMs);
+    if (leftMs > reserveMs + TIMER_RESOLUTION_MS) {
+      // The estimate changes during the wait, so a long wait is checked again halfway.
+      this.#checkIn(Math.max(TIMER_RESOLUTION_MS, Math.min(leftMs - reserveMs, leftMs / 2)));
+    } else if (now < busy.overloadedUntil) {
+      this.isShed = true;
+      this.#transaction.onShed();
+    }
+  }
+}

@@ -1,0 +1,178 @@
+import { describe, expect, test } from "vitest";
+
+import { incrementOnCommit, type Clerk, type Transaction } from "../../../../kvraft/index.js";
+import type { SimRuntime } from "../../../../sim/index.js";
+import { oneServer } from "../../../harness/sim/distant-clerks.js";
+import { forSeeds } from "../../../harness/sim/seeds.js";
+
+type Body = (tx: Transaction) => unknown;
+
+async function add(tx: Transaction, key: string): Promise<void> {
+  tx.put(key, String(Number(await tx.get(key)) + 1));
+}
+
+async function startClerks(runtime: SimRuntime, count: number): Promise<Clerk[]> {
+  const server = oneServer(runtime);
+  const clerks = Array.from({ length: count }, () => server.clerk({ delayMs: 5 }));
+  await Promise.all(clerks.map((clerk) => clerk.put("warm", "")));
+  return clerks;
+}
+
+/** Each shape adds 1 to the key "total", and uses the key `item` in its own way. */
+const SHAPES: Record<string, (tx: Transaction, item: string) => Promise<unknown>> = {
+  totalOnly: (tx) => add(tx, "total"),
+  itemFirst: (tx, item) => add(tx, item).then(() => add(tx, "total")),
+  totalFirst: (tx, item) => add(tx, "total").then(() => add(tx, item)),
+  together: (tx, item) => Promise.all([add(tx, item), add(tx, "total")]),
+  withPrice: (tx, item) => Promise.all([tx.get("price"), add(tx, item)]).then(() => add(tx, "total")),
+  readsItem: (tx, item) => tx.get(item).then(() => add(tx, "total")),
+  putsItem: (tx, item) => add(tx, "total").then(() => tx.put(item, "0")),
+  incrementsItem: (tx, item) => add(tx, "total").then(() => incrementOnCommit(tx, item, 1)),
+  incrementsTotal: (tx, item) => add(tx, item).then(() => incrementOnCommit(tx, "total", 1)),
+  listsItems: (tx) => tx.list("items/").then(() => add(tx, "total")),
+};
+
+test("a healthy cluster never stands still under transactions of mixed shapes", { tags: "slow" }, () =>
+  forSeeds(6, async (runtime) => {
+    const { clock, random } = runtime;
+    const below = (limit: number): number => Math.floor(random.next() * limit);
+    const clerks = await startClerks(runtime, 2 + below(4));
+    const allNames = Object.keys(SHAPES);
+    const names = Array.from({ length: 2 + below(4) }, () => allNames[below(allNames.length)]!);
+    const items = 2 + below(5);
+    let begun = 0;
+    let lastCommitAt = clock.now();
+    let longestPauseMs = 0;
+    const keepCalling = async (clerk: Clerk): Promise<void> => {
+      while (begun < 120) {
+        begun++;
+        const shape = SHAPES[names[below(names.length)]!]!;
+        const item = `items/${below(items)}`;
+        await clerk.transaction((tx) => shape(tx, item));
+        longestPauseMs = Math.max(longestPauseMs, clock.now() - lastCommitAt);
+        lastCommitAt = clock.now();
+      }
+    };
+    await Promise.all(clerks.flatMap((clerk) => Array.from({ length: 12 }, () => keepCalling(clerk))));
+    expect(await clerks[0]!.get("total")).toBe("120");
+    expect(longestPauseMs, `the longest pause with ${names.join(", ")}`).toBeLessThan(400);
+  }),
+);
+
+const SALES: Record<string, (id: number) => Body> = {
+  "one key": (id) => (tx) => add(tx, "stock").then(() => tx.put(`orders/${id}`, "")),
+  "a price first": () => (tx) => tx.get("price").then(() => add(tx, "stock")),
+  "two keys": () => (tx) => add(tx, "stock").then(() => add(tx, "revenue")),
+};
+
+/** Returns the commits per millisecond of callers without a timeout that keep the key busy. */
+async function usualRate({ clock }: SimRuntime, clerks: Clerk[], sale: (id: number) => Body): Promise<number> {
+  const beganAt = clock.now();
+  let begun = 0;
+  const keepBuying = async (clerk: Clerk): Promise<void> => {
+    while (begun < 100) await clerk.transaction(sale(begun++));
+  };
+  await Promise.all(Array.from({ length: 32 }, (_, i) => keepBuying(clerks[i % clerks.length]!)));
+  return begun / (clock.now() - beganAt);
+}
+
+describe("under twice the load that a key can take", () => {
+  test.each<[clerks: number, timeouts: number[], sale: string]>([
+    [1, [50], "one key"],
+    [1, [800], "one key"],
+    [1, [100, 300, 600], "one key"],
+    [1, [300, 300, 300, Infinity], "one key"],
+    [1, [300], "a price first"],
+    [1, [300], "two keys"],
+    [4, [100], "one key"],
+    [4, [400], "one key"],
+    [4, [300, 300, 300, Infinity], "one key"],
+    [4, [400], "a price first"],
+    [4, [400], "two keys"],
+    [32, [400], "one key"],
+  ])("%i clerks with timeouts of %s ms keep committing sales of %s", { tags: "slow" }, (count, timeouts, name) =>
+    forSeeds(1, async (runtime) => {
+      const { clock, random } = runtime;
+      const clerks = await startClerks(runtime, count);
+      const rate = await usualRate(runtime, clerks, SALES[name]!);
+      // The queue takes two timeouts to reach its full length.
+      const measuredFrom = clock.now() + 2.5 * Math.max(...timeouts.filter(Number.isFinite));
+      const endsAt = measuredFrom + 1000;
+      let commits = 0;
+      const buy = async (id: number): Promise<void> => {
+        const timeoutMs = timeouts[id % timeouts.length]!;
+        const deadline = clock.now() + timeoutMs;
+        try {
+          await clerks[Math.floor(random.next() * count)]!.transaction(SALES[name]!(id), { timeoutMs });
+          if (clock.now() >= measuredFrom && clock.now() < endsAt) commits++;
+        } catch (error) {
+          expect(error).toMatchObject({ code: "TIMEOUT" });
+          expect(clock.now()).toBeCloseTo(deadline);
+        }
+      };
+      const buyers: Promise<void>[] = [];
+      while (clock.now() < endsAt) {
+        buyers.push(buy(buyers.length));
+        await clock.sleep(random.next() / rate);
+      }
+      await Promise.all(buyers);
+      expect(commits / (endsAt - measuredFrom) / rate).toBeGreaterThan(0.7);
+    }),
+  );
+});
+
+test("transactions whose timeouts barely suffice all commit, in the order of the calls", () =>
+  forSeeds(1, async (runtime) => {
+    const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
+    const ids = Array.from({ length: 12 }, (_, id) => id);
+    const append = (key: string, id: number, timeoutMs: number): Promise<void> =>
+      clerk.transaction(async (tx) => tx.put(key, `${await tx.get(key)}${id},`), { timeoutMs });
+    const beganAt = runtime.clock.now();
+    const durations = await Promise.all(
+      ids.map((id) => append("untimed", id, Infinity).then(() => runtime.clock.now() - beganAt)),
+    );
+    // A turn takes 10 ms, and the margin covers only the jitter of the network.
+    await Promise.all(ids.map((id) => append("timed", id, durations[id]! + 5)));
+    expect(await clerk.get("timed")).toBe(`${ids.join()},`);
+  }));
+
+describe("the error of a transaction", () => {
+  async function errorsOf(calls: Promise<unknown>[]): Promise<Error[]> {
+    const results = await Promise.allSettled(calls);
+    return results.flatMap((result) => (result.status === "rejected" ? [result.reason as Error] : []));
+  }
+
+  test("that times out in a queue names the key, the waiters and incrementOnCommit", () =>
+    forSeeds(1, async (runtime) => {
+      const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
+      // The second round shows that the waiters of the first are no longer counted.
+      for (const callers of [20, 10]) {
+        const buy = (): Promise<void> => clerk.transaction((tx) => add(tx, "stock"), { timeoutMs: 50 });
+        const errors = await errorsOf(Array.from({ length: callers }, buy));
+        for (const { message } of errors) expect(message).toMatch(/within 50 ms.*"stock".*incrementOnCommit/);
+        expect(errors.at(-1)?.message).toContain(`${callers - 1} of this Clerk's transactions were waiting`);
+      }
+    }));
+
+  test("that times out behind other clerks names the key", () =>
+    forSeeds(1, async (runtime) => {
+      const clerks = await startClerks(runtime, 12);
+      const errors = await errorsOf(
+        clerks.map((each) => each.transaction((tx) => add(tx, "stock"), { timeoutMs: 80 })),
+      );
+      expect(errors).not.toEqual([]);
+      for (const { message } of errors) expect(message).toContain('"stock"');
+    }));
+
+  test("that is aborted in a queue, or times out alone, blames no key", () =>
+    forSeeds(1, async (runtime) => {
+      const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
+      const controller = new AbortController();
+      runtime.clock.setTimeout(() => controller.abort(), 25);
+      const options = { signal: controller.signal, timeoutMs: 1000 };
+      const aborted = Array.from({ length: 6 }, () => clerk.transaction((tx) => add(tx, "stock"), options));
+      expect((await errorsOf(aborted)).at(-1)).toMatchObject({ code: "ABORTED", message: "transaction was aborted" });
+      const [alone] = await errorsOf([clerk.transaction((tx) => add(tx, "other"), { timeoutMs: 1 })]);
+      expect(alone).toMatchObject({ code: "TIMEOUT", message: expect.not.stringContaining("contended") });
+    }));
+});
