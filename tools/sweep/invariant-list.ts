@@ -55,7 +55,7 @@ export const INVARIANTS = {
   lockHolders: "a holder hears that its lock is lost",
   /** Violated when a lease expires early; a TTL that counts downtime may run from its call. */
   leaseTime: "keys live as long as their leases",
-  /** Violated when a transaction overwrites unread changes, repeats, or misreports its outcome. */
+  /** Violated when a transaction overwrites unread changes, passes a bound, repeats, or misreports its outcome. */
   transactions: "transactions are serializable",
   /** Violated when its pages are inconsistent, or a server reads an earlier revision wrongly at the end of the run. */
   lists: "a list shows one revision",

@@ -57,6 +57,7 @@ export const MARKS = {
   lockLost: "a lock was lost while a client held it",
   lockRefused: "a resource refused an old token",
   transactionRetried: "a transaction was retried after a conflict",
+  boundHit: "a transaction was refused because an increment would pass its bound",
   ttlOverOutage: "the whole cluster was down while TTLs were running",
   ttlOutlivedLeader: "a leader was restarted while many TTLs were running",
   waiterCancelled: "a waiter left a long lock queue before it was served",
@@ -147,7 +148,7 @@ const SHARED = [
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
   ...(["ttlOutlivedLeader", "ttlOverOutage", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
-  "readAmongWrites",
+  ...(["readAmongWrites", "boundHit"] as const),
   ...(["etcdWriteFailed", "etcdReadWaited", "etcdReadCompacted", "etcdWatchMoved", "etcdWatchCompacted"] as const),
   ...(["voterAdded", "voterRemoved", "leaderRemoved", "diskReplaced", "targetReplaced"] as const),
 ] satisfies readonly Mark[];

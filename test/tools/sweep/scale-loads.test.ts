@@ -22,7 +22,7 @@ async function shrunk(plan: Plan, fails: (candidate: Plan) => boolean): Promise<
 }
 
 describe("scale loads", () => {
-  test("a few seeds get one, and all others keep the plan that they have without scale loads", () => {
+  test("a few seeds get one, and all others keep the plan that they have without scale loads, plus buyers", () => {
     let count = 0;
     let etcdCount = 0;
     for (const seed of seedsOf(150)) {
@@ -31,7 +31,10 @@ describe("scale loads", () => {
       expect(scaleClientCount(general)).toBe(0);
       if (plan.etcdLoad !== undefined) etcdCount++;
       else if (scaleClientCount(plan) > 0) count++;
-      else expect(JSON.stringify(plan)).toBe(JSON.stringify(general));
+      else {
+        const workers = plan.workers?.filter(({ errands }) => errands[0]?.kind !== "sale");
+        expect(JSON.stringify({ ...plan, workers })).toBe(JSON.stringify(general));
+      }
     }
     expect(count).toBeGreaterThan(5);
     expect(count).toBeLessThan(20);

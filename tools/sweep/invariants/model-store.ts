@@ -14,12 +14,13 @@ import {
   Failure,
   GetAt,
   GrantAt,
-  IncrementAt,
+  INCREMENT_STEP,
   isFailed,
   isRefusal,
   KEEP_LEASE,
   OpAt,
   OpKind,
+  OUT_OF_BOUNDS,
   PutAt,
   PutForAt,
   PutIfAt,
@@ -28,8 +29,8 @@ import {
   TouchAt,
   TransactionAt,
 } from "../../../kvraft/internal.js";
-import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/internal.js";
-import type { LeaderOp, RangeCondition, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
+import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionStep } from "../../../kvraft/internal.js";
+import type { IncrementStep, LeaderOp, RangeCondition, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdRow, EtcdTxnResult, Failed, Int64 } from "../../../kvraft/internal.js";
 import { runTxn } from "./model-etcd.js";
 import { bytesOf, nameOf } from "./model-keys.js";
@@ -235,15 +236,8 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
           ? this.#put(op[PutForAt.key], op[PutForAt.value], op[PutForAt.lease])
           : [Refused.lease, 0, 0];
       case OpKind.increment: {
-        const [, key, , lease, ttlMs] = op;
-        const { value = "0" } = this.items.get(key) ?? {};
-        if (typeof value !== "string" || !/^-?[0-9]{1,32}$/.test(value)) return [Refused.notInteger, 0, 0];
-        const sum = BigInt(value) + BigInt(op[IncrementAt.by]);
-        if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, 0, 0];
-        const result = this.items.has(key)
-          ? this.#putLeased(key, String(sum), KEEP_LEASE)
-          : this.#putLeased(key, String(sum), lease, ttlMs);
-        return typeof result === "number" ? Number(sum) : result;
+        const [, key, by, lease, ttlMs] = op;
+        return this.#increment([INCREMENT_STEP, key, by, null, null, lease, ttlMs] as IncrementStep, 0);
       }
       case OpKind.touch: {
         const item = this.items.get(op[TouchAt.key]);
@@ -331,6 +325,21 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
   }
 
+  /** Returns the sum. A refusal names `index`, the position of the step in its transaction. */
+  #increment([, key, by, atLeast, atMost, lease, ttlMs]: IncrementStep, index: number): number | Refusal {
+    const { value = "0" } = this.items.get(key) ?? {};
+    if (typeof value !== "string" || !/^-?[0-9]{1,32}$/.test(value)) return [Refused.notInteger, index, 0];
+    const sum = BigInt(value) + BigInt(by);
+    if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, index, 0];
+    // The exported type of a refusal lacks this reason.
+    if (sum < (atLeast ?? sum) || sum > (atMost ?? sum))
+      return [OUT_OF_BOUNDS as number, index, Number(BigInt(value))] as Refusal;
+    const result = this.items.has(key)
+      ? this.#putLeased(key, String(sum), KEEP_LEASE)
+      : this.#putLeased(key, String(sum), lease, ttlMs);
+    return typeof result === "number" ? Number(sum) : result;
+  }
+
   #putLeased(key: string, value: Value, lease?: number, ttlMs?: number): number | Refusal {
     if (lease === undefined) return this.#put(key, value);
     if (lease === KEEP_LEASE) return this.#put(key, value, this.items.get(key)?.lease);
@@ -363,16 +372,16 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
 
   #transact(
     conditions: readonly (Condition | RangeCondition)[],
-    then: readonly TransactionOp[],
-    otherwise: readonly TransactionOp[],
+    then: readonly TransactionStep[],
+    otherwise: readonly TransactionStep[],
   ): WriteResult {
     const copy = this.#copy();
     const isTrue = conditions.every((condition) =>
       condition.length === 4 ? this.#holds(condition) : this.#isUnchanged(condition),
     );
     const results: (number | KeyValue | null)[] = [];
-    for (const op of isTrue ? then : otherwise) {
-      const result = op[0] === OpKind.get ? rowOf(this.items.get(op[GetAt.key])) : this.#write(op);
+    for (const [index, step] of (isTrue ? then : otherwise).entries()) {
+      const result = this.#runStep(step, index);
       if (isRefusal(result)) {
         this.#takeBack(copy);
         return result;
@@ -380,6 +389,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       results.push(result);
     }
     return [isTrue, this.#draftRevision, results];
+  }
+
+  #runStep(step: TransactionStep, index: number): number | KeyValue | Refusal | null {
+    if (step[0] === OpKind.get) return rowOf(this.items.get(step[GetAt.key]));
+    return step[0] === INCREMENT_STEP ? this.#increment(step, index) : this.#write(step);
   }
 
   #copy(): Copy {

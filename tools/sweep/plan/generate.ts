@@ -15,6 +15,7 @@ import type { CorePlan, DiskPlan, EngineName, MessageOutcome, Plan } from "./pla
 import { hasCoordination, scaleClientCount } from "./scale.js";
 import { isScaleScenario, keepsClockRates, withRightClocks, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
+import { withSales } from "./sales.js";
 import { withUpgrades } from "./upgrades.js";
 import { generateScenario, livenessMs, faultContextOf, type ScenarioName } from "./scenarios.js";
 
@@ -34,12 +35,12 @@ const ETCD_STREAM = "etcd load 30";
 /**
  * Generates the plan of `seed`, which is the same for each engine except for `limits.firstAnswerMs`. `scenario`
  * overrides the seed's choice. "general" lets the seed choose a scenario, but adds no scale load (a bulk workload, see
- * scale.ts).
+ * scale.ts) and no sales.
  */
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
   const revised = generateRevisions(forkRandom(root, "revisions"), generateScenarios(root, seed, scenario));
-  const plan = withPauses(withUpgrades(root, revised));
+  const plan = withPauses(withUpgrades(root, scenario === "general" ? revised : withSales(root, revised)));
   if (name === "raft") return plan;
   const { limits, raft } = plan;
   if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };

@@ -18,6 +18,21 @@ const every = { thinkMs: ms, timeoutMs: ms };
 /** The optional fields of every task. */
 const may = { trouble: clientFault };
 
+const amount = integer(-1e6, 1e6);
+
+/** One call in the transaction of a sale. */
+const saleStep = kinds(
+  "kind",
+  {
+    increment: { key: text, by: amount },
+    get: { key: text },
+    put: { key: text, value: amount },
+    delete: { key: text },
+  },
+  { increment: { atLeast: amount, atMost: amount, ttlMs } },
+);
+export type SaleStep = Of<typeof saleStep>;
+
 const task = kinds(
   "kind",
   {
@@ -28,6 +43,8 @@ const task = kinds(
     lock: { ...every, name: text, places: integer(1, 100), ttlMs, holdMs: ms, isPatient: boolean },
     /** Moves money between two accounts, in a transaction that also records the transfer's number. */
     transfer: { ...every, from: text, to: text },
+    /** Runs `atOnce` transactions on one Clerk. Each has these steps on keys below "account/", and stores an order. */
+    sale: { ...every, atOnce: integer(1, 100), steps: listOf(saleStep, "steps") },
     /** Reads all keys with this prefix at one revision, in pages of `limit` keys. 0 means as many as fit. */
     list: { ...every, prefix: text, limit: integer() },
     /** Puts a key with this TTL. 0 means that the key never expires. */
@@ -35,7 +52,7 @@ const task = kinds(
     /** Puts keys that exist as long as the worker renews their lease. */
     attach: { ...every, keys: listOf(text, "keys"), ttlMs, holdMs: ms },
   },
-  { lock: may, transfer: may, list: may, expire: may, attach: may },
+  { lock: may, transfer: may, sale: may, list: may, expire: may, attach: may },
 );
 export type Task = Of<typeof task>;
 
@@ -62,6 +79,15 @@ export const PASSING = "passing/";
 /** The prefix of keys that only one worker writes. */
 const OWN = "own/";
 
+/** Generates the fields that every task has: its pause of up to `paceMs`, its timeout, and perhaps a client fault. */
+export function generateTaskTimes(random: Random, paceMs: number): Pick<Task, "thinkMs" | "timeoutMs" | "trouble"> {
+  const thinkMs = random.int(0, Math.round(paceMs));
+  const timeoutMs = chance(random, 0.15) ? random.int(1, 1500) : 0;
+  const kind = pick(random, ["dies", "sleeps", "cutOff"] as const);
+  const struck = { trouble: { kind, afterMs: random.int(0, 400), forMs: random.int(100, 3000) } };
+  return { thinkMs, timeoutMs, ...(chance(random, 0.25) && struck) };
+}
+
 export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
   const count = random.int(2, 4);
   const each = random.int(3, 7);
@@ -70,11 +96,7 @@ export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
   const places = pick(random, [1, 1, 1, 2]);
   const locks = pick(random, [0.3, 0.6, 0.9]);
   const generateTask = (who: number): Task => {
-    const thinkMs = random.int(0, Math.round(paceMs));
-    const timeoutMs = chance(random, 0.15) ? random.int(1, 1500) : 0;
-    const kind = pick(random, ["dies", "sleeps", "cutOff"] as const);
-    const struck = { trouble: { kind, afterMs: random.int(0, 400), forMs: random.int(100, 3000) } };
-    const common = { thinkMs, timeoutMs, ...(chance(random, 0.25) && struck) };
+    const common = generateTaskTimes(random, paceMs);
     if (chance(random, locks)) {
       const name = `l${random.int(1, names)}`;
       const times = { ttlMs: random.int(300, 1500), holdMs: random.int(0, 600) };

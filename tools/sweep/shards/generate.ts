@@ -11,6 +11,7 @@ import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
 import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
 import { MOST_MS, RangeAt, type Range } from "../plan/shape.js";
+import { withSales } from "../plan/sales.js";
 import { ACCOUNTS, generateWatchers, generateWorkers, PASSING } from "../plan/workers.js";
 import { groupName, MOVE_STEPS } from "../plan/shards.js";
 import type { MoverFault, MoverPlan, ShardChange, ShardsPlan, Strike } from "../plan/shards.js";
@@ -113,7 +114,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const movers = forkRandom(root, "movers");
   const changes = generateChanges(forkRandom(root, "changes"), setting, count, members, first);
   const clients = generateLoad(forkRandom(root, "load"), setting, folders);
-  return withPauses({
+  const plan = withSales(root, {
     seed,
     ...(engine !== "raft" && { engine }),
     ...groupOf(0),
@@ -137,6 +138,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
       ...generateDisasters(forkRandom(root, "disasters"), others, chaosMs),
     },
   });
+  return withPauses(plan);
 }
 
 function generateGroup(random: Random, setting: Setting, holdsShards: boolean): GroupPlan {

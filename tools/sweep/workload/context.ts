@@ -6,6 +6,7 @@ import type { Entry } from "../../../kvraft/internal.js";
 import type { Mark } from "../marks.js";
 import type { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";
+import type { Sales } from "../invariants/sales.js";
 import type { Transfers } from "../invariants/transfers.js";
 import type { StoreModel } from "../invariants/reference-model.js";
 
@@ -19,6 +20,9 @@ export interface WorkloadContext {
   /** Returns the model of the store or shard that holds a key or a prefix. */
   modelOf(key: string): StoreModel;
   readonly transfers: Transfers;
+  readonly sales: Sales;
+  /** Whether a shard may move to a group that is held at cluster version 2. */
+  readonly hasHeldGroups: boolean;
   /** Resolves when clients should stop pausing between operations. */
   readonly hurried: Promise<void>;
   /** Whether the chaos phase is over. */

@@ -14,6 +14,7 @@ import { QueueLoad } from "./queue-load.js";
 import { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";
 import type { ScaleLoad } from "./scale-load.js";
+import { Sales } from "../invariants/sales.js";
 import { Transfers } from "../invariants/transfers.js";
 import { changesOf, type ModelStore, type Revision } from "../invariants/model-store.js";
 import { wrongPastIn } from "../invariants/past-reads.js";
@@ -50,6 +51,8 @@ export class Coordination implements WorkloadContext {
   readonly clock: Clock;
   readonly model: StoreModel;
   readonly transfers = new Transfers();
+  readonly sales = new Sales();
+  readonly hasHeldGroups: boolean;
   /** Resolves when the clients must stop pausing between their tasks. `isCalm` is true from then on. */
   readonly hurried: Promise<void>;
   readonly #sim: SimulatedCluster;
@@ -65,6 +68,7 @@ export class Coordination implements WorkloadContext {
     const { clients, workers = [], watchers = [] } = sim.plan;
     this.#sim = sim;
     this.clock = sim.clock;
+    this.hasHeldGroups = (sim.plan.shards?.holds ?? []).length > 0;
     this.#models = models;
     this.model = models.of("");
     this.hurried = hurried.then(() => void (this.#isCalm = true));
@@ -134,7 +138,8 @@ export class Coordination implements WorkloadContext {
     for (const load of this.#loads) await load.finish?.();
     while (this.missing !== null) await this.clock.sleep(LOOK_MS);
     for (const one of [...this.#watchers, ...this.#loads]) one.stop?.();
-    const problem = this.transfers.check(this.modelOf(COUNTER).store);
+    const { store } = this.modelOf(COUNTER);
+    const problem = this.transfers.check(store) ?? this.sales.check(store);
     if (problem !== null) this.fail("transactions", problem);
   }
 

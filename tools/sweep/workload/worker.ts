@@ -8,6 +8,7 @@ import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import { ACCOUNTS, type Task, type WorkerPlan } from "../plan/workers.js";
 import { mayNotKnow } from "./resource.js";
+import { sell } from "./sale.js";
 
 type Of<K extends Task["kind"]> = Extract<Task, { kind: K }>;
 
@@ -17,7 +18,7 @@ export const COUNTER = `${ACCOUNTS}transfers`;
 /** The prefix under which each worker records the number of its latest transfer. */
 const TRANSFERS = `${ACCOUNTS}by/`;
 
-/** A client that holds locks, moves money, and puts keys that expire. */
+/** A client that holds locks, moves money, makes sales, and puts keys that expire. */
 export class Worker {
   readonly #all: WorkloadContext;
   readonly #number: number;
@@ -38,12 +39,14 @@ export class Worker {
       this.#befall(task);
       const { ended } = this.#process;
       const sinceMs = clock.now();
-      const done = this.#carryOut(task).catch((error: unknown) => {
+      const onError = (error: unknown): void => {
         if (isLimit(error, task)) return;
         const who = `worker ${this.#number}, ${task.kind}`;
         if (task.kind === "list") this.#all.failBy(who, error);
         else this.#all.failByWrite(who, error, sinceMs);
-      });
+      };
+      const copies = task.kind === "sale" ? task.atOnce : 1;
+      const done = Promise.all(Array.from({ length: copies }, () => this.#carryOut(task).catch(onError)));
       // The operations in flight of a dead process never complete.
       await Promise.race([done, ended]);
       this.#all.onProgress();
@@ -70,6 +73,8 @@ export class Worker {
         return this.#lock(task);
       case "transfer":
         return this.#transfer(task);
+      case "sale":
+        return sell(this.#all, this.#process.clerk, task.steps, limitOf(task));
       case "list":
         return this.#list(task);
       case "expire":

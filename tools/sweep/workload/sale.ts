@@ -1,0 +1,58 @@
+// One sale of a worker: a transaction that increments keys at its commit, and stores an order.
+// invariants/sales.ts checks its outcome.
+
+import { incrementOnCommit, OutOfBoundsError, VersionError } from "../../../kvraft/internal.js";
+import type { Clerk, KvCallOptions, Transaction } from "../../../kvraft/internal.js";
+import { supports } from "../../../service/internal.js";
+import type { Sale } from "../invariants/sales.js";
+import { ACCOUNTS, type SaleStep } from "../plan/workers.js";
+import type { WorkloadContext } from "./context.js";
+
+/** Makes a sale, and records its outcome. A refusal because of a bound or of the cluster version is no error. */
+export async function sell(
+  all: WorkloadContext,
+  clerk: Clerk,
+  steps: readonly SaleStep[],
+  options: KvCallOptions,
+): Promise<void> {
+  const model = all.modelOf(ACCOUNTS);
+  const { revision: began, rules } = model.store;
+  const sale = all.sales.begin(steps);
+  const timed = steps.filter((step) => step.kind === "increment").filter(({ ttlMs }) => ttlMs !== undefined);
+  for (const { key, ttlMs = 0 } of timed) model.onTtlCall?.(key, ttlMs, all.clock.now());
+  try {
+    await clerk.transaction((tx) => runSteps(tx, sale), options);
+    sale.outcome = "done";
+  } catch (error) {
+    if ((error as { maybeApplied?: boolean }).maybeApplied === false) sale.outcome = "not done";
+    // A TTL in a transaction needs cluster version 2, and keeping one needs version 3.
+    const mayLackTtls = all.hasHeldGroups || !supports(rules, "ttlCalls");
+    if (error instanceof VersionError && timed.length > 0 && mayLackTtls) return;
+    if (!(error instanceof OutOfBoundsError)) throw error;
+    sale.outcome = "not done";
+    sale.refusal = { key: error.key, value: error.value, began, ended: model.store.revision };
+    all.mark("boundHit");
+  }
+}
+
+async function runSteps(tx: Transaction, { order, steps, seen }: Sale): Promise<void> {
+  seen.clear();
+  for (const [i, step] of steps.entries()) {
+    switch (step.kind) {
+      case "get":
+        seen.set(i, await tx.get(step.key));
+        break;
+      case "put":
+        tx.put(step.key, String(step.value));
+        break;
+      case "delete":
+        tx.delete(step.key);
+        break;
+      case "increment": {
+        const { kind: _, key, by, ...options } = step;
+        incrementOnCommit(tx, key, by, options);
+      }
+    }
+  }
+  tx.put(order, "sold");
+}
