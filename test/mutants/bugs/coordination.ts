@@ -1,3 +1,4 @@
+import { INCREMENT_STEP } from "../../../kvraft/internal.js";
 import type { Edit, Mutant } from "../mutant.js";
 
 const HISTORY = "kvraft/store/history/history.ts";
@@ -6,6 +7,7 @@ const LEASE = "kvraft/client/leases/lease.ts";
 const LEASES = "kvraft/store/leases/leases.ts";
 const LOCK = "kvraft/client/locks/lock.ts";
 const READS = "kvraft/store/reads.ts";
+const REFUSALS = "kvraft/store/refusals.ts";
 const SERVER = "kvraft/server/server.ts";
 const HOST = "kvraft/server/store-host.ts";
 const WRITER = "kvraft/store/writer.ts";
@@ -150,6 +152,31 @@ const transactionMutants: readonly Mutant[] = [
   ]),
 ];
 
+const incrementMutants: readonly Mutant[] = [
+  seen("increment-ignores-at-least", "an increment takes a counter below its lower bound", 40, [
+    REFUSALS,
+    "sum >= (atLeast ?? -Infinity) && ",
+    "",
+  ]),
+  seen("increment-stops-before-at-most", "an increment is refused although its sum equals the upper bound", 40, [
+    REFUSALS,
+    "sum <= (atMost ?? Infinity)",
+    "sum < (atMost ?? Infinity)",
+  ]),
+  seen("resent-commit-increments-twice", "a commit with an increment is applied again if the client resends it", 200, [
+    "service/server/sessions.ts",
+    "const cached = dedup(session, firstSeq + i);",
+    `const isIncrement = (step: unknown): boolean => Array.isArray(step) && step[0] === ${INCREMENT_STEP};
+    const increments = Array.isArray(command) && Array.isArray(command[2]) && command[2].some(isIncrement);
+    const cached = increments ? undefined : dedup(session, firstSeq + i);`,
+  ]),
+  seen("put-of-sum-ignores-bounds", "below cluster version 5, a transaction puts a sum that is out of bounds", 200, [
+    "kvraft/client/transactions/write-buffer.ts",
+    "boundedSumOf(value, write, ",
+    "boundedSumOf(value, [write[0], write[1], write[2], null, null], ",
+  ]),
+];
+
 const lockMutants: readonly Mutant[] = [
   seen("token-begins-again", "the token of a lock is the version of its key", 40, [
     LOCK,
@@ -197,6 +224,7 @@ export const coordinationMutants: readonly Mutant[] = [
   ...watchMutants,
   ...leaseMutants,
   ...transactionMutants,
+  ...incrementMutants,
   ...toldMutants,
   ...lockMutants,
   ...scaleMutants,
