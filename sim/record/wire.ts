@@ -36,7 +36,7 @@ export function messageContent(kind: number, method: string, payload: unknown, i
   const parts: readonly unknown[] =
     name === "Learn reply" ? [...payload.slice(0, chunkAt), ...((payload[chunkAt] as unknown[]) ?? [])] : payload;
   // The page shows only some fields of the service's own messages.
-  const isWhole = fields[0] === "status" || name === "Ask" || parts.length <= fields.length;
+  const isWhole = fields[0] === "status" || name === "Ask" || name === "Rules" || parts.length <= fields.length;
   assert(isWhole, () => `${name} has ${parts.length} parts; name all in MESSAGE_FIELDS`);
   return parts.slice(0, fields.length).map((part: unknown, i) => {
     switch (fields[i]) {
