@@ -79,7 +79,8 @@ const withSimulateStore: Host = async (build, program, seed, body) => {
   let result: Awaited<ReturnType<typeof body>> | undefined;
   try {
     await build.load("kvraft/testing").simulateStore(options, async (cluster: SimulatedCluster) => {
-      const [clerk, other] = [cluster.clerk(), cluster.clerk()];
+      const clerk = cluster.clerk();
+      const other = cluster.clerk();
       const machines = cluster.servers.map((server) => cluster.machine(server));
       const fail = () => (program.outage === "cut links" ? cluster.partition([clerk]) : crash(machines));
       result = await body({ clock: cluster.clock, clerk, other, fail });

@@ -1,10 +1,10 @@
 // What a generated call is: the objects that it uses, its arguments, and its kind.
 
-import type { RateLimitStore } from "../../../adapters/express-rate-limit.js";
-import type { KeyvKvraft } from "../../../adapters/keyv.js";
-import type { KvraftDriver } from "../../../adapters/unstorage.js";
-import type { Clerk, countKeys, Entry } from "../../../kvraft/index.js";
-import type { CallOptions } from "../../../runtime/index.js";
+import type { RateLimitStore } from "../../../../adapters/express-rate-limit.js";
+import type { KeyvKvraft } from "../../../../adapters/keyv.js";
+import type { KvraftDriver } from "../../../../adapters/unstorage.js";
+import type { Clerk, countKeys, Entry } from "../../../../kvraft/index.js";
+import type { CallOptions } from "../../../../runtime/index.js";
 
 /** The objects that a program calls. The adapters share the Clerk. */
 export interface Targets {
