@@ -392,9 +392,10 @@ export class Contender {
   }
 
   /** Waits for a lock until the transaction is aborted or shed. */
-  async #lock(key: string, { signal }: CallOptions): Promise<Lock | null> {
+  async #lock(key: string, options: CallOptions): Promise<Lock | null> {
+    const { signal } = options;
     this.#waitFor(key);
-    if (signal === undefined || signal.aborted) return await this.#shared.lock(key, { signal });
+    if (signal === undefined || signal.aborted) return await this.#shared.lock(key, options);
     const wait = (this.#lockWait = new AbortController());
     const release = onAbort(signal, () => wait.abort());
     const lock = await this.#shared.lock(key, { signal: wait.signal });
