@@ -178,7 +178,7 @@ const incrementMutants: readonly Mutant[] = [
 ];
 
 const lockMutants: readonly Mutant[] = [
-  seen("token-begins-again", "the token of a lock is the version of its key", 40, [
+  seen("token-begins-again", "the token of a lock is the version of its key", 400, [
     LOCK,
     "return own.created;",
     "return own.version;",
