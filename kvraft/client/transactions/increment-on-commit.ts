@@ -27,6 +27,7 @@ const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (key
  *
  * An increment does not wait for its Clerk's earlier transactions that only increment the key, so it may overtake one
  * that runs again. Below cluster version 5, the transaction reads the key and puts the sum, which is slower.
+ * That keeps an existing TTL only from version 3 on.
  *
  * If a sum would be outside its bounds, the transaction writes nothing, and rejects with `OutOfBoundsError`. It runs
  * again instead if a key that it has read has changed.
