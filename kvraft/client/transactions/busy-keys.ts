@@ -118,7 +118,7 @@ export class KeyWaiter {
   }
 
   /** Marks the key as overloaded, and returns the explanation for the timeout's message. */
-  onTimeout(): string {
+  onTimeout(what: "the key" | "the keys under"): string {
     const busy = this.#busy;
     const { timeoutMs } = this.#transaction;
     busy.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
@@ -127,9 +127,9 @@ export class KeyWaiter {
       busy.addSample(Math.min(2 * busy.turnMs, timeoutMs));
     const count = Math.max(busy.waiters, this.#waitersAtJoin);
     return (
-      `It contended for the key ${show(busy.key)}, for which ${count} of this Clerk's transactions ` +
+      `It contended for ${what} ${show(busy.key)}, for which ${count} of this Clerk's transactions ` +
       `${count === 1 ? "was" : "were"} waiting. If they only add to a number there, use incrementOnCommit, ` +
-      "which needs no turn"
+      "which needs no turn from cluster version 5 on"
     );
   }
 

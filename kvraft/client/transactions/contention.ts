@@ -18,6 +18,7 @@ import {
   type Runtime,
   type TimerHandle,
 } from "../../../runtime/index.js";
+import type { Call } from "../../../service/internal.js";
 import { ConditionAt, LOCKS, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
 import { LOCK_SUFFIX } from "../calls.js";
@@ -179,6 +180,10 @@ export class Contender {
   readonly #timeoutMs: number;
   /** Undefined until the transaction has to wait for a key. */
   #waiter: KeyWaiter | undefined;
+  /** Whether the transaction last waited for the keys under a prefix, instead of one key. */
+  #waitsForRange = false;
+  /** The commit, if it was the last call that had to wait for an earlier one of this clerk. */
+  #heldCommit: Call | undefined;
   /** Cancels the wait for a lock. It is set only during that wait. */
   #lockWait: AbortController | undefined;
   /** The keys whose locks this transaction wants. */
@@ -217,11 +222,18 @@ export class Contender {
    * Notes that a read or the commit waits for an earlier call of this clerk. That call may be a transaction that needs
    * this one's locks, or wait for such a transaction, so the locks are released.
    */
-  onHeld(keys: readonly string[]): void {
+  onHeld(keys: readonly string[], commit?: Call): void {
     this.#unlock();
+    this.#heldCommit = commit;
     // The keys that a commit only increments come first, and are the least likely cause.
     const key = keys.findLast((each) => !this.#order.claim.isFirst(each));
     if (key !== undefined) this.#waitFor(key);
+  }
+
+  /** Like `onHeld`, for a list. */
+  onRangeHeld(prefix: string): void {
+    this.#unlock();
+    this.#waitFor(prefix, true);
   }
 
   onCommitAnswered(): void {
@@ -230,7 +242,7 @@ export class Contender {
 
   /** Returns an explanation of the timeout if the transaction has contended for a key. */
   onTimeout(): string | undefined {
-    return this.#waiter?.onTimeout();
+    return this.#waiter?.onTimeout(this.#waitsForRange ? "the keys under" : "the key");
   }
 
   /**
@@ -279,8 +291,8 @@ export class Contender {
   /** Waits until the next attempt may begin. Rejects if the wait times out or is aborted. */
   async beforeRetry(options: CallOptions): Promise<void> {
     const { clock, random } = this.#shared.store.runtime;
-    if (this.#conflict !== undefined && this.#conflict[ConditionAt.field] !== RANGE)
-      this.#waitFor(this.#conflict[ConditionAt.key]);
+    if (this.#conflict !== undefined)
+      this.#waitFor(this.#conflict[ConditionAt.key], this.#conflict[ConditionAt.field] === RANGE);
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
     // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
@@ -324,16 +336,18 @@ export class Contender {
     this.#unlock();
   }
 
-  #waitFor(key: string): void {
+  #waitFor(key: string, isPrefix = false): void {
     // A read that the function has left behind may be repeated after the transaction has ended.
     if (this.#isOver) return;
+    if (this.#waiter?.isShed !== true) this.#waitsForRange = isPrefix;
     this.#waiter ??= new KeyWaiter(this.#shared.store.runtime.clock, this.#shared.busyKeys, key, {
       beganAt: this.#beganAt,
       timeoutMs: this.#timeoutMs,
-      isBehind: (busyKey) => this.#order.claim.followsWrite(busyKey),
+      isBehind: (busyKey) => this.#order.claim.followsWrite(busyKey, this.#waitsForRange),
       turnsNeeded: (busyKey) => this.#turnsNeeded(busyKey),
       onShed: () => {
         this.#lockWait?.abort();
+        if (this.#heldCommit !== undefined) this.#shared.heldCommits.cancel(this.#heldCommit);
         this.#passOnLocks();
         this.#order.claim.release();
       },
@@ -343,7 +357,7 @@ export class Contender {
 
   #turnsNeeded(key: string): number {
     if (this.#lockWait !== undefined) return 1;
-    if (!this.#order.claim.followsWrite(key)) return 0;
+    if (!this.#order.claim.followsWrite(key, this.#waitsForRange)) return 0;
     return this.#shared.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 

@@ -6,7 +6,7 @@ import { endEarly, type Call } from "../../../service/internal.js";
 import type { Condition, RangeCondition, SimpleOp } from "../../commands.js";
 
 /** Ends a cancelled commit. It never reaches a caller. */
-const OUTDATED = new Error("an earlier transaction has written a key that this one has read");
+const CANCELLED = new Error("this commit was cancelled before it was sent");
 
 /**
  * The commits that wait behind earlier calls of their clerk. If an earlier transaction writes a key that one of them
@@ -21,7 +21,7 @@ export class HeldCommits {
     try {
       return await result;
     } catch (error) {
-      if (error === OUTDATED) return null;
+      if (error === CANCELLED) return null;
       throw error;
     } finally {
       for (const [key] of reads) {
@@ -34,9 +34,11 @@ export class HeldCommits {
 
   cancelReadersOf(committed: readonly SimpleOp[]): void {
     if (this.#byReadKey.size === 0) return;
-    for (const [, key] of committed) {
-      // A commit that is no longer held may be applied, so running its transaction again could apply it twice.
-      for (const commit of this.#byReadKey.get(key) ?? []) if (commit.isHeld) endEarly(commit, () => OUTDATED);
-    }
+    for (const [, key] of committed) for (const commit of this.#byReadKey.get(key) ?? []) this.cancel(commit);
+  }
+
+  /** A commit that is no longer held stays, because it may be applied, and its transaction must not run again. */
+  cancel(commit: Call): void {
+    if (commit.isHeld && !commit.isOver) endEarly(commit, () => CANCELLED);
   }
 }

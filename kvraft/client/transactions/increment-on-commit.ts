@@ -23,11 +23,11 @@ const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (key
  * number of transactions can increment one key without a conflict. It needs the rights to read and to write the key.
  *
  * A transaction's writes apply in their order, and each increment counts as one. If the function reads the key, it gets
- * the sum so far, and conflicts with other writers as after any read.
+ * the sum so far, and conflicts with other writers as after any read. Steady increments can then starve it.
  *
  * An increment does not wait for its Clerk's earlier transactions that only increment the key, so it may overtake one
- * that runs again. Below cluster version 5, the transaction reads the key and puts the sum, which is slower.
- * That keeps an existing TTL only from version 3 on.
+ * that reads other keys, or runs again. Below cluster version 5, the transaction reads the key and puts the sum, which
+ * is slower. That keeps an existing TTL only from version 3 on.
  *
  * If a sum would be outside its bounds, the transaction writes nothing, and rejects with `OutOfBoundsError`. It runs
  * again instead if a key that it has read has changed.

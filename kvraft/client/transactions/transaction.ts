@@ -395,7 +395,7 @@ export class Attempt implements Transaction {
     if (typeof tx !== "object" || tx === null || !(#writes in tx)) {
       throw new InvalidArgumentError(
         "incrementOnCommit takes the `tx` that a Clerk's transaction passes to its function, not a wrapper or a copy " +
-          "of it. Pass that object, or read the key and put the sum",
+          "of it. Pass that object, and import incrementOnCommit from the copy of kvraft that made the Clerk",
       );
     }
     const [key] = increment;
@@ -461,8 +461,14 @@ export class Attempt implements Transaction {
       (await host.order.read(key, false, host.read(key, 0))) as EntryResult,
     ];
     const found = await Promise.all(this.#incrementedKeys().map(read));
-    const unread = found.filter(([key]) => !this.#readSet.has(key));
-    const checked = [...unread.map(([key, [, row]]) => unchanged(key, row)), ...conditions];
+    const checked = [...conditions];
+    for (const [key, [, row]] of found) {
+      const condition = unchanged(key, row);
+      const earlier = this.#readSet.get(key);
+      if (earlier === undefined) checked.unshift(condition);
+      // The commit would not notice this change of a key that was absent, if the key is then deleted again.
+      else if (earlier.join() !== condition.join()) return false;
+    }
     const sums = withSums(this.#writes.all, new KeyMap(found));
     if ("puts" in sums) return await host.commit(checked, sums.puts);
     // As on the server, a stale read takes precedence over a refusal.

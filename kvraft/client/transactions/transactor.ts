@@ -97,7 +97,7 @@ export function runTransaction<T>(
         lastKey = prefix;
         const call = trackedCall(undefined, { keys: [], prefixes: [prefix] });
         const page = query(client, listQueryOf(range, at), call);
-        if (lastCall?.isHeld === true) contender.onHeld([]);
+        if (lastCall?.isHeld === true) contender.onRangeHeld(prefix);
         return page;
       },
       newLease,
@@ -116,7 +116,7 @@ export function runTransaction<T>(
         if (!contender.mayCommit(conditions, span.keys.slice(span.commuting), reads.isStale)) return false;
         const sent = submit(client, op, trackedCall(undefined, span));
         const call = lastCall;
-        if (call?.isHeld === true) contender.onHeld(span.keys);
+        if (call?.isHeld === true) contender.onHeld(span.keys, call);
         contender.onCommitSent();
         const result = await (call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent);
         if (result === null) return false;

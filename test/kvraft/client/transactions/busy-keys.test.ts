@@ -63,6 +63,10 @@ const SALES: Record<string, (id: number) => Body> = {
   "one key": (id) => (tx) => add(tx, "stock").then(() => tx.put(`orders/${id}`, "")),
   "a price first": () => (tx) => tx.get("price").then(() => add(tx, "stock")),
   "two keys": () => (tx) => add(tx, "stock").then(() => add(tx, "revenue")),
+  "a list first": () => (tx) => tx.list("stock").then(({ entries }) => tx.put("stock", String(entries.length))),
+  "one key, every other one blind": (id) => (tx) => (id % 2 === 0 ? add(tx, "stock") : tx.put("stock", "0")),
+  "one key, every other one an increment": (id) => (tx) =>
+    id % 2 === 0 ? add(tx, "stock") : incrementOnCommit(tx, "stock"),
 };
 
 /** Returns the commits per millisecond of callers without a timeout that keep the key busy. */
@@ -84,6 +88,9 @@ describe("under twice the load that a key can take", () => {
     [1, [300, 300, 300, Infinity], "one key"],
     [1, [300], "a price first"],
     [1, [300], "two keys"],
+    [1, [400], "a list first"],
+    [1, [400], "one key, every other one blind"],
+    [1, [400], "one key, every other one an increment"],
     [4, [100], "one key"],
     [4, [400], "one key"],
     [4, [300, 300, 300, Infinity], "one key"],
@@ -152,6 +159,13 @@ describe("the error of a transaction", () => {
         for (const { message } of errors) expect(message).toMatch(/within 50 ms.*"stock".*incrementOnCommit/);
         expect(errors.at(-1)?.message).toContain(`${callers - 1} of this Clerk's transactions were waiting`);
       }
+    }));
+
+  test("that times out in a list names the prefix", () =>
+    forSeeds(1, async (runtime) => {
+      const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
+      const buy = (): Promise<void> => clerk.transaction(SALES["a list first"]!(0), { timeoutMs: 50 });
+      expect((await errorsOf(Array.from({ length: 20 }, buy))).at(-1)?.message).toContain('the keys under "stock"');
     }));
 
   test("that times out behind other clerks names the key", () =>
