@@ -8,7 +8,7 @@ import { isCount } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
 import { AppendAt, CheckpointAt, DeleteRangeAt, ExpireAt, GrantAt, IncrementAt, OpAt, OpKind } from "./commands.js";
 import { FIRST_SHARD_KIND, isQueueKey, isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
-import { INCREMENT_STEP, IncrementStepAt, type IncrementStep } from "./commands.js";
+import { INCREMENT_STEP, IncrementStepAt, type IncrementStep, type TransactionStep } from "./commands.js";
 import { PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt, TransactionAt } from "./commands.js";
 import type { LeaderOp, Touched, TransactionOp, WriteOp } from "./commands.js";
 import { isEtcdOp } from "./etcd-checks.js";
@@ -162,7 +162,7 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
     minVersion: (op) =>
       Math.max(
         op[TransactionAt.conditions].some(isRange) ? SINCE.rangeConditions : 1,
-        ...stepsIn(op).map(minClusterVersion),
+        ...stepsIn(op).map(minVersionOfStep),
       ),
     touches: (op) => {
       const steps = stepsIn(op).map(touchedByWrite);
@@ -209,7 +209,8 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
       Number.isSafeInteger(op[IncrementStepAt.by]) &&
       isBound(op[IncrementStepAt.atLeast]) &&
       isBound(op[IncrementStepAt.atMost]),
-    minVersion: () => SINCE.incrementSteps,
+    // Alone, this kind can only be a command of a subclass of `KvStore`. So the transaction asks for the version.
+    minVersion: fromTheStart,
     setsTtl: (op) => op[IncrementStepAt.ttlMs] !== undefined,
     isQuick: false,
     stampAt: null,
@@ -296,6 +297,10 @@ export function ttlsIn(op: Command | null): number {
 }
 
 const isBranch = (branch: unknown): boolean => isListOf(branch, (step) => isCommandFor("transaction", step));
+
+function minVersionOfStep(step: TransactionStep): number {
+  return step[0] === INCREMENT_STEP ? SINCE.incrementSteps : minClusterVersion(step);
+}
 
 /** Returns the steps of both branches. */
 export function stepsIn([, , then, otherwise]: CommandOf<typeof OpKind.transaction>): TransactionOp[] {
