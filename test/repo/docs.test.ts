@@ -4,6 +4,7 @@ import { join, posix } from "node:path";
 import { Command } from "commander";
 import { describe, expect, test } from "vitest";
 
+import { getOrMake } from "../../runtime/index.js";
 import { processOutside } from "../../tools/cli/outside.js";
 import { sweepCommand } from "../../tools/cli/sweep/sweep.js";
 import { FAULT_KINDS } from "../../tools/sweep/index.js";
@@ -97,6 +98,10 @@ test("every link of a published page leads to a file that its reader has, and to
     )
     .map((file) => file.replaceAll("\\", "/"))
     .filter((file) => file.endsWith(".md"));
+  // The API reference has thousands of links into a few long pages.
+  const anchors = new Map<string, Set<string>>();
+  const anchorsIn = (text: string): Set<string> =>
+    new Set([...anchorsOf(text), ...Array.from(text.matchAll(/id="([^"]+)"/g), ([, id]) => id as string)]);
   const resolves = (from: string, link: string): boolean => {
     const [path = "", anchor] = link.split("#");
     const target = path === "" ? from : posix.join(posix.dirname(from), path);
@@ -105,8 +110,7 @@ test("every link of a published page leads to a file that its reader has, and to
     if ((!isPublished || isExcluded) && !SOURCE_GUIDES.test(from)) return false;
     if (!existsSync(join(ROOT, target))) return false;
     if (anchor === undefined) return true;
-    const text = readText(target);
-    return anchorsOf(text).includes(anchor) || text.includes(`id="${anchor}"`);
+    return getOrMake(anchors, target, () => anchorsIn(readText(target))).has(anchor);
   };
   const dead = pages.flatMap((file) => {
     const prose = readText(file).replace(/^```[^]*?^```/gm, "");
