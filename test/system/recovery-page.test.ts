@@ -28,7 +28,10 @@ const LIMIT = { timeoutMs: WAIT_MS };
 const SECTIONS = new Map(
   readText("docs/operate/recovery.md")
     .split(/^#+ /m)
-    .map((section) => [section.split("\n")[0], section.match(/(?<=^ *)(npx kvraft|diff|mv) .*/gm) ?? []] as const)
+    .map(
+      (section) =>
+        [section.split("\n")[0], section.match(/(?<=^ *)(npx kvraft|diff|mkdir) .*?(?=( &&)?$)/gm) ?? []] as const,
+    )
     .filter(([, commands]) => commands.length > 0),
 );
 
@@ -78,6 +81,21 @@ function damage(cwd: string, id: number, from: string): void {
 
 test("each section with commands is run below", () => {
   expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, TWO_CLUSTERS, ...SINGLE, ...SHARDED].sort());
+});
+
+test("a recipe that moves a node's data aside does nothing to that data when it is pasted again", async () => {
+  const blocks = readText("docs/operate/recovery.md").match(/(?<=^```bash\n)[^`]*\bmv [^`]*/gm)!;
+  expect(blocks).toHaveLength(3);
+  needs("shell");
+  for (const block of blocks) {
+    const cwd = scratch();
+    const [, data] = /mv (\S+)/.exec(block)!;
+    // Each start of the node adds a line to its data.
+    const npx = `npx() { [ "$2" != serve ] || { mkdir -p ${data} && echo started >> ${data}/log; }; }`;
+    await new Child("sh", ["-c", `${npx}\nmkdir -p ${data}\n${block}\n${block}`], { cwd }).ended;
+    const logs = readdirSync(cwd, { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith("log"));
+    expect([logs, readFileSync(join(cwd, data, "log"), "utf8")], block).toEqual([[`${data}/log`], "started\n"]);
+  }
 });
 
 test("three nodes: a damaged file, a node that does not start, and a lost majority", async () => {
@@ -140,7 +158,7 @@ test("one node is grown by editing nodes: the operator takes the wrong way, and 
   await until(WAIT_MS, "node 1 is admitted", () => /this node (may vote|was added)/.test(emptied.stderr));
   await Promise.all([emptied, ...others].map((child) => child.kill()));
   await run("mv kvraft-data/node-1 node-1-wrong");
-  await run("mv node-1-aside kvraft-data/node-1");
+  await run("mv node-1-aside/node-1 kvraft-data/node-1");
 
   serve(1);
   for (const id of [2, 3]) {
