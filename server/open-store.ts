@@ -22,6 +22,7 @@ import {
   type Runtime,
 } from "../runtime/index.js";
 import { resolveLimits } from "../transport/index.js";
+import { warnOfBuildOutput } from "./config/build-output.js";
 import type { NodeOptions } from "./parts/node-options.js";
 import type { BackupOptions } from "./backup/options.js";
 import { defaultTimeoutOf, type DefaultTimeout } from "./client/default-timeout.js";
@@ -128,7 +129,9 @@ export function openStore<_Url extends URL>(options?: WithUnits<StoreOptions>): 
 export async function openStore(given: GivenOptions = {}): Promise<Store> {
   checkStoreOptions(given);
   const options = withPath(given);
-  if (options.dataDir === ":memory:") (warnerOf(options) ?? options.runtime?.warn ?? emitWarning)(NOT_IN_MEMORY);
+  const warn = warnerOf(options) ?? options.runtime?.warn ?? emitWarning;
+  if (options.dataDir === ":memory:") warn(NOT_IN_MEMORY);
+  if (typeof options.dataDir === "string") warnOfBuildOutput(options.dataDir, warn);
   const timeoutMs = defaultTimeoutOf(options);
   if (options.shared === true) return openSharedStore(options, timeoutMs);
   const { dataDir } = options;
