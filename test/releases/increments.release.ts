@@ -72,7 +72,8 @@ describe("a directory of openStore", () => {
   });
 
   test("opens in 0.9.0 if the current build or its command has created it", async () => {
-    const [byProgram, byCommand] = [scratch(), join(scratch(), "data")];
+    const byProgram = scratch();
+    const byCommand = join(scratch(), "data");
     await visit(current, { dataDir: byProgram }, ["put", "stock", "3"]);
     expect(await current.run("put", "stock", "3", "--data-dir", byCommand)).toMatchObject({ exit: 0 });
     for (const dataDir of [byProgram, byCommand]) expect(await visit(old, { dataDir })).toEqual({ stock: "3" });
@@ -87,7 +88,8 @@ describe("a directory of openStore", () => {
   test("has backups that 0.9.0 restores before the rise, and the current build after it", async () => {
     const dataDir = scratch();
     async function restoreWith(build: Build) {
-      const [file, target] = [join(scratch(), "kv.backup"), scratch()];
+      const file = join(scratch(), "kv.backup");
+      const target = scratch();
       expect(await current.run("backup", file, "--data-dir", dataDir)).toMatchObject({ exit: 0 });
       const { exit, stderr } = await build.run("restore", file, "--data-dir", target);
       if (exit !== 0) throw new Error(stderr);
@@ -152,7 +154,9 @@ describe("a shared store", () => {
 /** Lets eight buyers compete for five items, and expects the outcomes of one sale after another. */
 async function expectSales(clerk: Clerk, prefix: string): Promise<void> {
   const { incrementOnCommit } = current.load("kvraft/server") as typeof Server;
-  const [stock, revenue, orders] = [`${prefix}stock`, `${prefix}revenue`, `${prefix}orders/`];
+  const stock = `${prefix}stock`;
+  const revenue = `${prefix}revenue`;
+  const orders = `${prefix}orders/`;
   await clerk.put(stock, "5", { ...LIMIT, ttlMs: 3_600_000 });
   const sell = (id: number) =>
     clerk.transaction((tx) => {
