@@ -65,6 +65,7 @@ export const onHealed = Symbol.for("kvraft.key.onHealed");
 export const uncountedBytes = Symbol.for("kvraft.key.uncountedBytes");
 export const readLocally = Symbol.for("kvraft.key.readLocally");
 export const keepsOrder = Symbol.for("kvraft.key.keepsOrder");
+export const commuting = Symbol.for("kvraft.key.commuting");
 export const forwardReads = Symbol.for("kvraft.key.forwardReads");
 export const isDraining = Symbol.for("kvraft.key.isDraining");
 export const isClosing = Symbol.for("kvraft.key.isClosing");

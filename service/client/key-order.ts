@@ -9,7 +9,7 @@
 // waits for another group. A Clerk takes reads out of this order if it can answer them otherwise: see
 // kvraft/client/forwarding/read-forwarding.ts.
 
-import { KeyMap, KeySet, Queue } from "../../runtime/index.js";
+import { Internal, KeyMap, KeySet, Queue } from "../../runtime/index.js";
 import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
 import type { Call, Claim, Span } from "./call.js";
 
@@ -266,7 +266,10 @@ export class KeyOrder {
     );
   }
 
-  #barrierIn({ keys, prefixes = NO_KEYS, commuting = 0 }: Span, ticket: Ticket): Barrier | undefined {
+  #barrierIn(
+    { keys, prefixes = NO_KEYS, [Internal.commuting]: commuting = 0 }: Span,
+    ticket: Ticket,
+  ): Barrier | undefined {
     for (; ticket.passed < keys.length + prefixes.length; ticket.passed++) {
       const name = (keys[ticket.passed] ?? prefixes[ticket.passed - keys.length]) as string;
       const barrier = this.#barrierAt(
@@ -304,7 +307,7 @@ export class KeyOrder {
 function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers, increments = barriers): Link | undefined {
   if (span === undefined) return barriers.hold(ticket, key as string, false, undefined);
   let links: Link | undefined;
-  let commuting = span.commuting ?? 0;
+  let commuting = span[Internal.commuting] ?? 0;
   for (const each of span.keys) links = (commuting-- > 0 ? increments : barriers).hold(ticket, each, false, links);
   for (const prefix of span.prefixes ?? NO_KEYS) links = barriers.hold(ticket, prefix, true, links);
   return links;

@@ -113,7 +113,7 @@ export function runTransaction<T>(
         checkBytes(op);
         lastKey = ops[0]?.[OpAt.key] ?? lastKey;
         const span = spanOfCommit(conditions, writes);
-        if (!contender.mayCommit(conditions, span.keys.slice(span.commuting), reads.isStale)) return false;
+        if (!contender.mayCommit(conditions, span.keys.slice(span[Internal.commuting]), reads.isStale)) return false;
         const sent = submit(client, op, trackedCall(undefined, span));
         const call = lastCall;
         if (call?.isHeld === true) contender.onHeld(span.keys, call);
@@ -157,5 +157,5 @@ function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], write
   const ordered = new KeySet([...keys, ...conditions.map(([key]) => key)]);
   const commuting: string[] = [];
   for (const [, key] of writes.filter(isIncrement)) (ordered.has(key) ? keys : commuting).push(key);
-  return { keys: [...commuting, ...keys], commuting: commuting.length };
+  return { keys: [...commuting, ...keys], [Internal.commuting]: commuting.length };
 }
