@@ -5,7 +5,7 @@
 // proposes that entry once each of them supports the version. A new cluster has nothing to stay compatible with, and
 // does not wait for absent servers. An embedded store rests at an older version until a client needs a newer one.
 
-import { ignoreExpected, isCount, type Clock, type TimerHandle } from "../runtime/index.js";
+import { ignoreExpected, Internal, isCount, type Clock, type TimerHandle } from "../runtime/index.js";
 import { callPeer, type ClientEnd } from "../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../consensus/index.js";
 import { supports } from "./features.js";
@@ -37,8 +37,8 @@ export interface ClusterView {
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
-  /** If set, the cluster version rises above this one only for a client that needs more. */
-  readonly restingVersion?: number;
+  /** @internal If set, the cluster version rises above this one only for a client that needs more. */
+  readonly [Internal.restingVersion]?: number;
 }
 
 /** The reply to a version poll. Servers of cluster version 1 send only the first field. */
@@ -78,7 +78,7 @@ export class Upgrader {
 
   constructor(options: UpgraderOptions) {
     this.#options = options;
-    this.#goal = options.view.restingVersion ?? CLUSTER_VERSION;
+    this.#goal = options.view[Internal.restingVersion] ?? CLUSTER_VERSION;
     options.log.onStateChange(() => this.#poll());
   }
 
@@ -101,7 +101,7 @@ export class Upgrader {
    */
   async riseTo(needed: number): Promise<void> {
     const { inForce, max, view } = this.#options;
-    if (view.restingVersion === undefined || needed > max.cluster || needed <= inForce().cluster) return;
+    if (view[Internal.restingVersion] === undefined || needed > max.cluster || needed <= inForce().cluster) return;
     this.#goal = Math.max(this.#goal, needed);
     // A poll in progress may already have proposed the previous goal.
     await this.#round;

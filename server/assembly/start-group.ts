@@ -76,7 +76,9 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       maxSessions: config.maxSessions,
       limits: stateLimitsOf(config, runtime),
       maxClusterVersion: config.maxClusterVersion,
-      clusterView: hasPort ? node.clusterView : { ...node.clusterView, restingVersion: RESTING_CLUSTER_VERSION },
+      clusterView: hasPort
+        ? node.clusterView
+        : { ...node.clusterView, [Internal.restingVersion]: RESTING_CLUSTER_VERSION },
     },
     integrity: {
       intervalMs: config.verifyInterval,
