@@ -67,8 +67,16 @@ export class Cluster extends LocalCluster {
 
   protected async begin({ engine = "raft", isMixed = false }: ClusterOptions): Promise<this> {
     if (isMixed) this.scripts.set(1, join(releaseDirectory(ROOT, RELEASE_0_5), "kvraft.cjs"));
+    // A new cluster does not wait for an older node that starts late, so the upgrade page advises this hold.
+    const hold = isMixed && { maxClusterVersion: RELEASE_0_5.clusterVersion };
     for (const [i, etcdPort] of this.#etcdPorts.entries())
-      this.configure(i + 1, { engine, etcdPort, electionTimeout: ELECTION_TIMEOUT, ...this.credentialsOf(i + 1) });
+      this.configure(i + 1, {
+        engine,
+        etcdPort,
+        electionTimeout: ELECTION_TIMEOUT,
+        ...hold,
+        ...this.credentialsOf(i + 1),
+      });
     await this.restart(...this.ids);
     return this;
   }
