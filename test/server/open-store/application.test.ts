@@ -102,6 +102,7 @@ test("the recipe's getStore tries again after a failed opening, and keeps a stor
   const dataDir = scratch();
   const recipe = readText("examples/next/lib/store.js").replaceAll(/^import .*|^export /gm, "");
   const getStore = runInNewContext(`${recipe}; getStore`, {
+    process,
     openStore: (options: object) => openStore({ ...options, dataDir }),
   });
   const exclusive = await openStore({ dataDir });

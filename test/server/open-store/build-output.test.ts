@@ -1,3 +1,4 @@
+// @module-tag slow
 // A framework's build deletes its output, so a store must not lie there unnoticed.
 
 import { execFileSync } from "node:child_process";
@@ -19,18 +20,17 @@ async function warningsOf(options): Promise<string[]> {
 test.each([
   [".next/standalone/data", false],
   [".output/data", true],
-])("a store in %s warns once", { tags: "slow" }, async (path, shared) => {
+])("a store in %s warns once", async (path, shared) => {
   const warnings = await warningsOf({ dataDir: join(scratch(), path), shared });
   expect(warnings).toEqual([expect.stringContaining(`lies in ${path.split("/")[0]}, which the next build deletes`)]);
 });
 
-test("a store beside the output does not warn", { tags: "slow" }, async () => {
+test("a store beside the output does not warn", async () => {
   expect(await warningsOf({ dataDir: join(scratch(), ".next", "..", "my.next") })).toEqual([]);
 });
 
 test.each(["docs/use/node.md", "examples/next/lib/store.js"])(
   "the recipe of %s opens one directory from both of a project's folders",
-  { tags: "slow" },
   (file) => {
     const [recipe] = /^\/\/ A standalone server[^]*?^}$/m.exec(readText(file))!;
     const program = `const openStore = async ({ dataDir }) => console.log(dataDir);\n${recipe}\ngetStore();`;
