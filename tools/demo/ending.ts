@@ -5,7 +5,7 @@ import type { Output } from "./display.js";
 import type { DemoEvent } from "./event-log.js";
 import { plainLine } from "./view.js";
 
-/** What to try after the demo. A short terminal shows only the first lines. */
+/** The commands to try after the demo. A short terminal shows only the first lines. */
 export const NEXT = [
   "Next, try:  npm run play                 this cluster, live in your browser",
   "            npx kvraft lab init my-raft  your own Raft, under MIT's lab tests",

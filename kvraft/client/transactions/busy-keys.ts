@@ -63,7 +63,7 @@ export class BusyKeys {
   }
 }
 
-/** What a `KeyWaiter` needs to know of its transaction. */
+/** The transaction of a `KeyWaiter`. */
 export interface WaitingTransaction {
   readonly beganAt: number;
   /** Infinity if the transaction has no timeout. */
