@@ -2,13 +2,14 @@
 // differences between operating systems, and the preallocation that makes synced appends fast.
 
 import * as fs from "node:fs";
-import { dirname } from "node:path";
+import { dirname, resolve as absolute } from "node:path";
 
 import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe, type FileStamp } from "../runtime/index.js";
 import { diagnose } from "./directory/diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js";
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
 import { inheritOwner, isOfOtherUser } from "./directory/file-owner.js";
+import { checkFence } from "./directory/lock-record.js";
 import { freeBytesOf } from "./directory/free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
@@ -20,6 +21,16 @@ function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
     start((error, value) => (error ? fail(error) : resolve(value as T)));
   });
 }
+
+/** Like `call`, for a change to a file in `directory`. It fails if another process has taken over that directory. */
+function change<T = void>(directory: string, start: (callback: Callback<T>) => void): Promise<T> {
+  return call((callback) => {
+    checkFence(directory);
+    start(callback);
+  });
+}
+
+const directoryOf = (file: string): string => absolute(dirname(file));
 
 /**
  * On Linux, files are opened with O_DSYNC, so a write returns once it is durable. A separate sync through the thread
@@ -41,6 +52,7 @@ const ZERO_FLAGS = fs.constants.O_WRONLY | SYNCED;
 
 class NodeFile implements DiskFile {
   readonly #fd: number;
+  readonly #directory: string;
   readonly writeSynced?: DiskFile["write"];
   /** The offset up to which the file's blocks are allocated, or -1 if it is unknown. */
   #filled = -1;
@@ -52,8 +64,9 @@ class NodeFile implements DiskFile {
   /** An I/O error during preallocation. Other data may have been lost too, so later synced writes fail with it. */
   #failure: Error | null = null;
 
-  constructor(fd: number) {
+  constructor(fd: number, path: string) {
     this.#fd = fd;
+    this.#directory = directoryOf(path);
     if (SYNCED !== 0) this.writeSynced = (bytes, position) => this.#writePreallocated(bytes, position);
   }
 
@@ -96,7 +109,9 @@ class NodeFile implements DiskFile {
     }
     const fd = this.#zeros;
     try {
-      this.#filled += await call<number>((callback) => fs.write(fd, ZEROS, 0, bytes, this.#filled, callback));
+      this.#filled += await change<number>(this.#directory, (callback) =>
+        fs.write(fd, ZEROS, 0, bytes, this.#filled, callback),
+      );
     } catch (error) {
       // Stop preallocating. A full disk is no error here: the real write reports it, or finds space after all.
       this.#isFull = true;
@@ -140,7 +155,7 @@ class NodeFile implements DiskFile {
   }
 
   write(bytes: Uint8Array, position: number): Promise<number> {
-    return call((callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
+    return change(this.#directory, (callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
   }
 
   /**
@@ -154,7 +169,7 @@ class NodeFile implements DiskFile {
   async truncate(size: number): Promise<void> {
     await this.#filling;
     this.#filled = -1;
-    await call((callback) => fs.ftruncate(this.#fd, size, callback));
+    await change(this.#directory, (callback) => fs.ftruncate(this.#fd, size, callback));
   }
 
   /**
@@ -167,6 +182,11 @@ class NodeFile implements DiskFile {
     if (zeros !== null) await call((callback) => fs.close(zeros, callback));
     await call((callback) => fs.close(this.#fd, callback));
   }
+}
+
+function openFile(path: string, mode: keyof typeof FLAGS, extraFlags = 0): Promise<number> {
+  const open = (callback: Callback<number>): void => fs.open(path, FLAGS[mode] | extraFlags, 0o600, callback);
+  return mode === "create" ? change(directoryOf(path), open) : call(open);
 }
 
 async function stampOf(path: string): Promise<FileStamp | null> {
@@ -262,15 +282,15 @@ class NodeDisk implements Disk {
   }
 
   async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
-    return new NodeFile(await call<number>((callback) => fs.open(path, FLAGS[mode], 0o600, callback)));
+    return new NodeFile(await openFile(path, mode), path);
   }
 
   rename(from: string, to: string): Promise<void> {
-    return retryWhileInUse(() => call((callback) => fs.rename(from, to, callback)));
+    return retryWhileInUse(() => change(directoryOf(to), (callback) => fs.rename(from, to, callback)));
   }
 
   remove(path: string): Promise<void> {
-    return retryWhileInUse(() => call((callback) => fs.unlink(path, callback)));
+    return retryWhileInUse(() => change(directoryOf(path), (callback) => fs.unlink(path, callback)));
   }
 
   async syncDirectory(path: string): Promise<void> {
@@ -311,9 +331,8 @@ class InheritingDisk extends NodeDisk {
   }
 
   override async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
-    const open = (flags: number): Promise<number> =>
-      call((callback) => fs.open(path, FLAGS[mode] | flags, 0o600, callback));
-    if (mode !== "create") return new NodeFile(await open(this.#extraFlags));
+    const open = (flags: number): Promise<number> => openFile(path, mode, flags);
+    if (mode !== "create") return new NodeFile(await open(this.#extraFlags), path);
     // A leftover name may be a link, whose target root must neither overwrite nor give away.
     const fd = await open(O_EXCL).catch(async (error: NodeJS.ErrnoException) => {
       if (error.code !== "EEXIST") throw error;
@@ -321,7 +340,7 @@ class InheritingDisk extends NodeDisk {
       return open(O_EXCL);
     });
     inheritOwner(path);
-    return new NodeFile(fd);
+    return new NodeFile(fd, path);
   }
 }
 

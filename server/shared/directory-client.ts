@@ -6,7 +6,7 @@ import { basename, dirname, join, resolve } from "node:path";
 
 import type { Clerk } from "../../kvraft/internal.js";
 import { DirectoryLockedError, poll, realRuntime, withDeadline, type CallOptions } from "../../runtime/index.js";
-import { nodeDisk, storesIn } from "../../storage/index.js";
+import { isLockedElsewhere, nodeDisk, storesIn } from "../../storage/index.js";
 import { CLUSTER_FILE } from "../config/find-cluster.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { FILE, read, WrongDirectoryError } from "../identity/identity-file.js";
@@ -37,7 +37,7 @@ export async function openDirectory({ dataDir, mayCreate, warn }: DirectoryOptio
   const runtime = realRuntime();
   const options = { dataDir, node: storeNodeOptions({ dataDir }, runtime), limits: {}, isCommand: true, warn };
   const { clerk, backup, node } = await openShared(options).catch((error: unknown) => {
-    if (error instanceof DirectoryLockedError) {
+    if (error instanceof DirectoryLockedError && !isLockedElsewhere(error)) {
       error.message =
         `process ${error.pid} has opened ${dataDir} and does not share it; ` +
         "pass shared: true to its openStore, or if it is a server, reach it with --nodes";

@@ -105,7 +105,7 @@ async function untilOpen(participant: Participant): Promise<void> {
   while (participant.link === undefined && participant.failure === undefined) {
     // A `kvraft` command waits less, because it has its own timeout.
     await Promise.race([participant.nextChange(), runtime.clock.sleep(isCommand ? OPEN_WAIT_MS / 4 : OPEN_WAIT_MS)]);
-    if (!participant.isLoading) return;
+    if (!participant.isLoading && !participant.isLocking) return;
   }
 }
 

@@ -8,11 +8,11 @@
 
 import { closeSync, openSync, renameSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 
 import { JOBS, LOCKS, type Granted, type RenewalRecord } from "../../kvraft/internal.js";
 import { readOrEmpty, timeOfDay, type Runtime } from "../../runtime/index.js";
-import { discard, inheritOwner } from "../../storage/index.js";
+import { checkFence, discard, inheritOwner } from "../../storage/index.js";
 
 const FILE = "lock-0-leases.sock.log";
 /** The file is rewritten when it has this many lines more than twice its leases. */
@@ -114,6 +114,7 @@ export class LeaseLedger implements RenewalRecord {
   /** A file that misses a renewal would let a lease expire early, so it is given up after any error. */
   #write(write: () => void): void {
     try {
+      checkFence(dirname(this.#path));
       write();
     } catch {
       this.#renewedAt.clear();

@@ -25,7 +25,14 @@ import {
 } from "../../runtime/index.js";
 import { ProcessRef, realRuntime, type Clock, type DiskLock } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/internal.js";
-import { checkUnlocked, FILES_ARE_GONE, FilesGoneError, isDiskFull, untilHoldersRun } from "../../storage/index.js";
+import {
+  checkUnlocked,
+  FILES_ARE_GONE,
+  FilesGoneError,
+  isDiskFull,
+  isLockedElsewhere,
+  untilHoldersRun,
+} from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { errorOfFailed } from "../store-node.js";
 import { joinOwner } from "./guest.js";
@@ -94,6 +101,8 @@ export class Participant {
   passingError: Error | undefined;
   /** Whether this process is starting the node. */
   isLoading = false;
+  /** Whether this process is trying the lock, which takes seconds if its last owner ran under another kernel. */
+  isLocking = false;
   readonly #clock: Clock;
   /** The process that holds the directory, as far as this one knows. */
   #holder: { readonly pid: number; readonly isSharing: boolean } | undefined;
@@ -267,7 +276,8 @@ export class Participant {
       }
     }
     if (this.#isProbing || signal.aborted) return this.#failIfUnshared();
-    const lock = await this.#tryLock(signal);
+    this.isLocking = true;
+    const lock = await this.#tryLock(signal).finally(() => (this.isLocking = false));
     return lock === undefined ? this.#failIfUnshared() : this.#takeOver(lock, signal);
   }
 
@@ -303,7 +313,7 @@ export class Participant {
       return lock;
     } catch (error) {
       await lock?.release();
-      if (!(error instanceof DirectoryLockedError)) throw error;
+      if (!(error instanceof DirectoryLockedError) || isLockedElsewhere(error)) throw error;
       this.passingError = undefined;
       this.#holder = { pid: error.pid, isSharing: lock === undefined };
       if (lock === undefined) this.#freeSinceMs = undefined;

@@ -17,6 +17,7 @@ import {
 import { diagnose } from "./diagnosis.js";
 import { diagnosisOf, DiskFullError, isDiskFull } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
+import { BESIDE_LOCK, foreignLocksIn, LockRecord, removeForeignLocks } from "./lock-record.js";
 
 /**
  * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the
@@ -28,6 +29,8 @@ import { inheritOwner } from "./file-owner.js";
  * be removed without a race, because no two processes use the same name.
  *
  * On Windows a contender listens on a named pipe, and an empty file in the directory gives that pipe's name.
+ *
+ * Sockets do not cross kernels. lock-record.ts covers an owner that runs under another one.
  */
 const NAME = /^lock-(\d+)-[0-9a-f]{12}\.sock$/;
 /** macOS allows 103 bytes for a socket's path, of which a contender's name takes up to 35. */
@@ -57,8 +60,10 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
     // stale.
     const server = await listen(directory, isPipe ? prefix + name : `${prefix}${name}.new`);
     ownNames().add(name);
+    const record = new LockRecord(path, name);
     const release = async (): Promise<void> => {
       await removeName(`${path}/${name}`);
+      await record.close();
       await new Promise<void>((resolve) => server.close(() => resolve()));
       ownNames().delete(name);
     };
@@ -66,16 +71,13 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
       inheritOwner(`${path}/${name}.new`);
       if (isPipe) await fs.writeFile(`${path}/${name}`, "");
       else await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
-      for (const other of await fs.readdir(path)) {
-        const [, pid] = NAME.exec(other) ?? [];
-        if (pid === undefined || other === name) continue;
-        const isOwn = ownNames().has(other);
-        if (await isAlive(prefix + other, isPipe)) throw new DirectoryLockedError(directory, Number(pid), isOwn);
-        await removeName(`${path}/${other}`);
-      }
+      record.start();
+      const others = (await fs.readdir(path)).filter((other) => !other.startsWith(name));
+      if (await probe(directory, prefix, others)) await removeForeignLocks(path);
+      for (const other of others) if (NAME.test(other) || BESIDE_LOCK.test(other)) await removeName(`${path}/${other}`);
     } catch (error) {
       await release();
-      throw error;
+      throw isDiskFull(error) ? new DiskFullError(directory, error, "then start again") : error;
     }
     return { name, release };
   } finally {
@@ -152,7 +154,26 @@ function lockError(directory: string, cause: NodeJS.ErrnoException): Error {
 /** A named pipe exists only while its process lives. These errors mean that it is busy, or belongs to another user. */
 const PIPE_EXISTS = new Set(["EACCES", "EBUSY", "EPERM", "ETIMEDOUT"]);
 
-function isAlive(path: string, isPipe: boolean): Promise<boolean> {
+/**
+ * Probes the locks among a directory's names. Resolves to whether one of them belongs to another kernel, and so may be
+ * alive although it refuses.
+ * @throws DirectoryLockedError if a lock accepts a connection
+ */
+async function probe(directory: string, prefix: string, names: readonly string[]): Promise<boolean> {
+  const foreign = foreignLocksIn(names).map(({ name }) => name);
+  for (const name of names) {
+    const [, pid] = NAME.exec(name) ?? [];
+    if (pid === undefined) continue;
+    const isOwn = ownNames().has(name);
+    // Another kernel's socket may fail in any way, for example with ENOTSOCK on macOS.
+    const accepts = foreign.includes(name) ? isAlive(prefix + name).catch(() => false) : isAlive(prefix + name);
+    if (await accepts) throw new DirectoryLockedError(directory, Number(pid), isOwn);
+  }
+  return foreign.length > 0;
+}
+
+function isAlive(path: string): Promise<boolean> {
+  const isPipe = process.platform === "win32";
   return new Promise((resolve, reject) => {
     const socket = process.getBuiltinModule("node:net").connect(path);
     socket.once("connect", () => {
@@ -170,20 +191,18 @@ function isAlive(path: string, isPipe: boolean): Promise<boolean> {
 }
 
 /**
- * Probes the lock without taking it, and so without writing. @throws DirectoryLockedError if a running process holds
- * it.
+ * Probes the lock without taking it. It writes only to ask an owner under another kernel, and skips that on a full or
+ * read-only disk.
+ * @throws DirectoryLockedError if a running process holds the lock
  */
 export async function checkUnlocked(directory: string): Promise<void> {
   const path = absolute(directory);
-  const isPipe = process.platform === "win32";
   const { prefix, close } = await socketAddressesIn(path);
   try {
-    for (const name of await fs.readdir(path)) {
-      const [, pid] = NAME.exec(name) ?? [];
-      if (pid !== undefined && (await isAlive(prefix + name, isPipe))) {
-        throw new DirectoryLockedError(directory, Number(pid), ownNames().has(name));
-      }
-    }
+    if (!(await probe(directory, prefix, await fs.readdir(path)))) return;
+    await removeForeignLocks(path).catch((error: unknown) => {
+      if (error instanceof DirectoryLockedError) throw error;
+    });
   } finally {
     await close();
   }
@@ -198,7 +217,7 @@ export async function untilHoldersRun(directory: string, signal: AbortSignal): P
   const addresses = await socketAddressesIn(directory).catch(() => undefined);
   if (addresses === undefined) return;
   const names = await fs.readdir(directory).catch(() => []);
-  const probe = async (name: string): Promise<void> => {
+  const untilRuns = async (name: string): Promise<void> => {
     if (signal.aborted) return;
     const socket = process
       .getBuiltinModule("node:net")
@@ -209,6 +228,6 @@ export async function untilHoldersRun(directory: string, signal: AbortSignal): P
     await new Promise((resolve) => socket.once("close", resolve));
     stopListening();
   };
-  await Promise.all(names.filter((name) => NAME.test(name)).map(probe));
+  await Promise.all(names.filter((name) => NAME.test(name)).map(untilRuns));
   await addresses.close();
 }

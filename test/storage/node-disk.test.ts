@@ -119,6 +119,6 @@ describe("the real disk", () => {
     }
     await using storage = await openStorage({ dir });
     expect(storage.load().rows).toHaveLength(3);
-    expect(readdirSync(dir).filter((name) => name.startsWith("lock"))).toHaveLength(1);
+    expect(readdirSync(dir).filter((name) => name.endsWith(".sock"))).toHaveLength(1);
   });
 });

@@ -160,6 +160,6 @@ describe("an owner", () => {
     onTestFinished((await nodeDisk.lock(join(taken, "node-1/kv"))).release);
     owner.child.kill("SIGCONT");
     await sleep(2500);
-    expect([pathsIn(taken, /node-1\/lock-[1-9]/), existsSync(moved)]).toEqual([[], false]);
+    expect([pathsIn(taken, /node-1\/lock-[1-9].*(sock|rpc|json)$/), existsSync(moved)]).toEqual([[], false]);
   });
 });

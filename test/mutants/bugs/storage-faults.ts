@@ -23,7 +23,13 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "backup-of-a-running-node",
     bug: "a running node's directory is read",
-    edits: [["storage/directory/directory-lock.ts", "pid !== undefined && (await", "false && (await"]],
+    edits: [
+      [
+        "storage/directory/directory-lock.ts",
+        "if (!(await probe(directory, prefix, await fs.readdir(path))))",
+        "if (true)",
+      ],
+    ],
     scripts: ["test/tools/cli/backup/commands.test.ts"],
   },
   {

@@ -221,7 +221,7 @@ test("a lock that is deleted again while it is being taken stays watched", async
   });
   await watch.check();
   await watch.check();
-  expect([watch.error, filesIn(dir, /^lock-/).length]).toEqual([null, 1]);
+  expect([watch.error, filesIn(dir, /\.sock$/).length]).toEqual([null, 1]);
 });
 
 test("later writes hide no overwrite, and neither the log's own truncation nor bit rot is one", async () => {
