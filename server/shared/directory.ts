@@ -32,6 +32,8 @@ export interface OwnerFacts {
   readonly incarnation: string;
   /** Whether the owner is a `kvraft` command, and not an application. */
   readonly isCommand: boolean;
+  /** Whether the owner is a worker thread of its process. Releases up to 0.9.0 omit it. */
+  readonly isWorker?: boolean;
   readonly heapBytes: number;
   readonly limits: Readonly<Record<string, string>>;
 }

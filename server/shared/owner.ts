@@ -185,7 +185,8 @@ export function hasAppliedAll({ raft }: Group): boolean {
 
 async function factsOf({ directory, runtime, isCommand, limits }: Sharing): Promise<OwnerFacts> {
   const incarnation = (await directory.identity())?.incarnation ?? "";
-  return { pid: process.pid, incarnation, isCommand, heapBytes: runtime.heapBytes ?? 0, limits };
+  const isWorker = !process.getBuiltinModule("node:worker_threads").isMainThread;
+  return { pid: process.pid, incarnation, isCommand, isWorker, heapBytes: runtime.heapBytes ?? 0, limits };
 }
 
 /** Resolves to a function that closes the socket. */

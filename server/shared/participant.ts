@@ -75,10 +75,12 @@ const LASTING: ReadonlySet<unknown> = new Set([
   "WRONG_DIRECTORY",
 ]);
 
+const POOL_ADVICE =
+  "as the idle threads of a pool are. Open the store in the main thread before you start the pool, or give Piscina " +
+  'atomics: "async"';
 /** A process in another container can have this process's id too, so the thread is not certain. */
-const STALLED_THREAD =
-  "does not answer; that is this process's id, so the owner is probably another thread that is blocked, as the idle " +
-  'threads of a pool are. Open the store in the main thread before you start the pool, or give Piscina atomics: "async"';
+const STALLED_THREAD = `does not answer; that is this process's id, so the owner is probably another thread that is blocked, ${POOL_ADVICE}`;
+const STALLED_WORKER = `does not answer; the owner is a worker thread of that process, and may be blocked, ${POOL_ADVICE}`;
 
 /** A participant sees each open `Store` through this interface. */
 export interface Handle {
@@ -106,6 +108,8 @@ export class Participant {
   readonly #clock: Clock;
   /** The process that holds the directory, as far as this one knows. */
   #holder: { readonly pid: number; readonly isSharing: boolean } | undefined;
+  /** The process of the announced owner, if that owner is a worker thread. */
+  #workerPid: number | undefined;
   /** Why this process has failed as the owner. It never tries again. */
   #unfitness: Error | undefined;
   /** How long the directory must be free before this process takes it, and since when it has been free. */
@@ -198,6 +202,7 @@ export class Participant {
     if (this.link?.readLocally !== undefined) return { name, trouble: null };
     if (this.isLoading) return { name, trouble: "is loading the store" };
     if (this.#holder.pid === process.pid) return { name, trouble: STALLED_THREAD };
+    if (this.#holder.pid === this.#workerPid) return { name, trouble: STALLED_WORKER };
     return { name, trouble: "does not answer; it may be stopped, loading the store, or blocking its event loop" };
   }
 
@@ -265,6 +270,7 @@ export class Participant {
   async #findLink(signal: AbortSignal): Promise<Link | undefined> {
     const { directory } = this.sharing;
     const owner = await directory.announcement();
+    this.#workerPid = owner?.isWorker === true ? owner.pid : undefined;
     const gone = await directory.goneError();
     if (gone !== undefined) throw gone;
     if (owner !== undefined) {

@@ -163,3 +163,22 @@ describe("an owner", () => {
     expect([pathsIn(taken, /node-1\/lock-[1-9].*(sock|rpc|json)$/), existsSync(moved)]).toEqual([[], false]);
   });
 });
+
+test("a call that times out says that the owner is a worker thread of another process", async () => {
+  const dataDir = scratch();
+  const thread = `import(${JSON.stringify(BUILT_SERVER)}).then(async ({ openStore }) => {
+    await (await openStore(${JSON.stringify({ dataDir, shared: true })})).put("k", "v");
+    require("node:worker_threads").parentPort.postMessage("idle");
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+  })`;
+  const code = `const { Worker } = await import("node:worker_threads");
+    const worker = new Worker(${JSON.stringify(thread)}, { eval: true, execArgv: [] });
+    await new Promise((resolve) => worker.once("message", resolve))`;
+  const pool = await sharer(scratch(), code);
+  const kv = await share(dataDir);
+  const error = await kv.get("k", { timeoutMs: 100 }).catch((caught) => caught);
+  await pool.kill();
+  expect(error.message).toMatch(
+    new RegExp(`process ${pool.pid}, .* the owner is a worker thread .* in the main thread`),
+  );
+});
