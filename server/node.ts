@@ -231,6 +231,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal */
+  get [Internal.config](): ResolvedNode {
+    return this.#parts.config;
+  }
+
+  /** @internal */
   get [Internal.files](): Assembly["files"] {
     return this.#parts.files;
   }

@@ -34,6 +34,7 @@ import { LocalReads } from "./local-reads.js";
 import type { KvNode } from "./node.js";
 import { untilClosed } from "./peers/local-end.js";
 import { openShared } from "./shared/handle.js";
+import { disklessMemoryCheck } from "./monitoring/diskless-memory.js";
 import { DEFAULT_LIMIT } from "./shared/link.js";
 import { makeNode } from "./start.js";
 import { memberError, stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
@@ -149,6 +150,7 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
     await node.close({ timeoutMs: 0 });
     throw memberError(dataDir);
   }
+  watchMemory(node, runtime, options, warn);
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
   const facade = owningClerk(node, runtime);
@@ -156,6 +158,21 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
   const fake = runtime.clock[Internal.fake];
   if (fake !== undefined) facade.intercept(fakeTimeGate(fake));
   return Object.assign(clerk, { backup: node.backup.bind(node) });
+}
+
+/** Checks the size of a store in memory after each batch of writes, because a program can fill it within a second. */
+function watchMemory(
+  node: KvNode,
+  runtime: Runtime,
+  options: WithUnits<StoreOptions>,
+  warn: (message: string) => void,
+): void {
+  const config = node[Internal.config];
+  // The node's default `maxMemoryBytes` is only a part of the memory of the process.
+  const statedBytes = options.maxMemoryBytes === undefined ? undefined : config.maxMemoryBytes;
+  const check = disklessMemoryCheck(config, runtime, statedBytes, warn);
+  const { kv } = node.groupOf(DEFAULT_GROUP);
+  if (kv !== null && check !== undefined) kv[Internal.onApplied] = () => check(kv.store.bytes);
 }
 
 /** Learners do not count, because the only voter commits without them. */

@@ -65,6 +65,11 @@ function stateByMemory(config: Config, heap: Heap, heapLimit: number): number {
   return Math.min(share * MEMORY_FRACTION, Math.max(share * DISKLESS_FRACTION, heapLimit));
 }
 
+/** Returns the state that a group's share of the memory holds for certain on a node without a disk. */
+export function disklessStateOf(config: Config, heap: Heap): number {
+  return Math.floor(memoryShareOf(config, heap) * DISKLESS_FRACTION);
+}
+
 /**
  * Returns `maxMemoryBytes` for a node that gets one of `parts` equal parts of the machine's memory, or undefined if
  * that is not known. The part is raised, as far as the memory goes, until it covers the state that the node's heap can

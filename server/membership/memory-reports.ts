@@ -7,6 +7,7 @@ import type { NodeShardServer } from "../../shards/internal.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { memoryOf, stateLimitsOf, withRoomForUncounted } from "../config/state-limits.js";
+import { disklessMemoryCheck, type MemoryCheck } from "../monitoring/diskless-memory.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import { sharedLimits } from "./shared-limits.js";
 
@@ -22,6 +23,7 @@ export class MemoryReports {
    */
   readonly #led = new Map<NodeShardServer, Map<number, MemoryReport>>();
   readonly #inBackground: SingleFlight<number | NodeShardServer>;
+  readonly #checkMemory: MemoryCheck | undefined;
 
   /** Takes over the limits of the node's key/value groups. Returns null if the runtime does not know its memory. */
   static start(parts: Parts): MemoryReports | null {
@@ -32,6 +34,8 @@ export class MemoryReports {
   private constructor(parts: Parts) {
     this.#parts = parts;
     this.#inBackground = singleFlight(reportTo(parts, "adapting the limits to the members' memory has failed"));
+    const { config, logger, runtime } = parts;
+    this.#checkMemory = disklessMemoryCheck(config, runtime, config.maxMemoryBytes, (text) => logger.warn({}, text));
     for (const { kv } of parts.groups.values()) {
       if (kv === null) continue;
       kv[HANDLERS].proposer.limitPolicy = () => this.#limitsOf(kv);
@@ -41,6 +45,7 @@ export class MemoryReports {
   }
 
   poll(): void {
+    for (const { kv } of this.#parts.groups.values()) if (kv !== null) this.#checkMemory?.(kv.status().bytes);
     this.#askPeers();
     // A peer's report triggers an update, but a sole voter may have no peer. It must update too, because the default
     // limits in its log may date from former members, or from a run with another heap size.
