@@ -54,6 +54,7 @@ export {
   within,
   type Stall,
 } from "./time/deadlines.js";
+export { pausesOf } from "./time/pauses.js";
 export {
   argument,
   endsArgument,

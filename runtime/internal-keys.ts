@@ -71,6 +71,7 @@ export const restingVersion = Symbol.for("kvraft.key.restingVersion");
 export const isDraining = Symbol.for("kvraft.key.isDraining");
 export const isClosing = Symbol.for("kvraft.key.isClosing");
 export const lastReplies = Symbol.for("kvraft.key.lastReplies");
+export const reach = Symbol.for("kvraft.key.reach");
 export const config = Symbol.for("kvraft.key.config");
 export const describeStall = Symbol.for("kvraft.key.describeStall");
 export const isTakingSnapshot = Symbol.for("kvraft.key.isTakingSnapshot");

@@ -12,6 +12,7 @@ import {
   KvraftError,
   boolean,
   number,
+  pausesOf,
   poll,
   realRuntime,
   refuseIfSimulated,
@@ -27,7 +28,7 @@ import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
-import { connectDeadline, DEFAULT_CONNECT_MS, reachAny, WAIT_ADVICE } from "./client/connect-deadline.js";
+import { callDeadline, connectDeadline, DEFAULT_CONNECT_MS, reachAny, WAIT_ADVICE } from "./client/connect-deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
@@ -157,7 +158,8 @@ export class KvClient implements AsyncDisposable {
       get secret() {
         return keyring.secret;
       },
-      ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs),
+      ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs, true),
+      [Internal.reach]: (timeoutMs) => this.#ready(timeoutMs, callDeadline(runtime.clock, timeoutMs, false)),
       statuses: async () => (await this.#statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
       clientOf: (other) =>
         new KvClient(optionsForGroup(link, { servers: this.#discovery.addresses, group: other }), keyring),
@@ -172,16 +174,24 @@ export class KvClient implements AsyncDisposable {
   async ready(options: { timeoutMs?: number } = {}): Promise<void> {
     const timeoutMs = timeoutOf("ready", options);
     const { clock } = this.#runtime;
-    const leftMs = connectDeadline(clock, this.#discovery.seeds, options.timeoutMs);
+    const isGiven = options.timeoutMs !== undefined;
+    const leftMs = isGiven
+      ? callDeadline(clock, timeoutMs, true)
+      : connectDeadline(clock, this.#discovery.seeds, undefined);
+    await this.#ready(timeoutMs, leftMs);
+  }
+
+  async #ready(timeoutMs: number, leftMs: () => number): Promise<void> {
+    const { clock } = this.#runtime;
     const report = (): void =>
       this.#onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), lastReplies: [], heard: [] });
-    const timer = clock.setTimeout(report, WAITING_MS);
+    const cancelReport = pausesOf(clock).afterRunning(WAITING_MS, report);
     try {
       await reachAny(this.#discovery, timeoutMs, leftMs);
     } catch {
       throw this.#discovery.refusal() ?? this.#unreachable();
     } finally {
-      clock.clearTimeout(timer);
+      cancelReport();
     }
     await this.#discovered(timeoutMs);
     const conflict = this.#discovery.home.refusal();
@@ -225,7 +235,7 @@ export class KvClient implements AsyncDisposable {
    */
   async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
     const timeoutMs = timeoutOf("status", options);
-    await this.#members(timeoutMs);
+    await this.#members(timeoutMs, options.timeoutMs !== undefined);
     return this.#statusOf(this.#discovery.reported, timeoutMs);
   }
 
@@ -234,8 +244,8 @@ export class KvClient implements AsyncDisposable {
     return this.#statusOfAll(timeoutMs);
   }
 
-  async #statusOfAll(timeoutMs: number): Promise<Sample[]> {
-    await this.#members(timeoutMs);
+  async #statusOfAll(timeoutMs: number, isGiven = false): Promise<Sample[]> {
+    await this.#members(timeoutMs, isGiven);
     return this.#statusOf(this.#discovery.members, timeoutMs);
   }
 
@@ -277,7 +287,7 @@ export class KvClient implements AsyncDisposable {
     checkOptions("canStop", options, CALL_OPTIONS);
     const { signal, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
     const { clock } = this.#runtime;
-    const readiness = checkReadiness(() => this.#statusOfAll(timeoutMs), clock);
+    const readiness = checkReadiness(() => this.#statusOfAll(timeoutMs, options.timeoutMs !== undefined), clock);
     return stopVerdict(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
@@ -289,8 +299,10 @@ export class KvClient implements AsyncDisposable {
   async transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
     const timeoutMs = timeoutOf("transferLeadership", options);
     const { clock } = this.#runtime;
-    const deadline = clock.now() + timeoutMs;
-    const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
+    const beganAtMs = clock.now();
+    const isGiven = options.timeoutMs !== undefined;
+    const { id: before, preferredLeaders = [] } = await this.#leader(beganAtMs + timeoutMs, null, isGiven);
+    const deadline = beganAtMs + timeoutMs + (isGiven ? 0 : pausesOf(clock).pausedSince(beganAtMs));
     // With `preferredLeaders`, a leader must get even a request that names itself, or it would still hand over to a
     // preferred node.
     if (target === before && preferredLeaders.length === 0) return before;
@@ -317,7 +329,7 @@ export class KvClient implements AsyncDisposable {
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
   async snapshot(node: number, options: { timeoutMs?: number } = {}): Promise<NodeStatus> {
     const timeoutMs = timeoutOf("snapshot", options);
-    await this.#members(timeoutMs);
+    await this.#members(timeoutMs, options.timeoutMs !== undefined);
     const ids = this.#discovery.members.map(({ id }) => id);
     if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
     return statusOf(await this.#call(node, "Snapshot", [this.#group], timeoutMs));
@@ -384,12 +396,12 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Polls until a node other than `not` reports that it is the leader, and returns its status. */
-  async #leader(deadline: number, not: number | null): Promise<NodeStatus> {
+  async #leader(deadline: number, not: number | null, isGiven = true): Promise<NodeStatus> {
     const { clock } = this.#runtime;
     const leader = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: deadline - clock.now() }, async (leftMs) => {
       if (leftMs <= 0) return undefined;
       const timeoutMs = Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5);
-      await this.#members(timeoutMs);
+      await this.#members(timeoutMs, isGiven);
       const answers = this.#discovery.members.map(async (node) => {
         const [{ id, status }] = (await this.#statusOf([node], timeoutMs)) as [Sample];
         if (status !== null && status.groups[this.#group] === undefined) this.#unknownGroup(id, status);
@@ -407,17 +419,26 @@ export class KvClient implements AsyncDisposable {
     throw new ConfigError("group", `node ${id} has no group "${this.#group}"; it has ${known}`);
   }
 
-  /** Waits for the member list. If the seeds have ids, they stand in for it while no node answers. */
-  async #members(timeoutMs: number): Promise<void> {
-    await (this.nodes.length === 0 ? this.ready({ timeoutMs }) : this.#discovered(timeoutMs));
+  /**
+   * Waits for the member list. If the seeds have ids, they stand in for it while no node answers. `isGiven` says
+   * whether the timeout is the program's own.
+   */
+  async #members(timeoutMs: number, isGiven = false): Promise<void> {
+    const leftMs = callDeadline(this.#runtime.clock, timeoutMs, isGiven);
+    await (this.nodes.length === 0 ? this.#ready(timeoutMs, leftMs) : this.#discovered(timeoutMs));
   }
 
   /** Sends an admin RPC that any node can serve to the first connected node. */
-  async #callAny(method: string, args: unknown, timeoutMs: number): Promise<AdminReply & { ok: true }> {
+  async #callAny(
+    method: string,
+    args: unknown,
+    timeoutMs: number,
+    isGiven = false,
+  ): Promise<AdminReply & { ok: true }> {
     const { clock } = this.#runtime;
-    const deadline = clock.now() + timeoutMs;
-    await this.ready({ timeoutMs });
-    const reply = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: deadline - clock.now() }, (leftMs) => {
+    const callLeftMs = callDeadline(clock, timeoutMs, isGiven);
+    await this.#ready(timeoutMs, callLeftMs);
+    const reply = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: callLeftMs() }, (leftMs) => {
       const ready = this.#discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved)?.nodeId;
       return ready === undefined || leftMs <= 0 ? undefined : this.#call(ready, method, args, leftMs);
     });

@@ -2,7 +2,7 @@
 // requests by id, times calls out, and reconnects. Each attempt to connect is a `Dial` (dial.ts). A call that gets no
 // reply resolves with null, as in labrpc, and is never resent here.
 
-import { Backoff, EncodeError, forkRandom, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
+import { Backoff, EncodeError, forkRandom, pausesOf, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
 import { RemoteError, type RemoteErrorCode } from "../labrpc/internal.js";
 import type { Channel } from "./framing/channel.js";
 import type { Credential } from "./auth/credentials.js";
@@ -78,6 +78,9 @@ export class Connection implements DialOwner {
   #dial: Dial | NamedDial | null = null;
   /** The credentials that this attempt has not tried yet. */
   #untried: readonly Credential[] = [];
+  #dialledAtMs = 0;
+  /** Whether this attempt replaces one that a pause of this process has interrupted. */
+  #isRedial = false;
   #unfollowKeyring: (() => void) | undefined;
   #channel: Channel | null = null;
   #readyAtMs = 0;
@@ -97,7 +100,7 @@ export class Connection implements DialOwner {
 
   constructor(target: DialTarget, isEager: boolean, owner: ConnectionOwner) {
     this.#target = target;
-    this.#clock = target.runtime.clock;
+    this.#clock = pausesOf(target.runtime.clock).clock;
     this.#isEager = isEager;
     this.#owner = owner;
     const { backoffMinMs, backoffMaxMs, maxFrameBytes } = target.limits;
@@ -200,6 +203,7 @@ export class Connection implements DialOwner {
   #connect([credential, ...untried] = this.#target.keyring.credentials()): void {
     this.status = "connecting";
     this.#untried = untried;
+    this.#dialledAtMs = this.#clock.now();
     const { names } = this.#target;
     this.#dial =
       names === undefined
@@ -215,6 +219,7 @@ export class Connection implements DialOwner {
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
     this.status = "ready";
     this.#channel = channel;
+    this.#isRedial = false;
     channel.countIn(this.#target.memory);
     this.#readyAtMs = this.#usedAtMs = this.#clock.now();
     this.#maxRequestBytes = Math.min(welcome.maxFrameBytes, this.#target.limits.maxFrameBytes);
@@ -234,6 +239,9 @@ export class Connection implements DialOwner {
     this.#unfollowKeyring?.();
     const isRefused = this.status === "connecting" && error instanceof RefusedError && error.reason === "auth";
     if (isRefused && this.#untried.length > 0) return this.#connect(this.#untried);
+    // Only one attempt in a row is replaced, so that a process that keeps pausing still learns of a failure.
+    this.#isRedial = !this.#isRedial && this.#wasInterrupted(error);
+    if (this.#isRedial) return this.#connect();
     if (this.status !== "closed") {
       // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect
       // storm.
@@ -248,6 +256,16 @@ export class Connection implements DialOwner {
       this.#owner.onLost(error);
     }
     this.#abandonCalls();
+  }
+
+  /**
+   * Whether a client's attempt has failed during a pause of its own process. Both sides time a handshake out, so that
+   * failure says nothing about the server.
+   */
+  #wasInterrupted(error: Error): boolean {
+    const { role, runtime } = this.#target;
+    if (role !== "client" || this.status !== "connecting" || !(error instanceof DisconnectedError)) return false;
+    return pausesOf(runtime.clock).pausedSince(this.#dialledAtMs) > 0;
   }
 
   #afterBackoff(): void {

@@ -1,7 +1,7 @@
 // The caller's side of the handshake (handshake.ts), over TCP or TLS. connection.ts makes a new `Dial` for each attempt
 // to connect, and session.ts is the server's side.
 
-import type { Socket } from "../runtime/index.js";
+import { pausesOf, type Socket } from "../runtime/index.js";
 import { chainOf, type Chain } from "./auth/authorities.js";
 import { Channel, type ChannelOwner } from "./framing/channel.js";
 import type { Credential } from "./auth/credentials.js";
@@ -101,7 +101,7 @@ export class Dial implements ChannelOwner {
     this.#owner = owner;
     const { host, port, limits, runtime, sockets } = target;
     const { tls } = target.keyring;
-    this.#timer = runtime.clock.setTimeout(() => {
+    this.#timer = pausesOf(runtime.clock).clock.setTimeout(() => {
       this.#hasTimedOut = true;
       this.close(new DisconnectedError(`no connection within ${limits.handshakeMs} ms`));
     }, limits.handshakeMs);
@@ -139,7 +139,7 @@ export class Dial implements ChannelOwner {
   onClose(error: Error): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    this.#target.runtime.clock.clearTimeout(this.#timer);
+    pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#timer);
     this.#owner.onLost(this.#explain(error));
   }
 
@@ -269,7 +269,7 @@ export class Dial implements ChannelOwner {
     const refusal = this.#identityRefusal();
     if (refusal !== null) throw refusal;
     this.#isReady = true;
-    runtime.clock.clearTimeout(this.#timer);
+    pausesOf(runtime.clock).clock.clearTimeout(this.#timer);
     channel.acceptFrames(limits.maxFrameBytes, Infinity);
     channel.watch(limits.idleMs, Math.min(limits.pingMs, welcome.idleMs / 3));
     this.#owner.onReady(channel, welcome, this.#called);

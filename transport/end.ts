@@ -2,7 +2,15 @@
 // stub of one server. Nodes call their peers through it, and clients call nodes. An end spreads its calls over up to
 // four connections (connection.ts), so that heartbeats never wait behind large requests.
 
-import { encode, InvalidArgumentError, refusal, TimeoutError, withDeadline, integer } from "../runtime/index.js";
+import {
+  encode,
+  InvalidArgumentError,
+  pausesOf,
+  refusal,
+  TimeoutError,
+  withDeadline,
+  integer,
+} from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
 import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/internal.js";
 import type { CalledNode, DialTarget } from "./dial.js";
@@ -316,7 +324,7 @@ class MultiConnectionEnd implements NodeEnd {
       this.#waiters.add(waiter);
     });
     try {
-      await withDeadline(this.#target.runtime.clock, "ready", options, connected, (limit) => {
+      await withDeadline(pausesOf(this.#target.runtime.clock).clock, "ready", options, connected, (limit) => {
         const error = limit(false);
         return error instanceof TimeoutError ? this.#noConnection(options) : error;
       });

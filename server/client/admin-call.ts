@@ -6,6 +6,7 @@ import { RefusedError, type TcpEnd } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { UnavailableError } from "../protocol/unavailable.js";
+import { callDeadline } from "./connect-deadline.js";
 import type { Discovery } from "./discovery.js";
 import type { Router } from "./router.js";
 
@@ -54,7 +55,7 @@ export async function callAdmin(
   const own = discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted)?.end;
   if (own !== undefined && !router.isDirect(id)) {
     if (isRead || router.gateways.length === 0) {
-      await own.ready({ timeoutMs: Math.min(Math.ceil(left()), CONNECT_MS) });
+      await untilConnected(own, clock, left);
     } else if (wasReached(own) || own.state().error === null) {
       // After a restart or a stall, the node's own link is a better bet than a forwarder that has lost the node too.
       await discovery.until(() => router.isDirect(id), Math.min(left() / 2, CONNECT_MS));
@@ -70,6 +71,20 @@ export async function callAdmin(
   }
   if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
   return reply;
+}
+
+/** Waits for a connection while the call has time left, but only until the process has run for `CONNECT_MS`. */
+async function untilConnected(end: TcpEnd, clock: Clock, callLeftMs: () => number): Promise<void> {
+  const connectLeftMs = callDeadline(clock, CONNECT_MS, false);
+  for (let timeoutMs = Math.min(Math.ceil(callLeftMs()), CONNECT_MS); ;) {
+    try {
+      return await end.ready({ timeoutMs });
+    } catch (error) {
+      timeoutMs = Math.floor(Math.min(callLeftMs(), connectLeftMs()));
+      // A real timer may fire a millisecond early.
+      if (!(error instanceof TimeoutError) || timeoutMs <= 1) throw error;
+    }
+  }
 }
 
 /**

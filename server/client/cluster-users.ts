@@ -2,7 +2,15 @@
 // in the client, and the nodes get only its public key, the verifier. store-users.ts repeats a change in the other
 // clusters of a sharded store.
 
-import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
+import {
+  checkOptions,
+  integer,
+  Internal,
+  InvalidArgumentError,
+  KvraftError,
+  poll,
+  type Runtime,
+} from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -57,6 +65,8 @@ interface Cluster {
   /** The client's own secret. It is read for each call, because it can be replaced. */
   readonly secret: Secret | undefined;
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
+  /** @internal Waits for a connection, until the process has run for `timeoutMs`. */
+  readonly [Internal.reach]?: (timeoutMs: number) => Promise<void>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
   /** Returns a new client of one of this cluster's key/value groups. Without it, changes reach this cluster only. */
@@ -85,9 +95,16 @@ export class ClusterUsers {
     this.#cluster = cluster;
   }
 
+  /** Connects before a default timeout starts, so that a pause of this process meanwhile does not use it up. */
+  async #reach({ timeoutMs }: Limit): Promise<void> {
+    if (timeoutMs === undefined) await this.#cluster[Internal.reach]?.(DEFAULT_TIMEOUT_MS);
+  }
+
   /** Lists the users, sorted by name. */
   async list(options: Limit = {}): Promise<readonly ListedUser[]> {
-    const { users, overview } = await this.read(timeoutOf("users.list", options));
+    const timeoutMs = timeoutOf("users.list", options);
+    await this.#reach(options);
+    const { users, overview } = await this.read(timeoutMs);
     const toReissue = new Set(overview?.toReissue);
     return users.map(({ previous, nodesKey: _nodesKey, ...user }) => ({
       ...user,
@@ -127,6 +144,7 @@ export class ClusterUsers {
     if (overlapMs > 0 && !newSecret)
       throw new InvalidArgumentError("an overlap needs a new secret; add newSecret (--new-secret)");
     const { runtime } = this.#cluster;
+    await this.#reach(options);
     const { users, overview, status } = await this.read(timeoutMs);
     if (overlapMs > 0 && !hasDetails(status)) throw tooLow(status);
     const own = this.#cluster.secret;
@@ -164,6 +182,7 @@ export class ClusterUsers {
     if (!isUserCommand(removeUser(name)))
       throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
     const { statuses, clientOf } = this.#cluster;
+    await this.#reach(options);
     let changed: readonly NodeStatus[];
     try {
       changed = await this.apply(removeUser(name), change.timeoutMs);

@@ -1,7 +1,7 @@
 // Decides how long a new client waits for its first connection (`connectTimeoutMs`) before it reports the cluster as
 // unreachable. Seeds are the addresses that the program has passed to `connect`.
 
-import { TimeoutError, type Clock } from "../../runtime/index.js";
+import { pausesOf, TimeoutError, type Clock } from "../../runtime/index.js";
 import type { Discovery } from "./discovery.js";
 import type { Link } from "./link.js";
 
@@ -12,17 +12,28 @@ const MAX_CONNECT_MS = 30_000;
 export const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
 
 /**
- * Starts the timeout for reaching a first node, and returns a function that gives the milliseconds left. A given
- * timeout is exact. The default one starts again when a slow first DNS lookup of a seed succeeds.
+ * Starts the timeout for reaching a first node, and returns a function that gives the milliseconds left. Pauses of this
+ * process do not count. The default timeout also starts again when a slow first DNS lookup of a seed succeeds.
  */
 export function connectDeadline(clock: Clock, seeds: readonly Link[], givenMs: number | undefined): () => number {
+  const pauses = pausesOf(clock);
   const beganAtMs = clock.now();
   return () => {
-    const waitedMs = clock.now() - beganAtMs;
+    const waitedMs = pauses.runningSince(beganAtMs);
     if (givenMs !== undefined) return givenMs - waitedMs;
-    const countedMs = Math.min(waitedMs, ...seeds.map(({ end }) => end.dns?.usableForMs() ?? Infinity));
+    const usableMs = Math.min(...seeds.map(({ end }) => end.dns?.usableForMs() ?? Infinity));
+    const countedMs = Math.min(waitedMs, usableMs - pauses.pausedSince(clock.now() - usableMs));
     return Math.min(DEFAULT_CONNECT_MS - countedMs, MAX_CONNECT_MS - waitedMs);
   };
+}
+
+/**
+ * Starts the timeout of a call that may have to connect first, and returns a function that gives the milliseconds left.
+ * Pauses of this process count only if the program has given the timeout.
+ */
+export function callDeadline(clock: Clock, timeoutMs: number, isGiven: boolean): () => number {
+  const beganAtMs = clock.now();
+  return () => timeoutMs - (isGiven ? clock.now() - beganAtMs : pausesOf(clock).runningSince(beganAtMs));
 }
 
 /**

@@ -9,7 +9,7 @@
 // The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can
 // come to lead to another cluster, so home.ts decides which nodes the client believes.
 
-import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { pausesOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { ANY_INSTANCE, isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { SeedAddress } from "../config/seed-addresses.js";
@@ -57,7 +57,7 @@ export class Discovery {
   /** Whether `CHOICE_MS` has passed. */
   #isOverdue = false;
   #waitsForBusy = true;
-  #choiceTimer: TimerHandle;
+  #cancelChoice: () => void;
   /** The seeds that have been listed as the address of a member. */
   readonly #advertised = new WeakSet<Link>();
   readonly #connected = new WeakSet<Link>();
@@ -100,7 +100,7 @@ export class Discovery {
     });
     this.seeds = seeds.map((seed) => new Link(seed, true, this.#options, this.#onLinkChange));
     this.links = this.seeds;
-    this.#choiceTimer = this.#clock.setTimeout(() => this.#onOverdue(), CHOICE_MS);
+    this.#cancelChoice = pausesOf(this.#clock).afterRunning(CHOICE_MS, () => this.#onOverdue());
     this.#update();
   }
 
@@ -172,16 +172,16 @@ export class Discovery {
     return () => void this.#listeners.delete(listener);
   }
 
-  /** Resolves once `condition` holds after a change, the time is up, or the client is closed. */
+  /** Resolves once `condition` holds after a change, the process has run for `timeoutMs`, or the client is closed. */
   until(condition: () => boolean, timeoutMs: number): Promise<void> {
     if (this.#isClosed || condition()) return Promise.resolve();
     return new Promise((resolve) => {
       const end = (): void => {
-        this.#clock.clearTimeout(timer);
+        cancel();
         unsubscribe();
         resolve();
       };
-      const timer = this.#clock.setTimeout(end, timeoutMs);
+      const cancel = pausesOf(this.#clock).afterRunning(timeoutMs, end);
       const unsubscribe = this.onChange(() => {
         if (this.#isClosed || condition()) end();
       });
@@ -215,8 +215,8 @@ export class Discovery {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#polls.close();
-    for (const timer of [this.#recheckTimer, this.#choiceTimer])
-      if (timer !== undefined) this.#clock.clearTimeout(timer);
+    if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
+    this.#cancelChoice();
     for (const listener of this.#listeners) listener();
     await Promise.all(this.links.map(({ end }) => end.close()));
   }
@@ -225,10 +225,10 @@ export class Discovery {
     this.#isOverdue = true;
     this.#waitsForBusy = !this.home.isKnown;
     if (this.#waitsForBusy) {
-      this.#choiceTimer = this.#clock.setTimeout(() => {
+      this.#cancelChoice = pausesOf(this.#clock).afterRunning(BUSY_CHOICE_MS - CHOICE_MS, () => {
         this.#waitsForBusy = false;
         this.#update();
-      }, BUSY_CHOICE_MS - CHOICE_MS);
+      });
     }
     this.#update();
   }

@@ -26,7 +26,8 @@ export interface ClientSettings extends Omit<ClusterConfig, "nodes">, DefaultTim
   /**
    * If no node has been reached this many milliseconds after `connect`, calls fail with UNAVAILABLE. The default is
    * 5000; with Infinity they wait for a node. Once a node has been reached, only `timeoutMs` and a call's signal limit
-   * how long it waits. A slow first DNS lookup extends the default, to at most 30 s.
+   * how long it waits. A slow first DNS lookup extends the default, to at most 30 s. A pause of this process does not
+   * count.
    */
   readonly connectTimeoutMs?: number;
   /**

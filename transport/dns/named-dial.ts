@@ -3,7 +3,7 @@
 //
 // If a program passes its own `sockets` without TLS, they get the unresolved name.
 
-import type { TimerHandle } from "../../runtime/index.js";
+import { pausesOf, type TimerHandle } from "../../runtime/index.js";
 import { AddressRace } from "./address-race.js";
 import type { Channel } from "../framing/channel.js";
 import type { Credential } from "../auth/credentials.js";
@@ -54,7 +54,7 @@ export class NamedDial implements DialOwner {
     // An attempt that gives up only reports the delay. The lookup goes on, and a later attempt gets its answer.
     const isFirstLookup = this.#name.addresses().length === 0 && this.#name.error() === null;
     const waitMs = isFirstLookup ? target.limits.handshakeMs : this.#headStartMs();
-    this.#timer = target.runtime.clock.setTimeout(() => this.#connect(), waitMs);
+    this.#timer = pausesOf(target.runtime.clock).clock.setTimeout(() => this.#connect(), waitMs);
   }
 
   get isUnused(): boolean {
@@ -158,7 +158,7 @@ export class NamedDial implements DialOwner {
   }
 
   #stopWaiting(): void {
-    this.#target.runtime.clock.clearTimeout(this.#timer);
+    pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#timer);
     this.#name.close();
   }
 

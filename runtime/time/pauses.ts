@@ -1,0 +1,106 @@
+// Detects pauses of this process, so that a deadline for connecting does not blame them on the server. A process pauses
+// while its event loop is blocked, and while it is frozen, as a serverless function is between two requests.
+//
+// The detector has no timer of its own. It watches those that its users set anyway, and takes an overdue timer for a
+// pause. A client that is connecting always has a timer: for its handshake, or for its next attempt.
+
+import * as Internal from "../internal-keys.js";
+import { sleepOn } from "../real.js";
+import type { Clock, TimerHandle } from "../types.js";
+
+/** A timer that is overdue by no more than this shows only a busy process. */
+const MAX_LATENESS_MS = 100;
+/** This much of the time before an overdue timer counts as running, so that a process that is always late times out. */
+const MIN_PROGRESS_MS = 50;
+const MAX_KEPT_PAUSES = 256;
+
+interface WatchedTimer {
+  readonly dueMs: number;
+  readonly handle: TimerHandle;
+}
+
+const detectors = new WeakMap<Clock, PauseDetector>();
+
+/** Returns the detector that all users of `clock` share. */
+export function pausesOf(clock: Clock): PauseDetector {
+  let detector = detectors.get(clock);
+  if (detector === undefined) detectors.set(clock, (detector = new PauseDetector(clock)));
+  return detector;
+}
+
+export class PauseDetector {
+  /** A clock with the same time and timers as the given one. The detector watches its timers. */
+  readonly clock: Clock;
+  readonly #base: Clock;
+  readonly #timers = new Set<WatchedTimer>();
+  readonly #pauses: { readonly fromMs: number; readonly toMs: number }[] = [];
+  /** When the process was last seen running. */
+  #seenAtMs: number;
+
+  constructor(base: Clock) {
+    this.#base = base;
+    this.#seenAtMs = base.now();
+    const fake = base[Internal.fake];
+    this.clock = {
+      now: () => base.now(),
+      setTimeout: (fn, ms) => this.#watch(fn, ms),
+      clearTimeout: (timer) => {
+        this.#timers.delete(timer as WatchedTimer);
+        base.clearTimeout((timer as WatchedTimer).handle);
+      },
+      sleep: (ms, signal) => sleepOn(this.clock, ms, signal),
+      ...(fake && { [Internal.fake]: fake }),
+    };
+  }
+
+  /** Returns for how many milliseconds the process has been paused since the clock's time `atMs`. */
+  pausedSince(atMs: number): number {
+    this.#observe();
+    return this.#pauses.reduce((sum, { fromMs, toMs }) => sum + Math.max(0, toMs - Math.max(fromMs, atMs)), 0);
+  }
+
+  /** Returns for how many milliseconds the process has run since the clock's time `atMs`. */
+  runningSince(atMs: number): number {
+    const pausedMs = this.pausedSince(atMs);
+    return this.#seenAtMs - atMs - pausedMs;
+  }
+
+  /** Calls `fn` once the process has run for `ms`. Returns the function that cancels the call. */
+  afterRunning(ms: number, fn: () => void): () => void {
+    const beganAtMs = this.#base.now();
+    const onTimer = (): void => {
+      // A real timer may fire a millisecond early, which is not worth a second one.
+      const leftMs = this.pausedSince(beganAtMs) > 0 ? Math.floor(ms - this.runningSince(beganAtMs)) : 0;
+      if (leftMs > 0) timer = this.#watch(onTimer, leftMs);
+      else fn();
+    };
+    let timer = this.#watch(onTimer, ms);
+    return () => this.clock.clearTimeout(timer);
+  }
+
+  #watch(fn: () => void, ms: number): WatchedTimer {
+    this.#observe();
+    const fire = (): void => {
+      this.#observe();
+      this.#timers.delete(timer);
+      fn();
+    };
+    const timer = { dueMs: this.#seenAtMs + ms, handle: this.#base.setTimeout(fire, ms) };
+    this.#timers.add(timer);
+    return timer;
+  }
+
+  /** Records a pause if a timer is overdue. The timer need not have fired, because other code may run before it. */
+  #observe(): void {
+    const seenAtMs = this.#seenAtMs;
+    const nowMs = (this.#seenAtMs = this.#base.now());
+    if (nowMs - seenAtMs <= MAX_LATENESS_MS) return;
+    let dueMs = nowMs;
+    for (const timer of this.#timers) dueMs = Math.min(dueMs, Math.max(timer.dueMs, seenAtMs));
+    const lateMs = nowMs - dueMs;
+    if (lateMs <= MAX_LATENESS_MS) return;
+    // The pause began at an unknown time before the timer was due. That part counts too, up to the part that is known.
+    const fromMs = Math.max(Math.min(seenAtMs + MIN_PROGRESS_MS, dueMs), dueMs - lateMs);
+    if (this.#pauses.push({ fromMs, toMs: nowMs }) > MAX_KEPT_PAUSES) this.#pauses.shift();
+  }
+}
