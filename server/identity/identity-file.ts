@@ -199,9 +199,13 @@ export async function makeDirectory(path: string, disk: Disk): Promise<void> {
   }
 }
 
+const NOT_A_DIRECTORY =
+  'a part of that path is a file, so name a directory; if the file is a backup, first run "kvraft restore FILE --data-dir DIR"';
+
 function unusable(path: string, error: unknown): ConfigError {
   const { code } = error as NodeJS.ErrnoException;
-  const remedy = diagnosisOf(error) ?? "choose a directory that this process may write to";
+  const isFile = code === "ENOTDIR" || code === "EEXIST";
+  const remedy = isFile ? NOT_A_DIRECTORY : (diagnosisOf(error) ?? "choose a directory that this process may write to");
   const message = `dataDir: ${path} cannot be used (${code}); ${remedy}`;
   return new ConfigError("dataDir", message);
 }
