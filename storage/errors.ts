@@ -101,8 +101,9 @@ export class FormatTooNewError extends KvraftError {
 
 export const NO_INODES = "the file system has no free inodes (df -i); remove files from it, however small";
 
-/** The remedy for each error code that forbids all writing. */
+/** The remedy for each error code that forbids access. */
 const PROHIBITIONS: Readonly<Record<string, string>> = {
+  EBUSY: "another program, such as a virus scanner or a backup, has the file open; exclude the directory from it",
   EROFS: "the file system is read-only; mount it for writing, or repair it if an error has caused that (dmesg)",
   ERR_ACCESS_DENIED:
     "Node's permission model forbids fsync in every directory; connect to a node in another process, or run without --permission",

@@ -1,9 +1,11 @@
 // The file operations on which the log and the snapshots are built: atomic creation, durable removal, and moving
 // damaged files aside. A shortage, such as a full disk, becomes a DiskFullError, after which the caller can retry.
 
-import type { Disk, DiskFile } from "../runtime/index.js";
+import { basename } from "node:path";
+
+import { retrying, type Disk, type DiskFile } from "../runtime/index.js";
 import { DiskFullError, isDiskFull, isOutOfFiles, type CorruptLogError } from "./errors.js";
-import { TEMPORARY } from "./format.js";
+import { parseNames, TEMPORARY } from "./format.js";
 
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;
@@ -32,6 +34,11 @@ export class Directory {
    * replica.
    */
   readonly corrupt = new Set<string>();
+  /**
+   * The obsolete files that `remove` has left, because Windows cannot remove a file that another program has open. A
+   * start finds the same files after a crash during a compaction.
+   */
+  readonly held = new Set<string>();
   /** Called once for each damaged file. */
   onDamage: (error: CorruptLogError) => void = () => {};
 
@@ -56,21 +63,49 @@ export class Directory {
   }
 
   /**
-   * Removes files durably and in order, so a crash leaves only the later ones. A damaged file is only moved aside, as
-   * evidence.
+   * Removes obsolete files durably and in order, so a crash leaves only the later ones. A damaged file is only moved
+   * aside, as evidence. It does not wait for a file that another program has open, but adds it to `held`.
    * @throws DiskFullError if some remain; retry later. Some file systems need space to remove a file.
    */
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
-      if (this.damaged.has(name)) {
-        await this.moveAside([name], this.damaged.get(name));
-      } else {
-        await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
-        await this.syncNames();
-      }
-      this.damaged.delete(name);
-      this.corrupt.delete(name);
+      if (!this.#followsHeldSegment(name) && (await this.#tryToRemove(name))) this.held.delete(name);
+      // The name of a temporary file may be used again, so only the next start can remove that file safely.
+      else if (!name.endsWith(TEMPORARY)) this.held.add(name);
     }
+  }
+
+  /** Like `remove`, for files that must be gone afterwards. It waits for a file that another program has open. */
+  async removeNow(names: readonly string[]): Promise<void> {
+    for (const name of names) await retrying.retry(() => this.#removeFile(name));
+  }
+
+  /** Segments are removed oldest first, because a start would take a gap between them for damage. */
+  #followsHeldSegment(name: string): boolean {
+    const [sequence] = parseNames([name]).segments;
+    return sequence !== undefined && parseNames([...this.held]).segments.some((held) => held < sequence);
+  }
+
+  /** Returns false if another program has the file open. */
+  async #tryToRemove(name: string): Promise<boolean> {
+    try {
+      await this.#removeFile(name);
+      return true;
+    } catch (error) {
+      if (!retrying.isInUse(error)) throw error;
+      return false;
+    }
+  }
+
+  async #removeFile(name: string): Promise<void> {
+    if (this.damaged.has(name)) {
+      await this.moveAside([name], this.damaged.get(name));
+    } else {
+      await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
+      await this.syncNames();
+    }
+    this.damaged.delete(name);
+    this.corrupt.delete(name);
   }
 
   /** Returns `base`, followed by `2-` and so on if an earlier repair has used that prefix for one of these names. */
@@ -167,6 +202,8 @@ export class NewFile {
       await this.file.sync();
       await this.#directory.retryable(() => this.#directory.disk.rename(this.#temporary, this.#path));
       this.#hasName = true;
+      // If the new file has replaced a held one, its name is no longer obsolete.
+      this.#directory.held.delete(basename(this.#path));
     }
     await this.#directory.syncNames();
     return this.file;
@@ -176,10 +213,10 @@ export class NewFile {
   async abandon(): Promise<void> {
     await this.file.close();
     try {
-      await this.#directory.disk.remove(this.#temporary);
+      await retrying.retry(() => this.#directory.disk.remove(this.#temporary));
     } catch (error) {
-      // Either the temporary file was already renamed, or there is no space to remove it and the next start will do so.
-      if (!isDiskFull(error)) ignoreAbsence(error);
+      // Either the temporary file was already renamed, or it cannot be removed now and the next start will do so.
+      if (!isDiskFull(error) && !retrying.isInUse(error)) ignoreAbsence(error);
     }
   }
 }

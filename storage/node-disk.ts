@@ -4,7 +4,15 @@
 import * as fs from "node:fs";
 import { dirname, resolve as absolute } from "node:path";
 
-import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe, type FileStamp } from "../runtime/index.js";
+import {
+  Internal,
+  retrying,
+  type Disk,
+  type DiskFile,
+  type DiskLock,
+  type FileProbe,
+  type FileStamp,
+} from "../runtime/index.js";
 import { diagnose } from "./directory/diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js";
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
@@ -215,23 +223,6 @@ async function syncPath(path: string, flags: "r" | "r+"): Promise<void> {
   }
 }
 
-const IN_USE = new Set(["EACCES", "EBUSY", "EPERM"]);
-/** The backoff doubles from 1 ms up to this limit, so the retries take about 16 s in total. */
-const MAX_BACKOFF_MS = 8192;
-
-/** Windows refuses to replace or remove a file while a virus scanner, an indexer or a backup has it open. */
-async function retryWhileInUse(operation: () => Promise<void>): Promise<void> {
-  for (let backoffMs = 1; ; backoffMs *= 2) {
-    try {
-      return await operation();
-    } catch (error) {
-      const isInUse = process.platform === "win32" && IN_USE.has((error as NodeJS.ErrnoException).code ?? "");
-      if (!isInUse || backoffMs > MAX_BACKOFF_MS) throw error;
-    }
-    await new Promise((resolve) => setTimeout(resolve, backoffMs));
-  }
-}
-
 const PRIVATE = 0o700;
 const SHARED = 0o777;
 
@@ -278,19 +269,20 @@ class NodeDisk implements Disk {
   }
 
   read(path: string): Promise<Uint8Array> {
-    return call<Buffer>((callback) => fs.readFile(path, callback));
+    return retrying.retry(() => call<Buffer>((callback) => fs.readFile(path, callback)), retrying.isSharingViolation);
   }
 
   async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
-    return new NodeFile(await openFile(path, mode), path);
+    return new NodeFile(await retrying.retry(() => openFile(path, mode), retrying.isSharingViolation), path);
   }
 
   rename(from: string, to: string): Promise<void> {
-    return retryWhileInUse(() => change(directoryOf(to), (callback) => fs.rename(from, to, callback)));
+    return retrying.retry(() => change(directoryOf(to), (callback) => fs.rename(from, to, callback)));
   }
 
+  /** Tries only once, because the caller knows whether to wait for a file that is in use; see files.ts. */
   remove(path: string): Promise<void> {
-    return retryWhileInUse(() => change(directoryOf(path), (callback) => fs.unlink(path, callback)));
+    return change(directoryOf(path), (callback) => fs.unlink(path, callback));
   }
 
   async syncDirectory(path: string): Promise<void> {

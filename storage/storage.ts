@@ -37,6 +37,8 @@ import {
 const ROTATE_FRACTION = 1 / 8;
 /** `shrink` leaves a smaller segment alone. It takes one disk block, and so would the new segment that replaced it. */
 const MIN_SHRINK_BYTES = 4096;
+/** The interval between attempts to remove the obsolete files that another program has open. */
+const HELD_RETRY_MS = 1000;
 
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
@@ -70,6 +72,8 @@ export class WalStorage implements DurableStorage {
   /** Whether `shrink` waits for a new segment. */
   #isShrinking = false;
   readonly #idle: IdleTimer;
+  /** Repeats the cleanup while `Directory.held` has files. */
+  readonly #heldRetry: IdleTimer;
   #closing: Promise<void> | null = null;
   /** The waits for disk space. */
   readonly #pauses: Pauses;
@@ -100,6 +104,8 @@ export class WalStorage implements DurableStorage {
     this.#pauses = new Pauses(runtime.clock);
     this.#idle = new IdleTimer(runtime.clock, limits.sealAfterMs, () => this.#tidy());
     if (!this.#wal.isSealed) this.#idle.touch();
+    this.#heldRetry = new IdleTimer(runtime.clock, HELD_RETRY_MS, () => this.#cleanUpInBackground());
+    if (this.#directory.held.size > 0) this.#heldRetry.touch();
     this.#directory.onDamage = (error) => {
       this.#damagedFilesFound++;
       // Only a closed segment can be replaced.
@@ -172,8 +178,7 @@ export class WalStorage implements DurableStorage {
     this.#pauses.endAll();
     this.#tidy();
     // The snapshot may already cover segments that were kept only for lagging followers, which `endRetention` gives up.
-    if (this.#closing === null && this.#health.state !== "failed")
-      this.#cleanUp().catch((error: unknown) => this.#fail(error));
+    this.#cleanUpInBackground();
   }
 
   limitSegments(bytes: number): void {
@@ -426,15 +431,23 @@ export class WalStorage implements DurableStorage {
     return this.#cleaning;
   }
 
+  #cleanUpInBackground(): void {
+    if (this.#closing === null && this.#health.state !== "failed")
+      this.#cleanUp().catch((error: unknown) => this.#fail(error));
+  }
+
   async #removeReplaced(): Promise<void> {
+    const { held } = this.#directory;
     try {
       if (this.#health.state === "full" || this.#directory.damaged.size > 0) this.#wal.endRetention();
+      if (held.size > 0) await this.#directory.remove([...held]);
       await this.#snapshots.removeOld();
       await this.#wal.dropCovered(this.#snapshots.newest?.index ?? 0);
     } catch (error) {
       // Some file systems need space to remove a file. No data is at risk, and the next cleanup retries.
       if (!(error instanceof DiskFullError)) throw error;
     }
+    if (held.size > 0) this.#heldRetry.touch();
   }
 
   // ---- errors and shutdown ------------------------------------------------------------------------------------------
@@ -473,6 +486,7 @@ export class WalStorage implements DurableStorage {
     // Yield one microtask, so that `close()` has assigned `#closing` before the code below depends on it.
     await Promise.resolve();
     this.#idle.stop();
+    this.#heldRetry.stop();
     this.#pauses.endAll();
     await this.#writing;
     this.#pauses.endAll();

@@ -1,4 +1,5 @@
-// The two timers of storage.ts: one seals a log that has become idle, and the other paces the retries on a full disk.
+// The timers of storage.ts: one kind acts after an idle period, as to seal the log, and the other paces the retries on
+// a full disk.
 
 import type { Clock, TimerHandle } from "../runtime/index.js";
 

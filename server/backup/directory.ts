@@ -4,7 +4,7 @@
 // A node does not know which of its last entries were committed, so all of them are taken. That keeps every
 // acknowledged write that reached this node, and possibly writes whose clients got no reply.
 
-import { readdir, readFile } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { basename } from "node:path";
 
 import { pagingOf } from "../../consensus/index.js";
@@ -16,6 +16,7 @@ import {
   nonEmpty,
   realRuntime,
   refusal,
+  retrying,
   watchDeadline,
 } from "../../runtime/index.js";
 import { CorruptLogError, joinPath, openStored, PagedBytes, readStored, withAdvice } from "../../storage/index.js";
@@ -311,7 +312,9 @@ async function nodeDirectory(dir: string): Promise<string> {
 /** With `salvages`, it resolves to null if the file is missing or damaged. */
 async function readNodeFile(dir: string, salvages: boolean): Promise<NodeFile | null> {
   const file = joinPath(dir, NODE_FILE);
-  const node = await readFile(file, "utf8")
+  const node = await retrying
+    .readFile(file)
+    .then(String)
     .then((text) => decode(text) as NodeFile | null)
     .catch(() => null);
   if (node?.format === UNFINISHED) {

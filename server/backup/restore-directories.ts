@@ -175,7 +175,7 @@ async function undo(directories: readonly Directory[]): Promise<void> {
 
 async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string) => boolean): Promise<void> {
   for (const file of (await filesIn(path, disk)).filter(isUnwanted)) {
-    await new Directory(dirname(joinPath(path, file)), disk).remove([basename(file)]);
+    await new Directory(dirname(joinPath(path, file)), disk).removeNow([basename(file)]);
   }
 }
 

@@ -7,7 +7,7 @@
 
 import { dirname } from "node:path";
 
-import { concatBytes, KvraftError, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
+import { concatBytes, KvraftError, retrying, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
 import { DiskFailedError, DiskFullError, isDiskFull, joinPath, writeAll } from "../../storage/index.js";
 import { PIECE_BYTES } from "./capture.js";
@@ -123,10 +123,12 @@ export class Spool {
         if (error.code !== "ENOENT" || dirname(this.#directory) === this.#directory) throw error;
       });
       if (file === undefined) continue;
-      await disk.remove(path).catch(async (error: unknown) => {
-        await file.close();
-        throw error;
-      });
+      await retrying
+        .retry(() => disk.remove(path))
+        .catch(async (error: unknown) => {
+          await file.close();
+          throw error;
+        });
       return file;
     }
   }

@@ -1,7 +1,8 @@
 // Settings that are given either inline or as a file.
 
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 
+import { retrying } from "../../runtime/index.js";
 import { ConfigError } from "./error.js";
 import { decodeText, expandHome } from "./typed-files.js";
 
@@ -16,7 +17,7 @@ export function textOf<T>(
   const field = `${name}File`;
   if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; remove one`);
   try {
-    return decode(readFileSync(expandHome(path)));
+    return decode(retrying.readFileSync(expandHome(path)));
   } catch (cause) {
     const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
     // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.

@@ -1,12 +1,12 @@
 // Reads settings from their three sources, and merges them: a JSON configuration file, `KVRAFT_*` environment
 // variables, and command-line flags. config.ts then checks the result as a whole.
 
-import { readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 
 import {
   mustBe,
   nearest,
+  retrying,
   sourcesOf,
   readText,
   someOf,
@@ -42,7 +42,7 @@ export function readConfigFile(given: string): RawConfig {
 export function readJsonFile(path: string, what: string, example: string): RawConfig {
   let content: string;
   try {
-    content = decodeText(readFileSync(path));
+    content = decodeText(retrying.readFileSync(path));
   } catch (cause) {
     throw new ConfigError("config", `the ${what} ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`);
   }

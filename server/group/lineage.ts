@@ -92,7 +92,7 @@ export class Lineage {
     }
     for (const source of [...this.#stored].filter((each) => !wanted.includes(each))) {
       this.#stored.delete(source);
-      await directory.remove([PREFIX + source]);
+      await directory.removeNow([PREFIX + source]);
     }
   }
 }

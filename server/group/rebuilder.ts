@@ -91,7 +91,7 @@ export class Rebuilder {
     logger.warn({ group }, "this replica has the state of the majority, and serves again; check this machine's memory");
     await replaceFiles();
     // If another rebuild has begun meanwhile, the marker must stay.
-    if (number === this.count) this.#mark((directory) => directory.remove([DIVERGED_FILE]));
+    if (number === this.count) this.#mark((directory) => directory.removeNow([DIVERGED_FILE]));
     await this.#options.onRebuilt();
   }
 

@@ -96,7 +96,7 @@ export class GroupStorage {
     await poll(this.#options.runtime.clock, { intervalMs: RETRY_MS, signal }, async () => {
       try {
         // The damaged files were moved aside, and any diverged state with them, so its marker no longer applies.
-        await this.directory.remove([DIVERGED_FILE]);
+        await this.directory.removeNow([DIVERGED_FILE]);
         await durable.open(() => this.#open());
         return true;
       } catch (error) {

@@ -13,10 +13,16 @@
 //
 // In a repeated command, a new flag applies only to the remaining shards, and an earlier `--above` still holds.
 
-import { createReadStream } from "node:fs";
 import { tmpdir } from "node:os";
 
-import { InvalidArgumentError, KvraftError, withDeadline, timeOfDay, type CallOptions } from "../../runtime/index.js";
+import {
+  InvalidArgumentError,
+  KvraftError,
+  retrying,
+  withDeadline,
+  timeOfDay,
+  type CallOptions,
+} from "../../runtime/index.js";
 import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon } from "../../shards/internal.js";
 import { checkApplied, checkNeedsNoBackup, type Intent, type RefillFlags } from "../../shards/internal.js";
 import type { AbandonPlan, Fate, GroupSample, Reports, ShardGroup, ShardMapState } from "../../shards/internal.js";
@@ -275,7 +281,7 @@ function checkDecided(name: string, { fates }: AbandonPlan, dryRun: boolean): vo
 
 async function* fileBytes(file: string, signal: AbortSignal | undefined): AsyncGenerator<Uint8Array> {
   try {
-    yield* createReadStream(file, { highWaterMark: 1 << 20, ...(signal && { signal }) });
+    yield* retrying.createReadStream(file, { highWaterMark: 1 << 20, ...(signal && { signal }) });
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     throw new InvalidArgumentError(`the backup ${file} cannot be read (${code})`, "from");

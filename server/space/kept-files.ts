@@ -119,7 +119,7 @@ export class KeptFiles {
       // Another rebuild may have begun during the read.
       if (!(await readsBack(replica.storage, signal)) || this.#lacksConfirmation(files)) return false;
       const names = files.map(({ name }) => name);
-      await this.#directory.remove(names);
+      await this.#directory.removeNow(names);
       logger.warn(
         { group, dir, files: names.slice(0, MAX_LISTED), count: names.length, bytes: sizeOfAll(files) },
         "disk space is short, so the files that a repair had kept are deleted; their replacement is intact",

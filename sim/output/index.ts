@@ -1,21 +1,10 @@
 // Writes the HTML pages and replay plans of simulated runs to the real disk. It is a module of its own, because sim/
 // also runs in a browser.
 
-import {
-  accessSync,
-  closeSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  openSync,
-  rmdirSync,
-  statSync,
-  unlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { accessSync, closeSync, constants, existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 
-import { InvalidArgumentError } from "../../runtime/index.js";
+import { InvalidArgumentError, retrying } from "../../runtime/index.js";
 
 /**
  * Checks that a file is writable without changing it, so that a bad path fails before a long run. `name` labels the
@@ -26,9 +15,9 @@ export function checkWritable(name: string, file: string): void {
   try {
     if (!existsSync(file)) {
       const created = makeFolders(dirname(file));
-      closeSync(openSync(file, "a"));
-      unlinkSync(file);
-      for (const folder of created) rmdirSync(folder);
+      closeSync(retrying.openSync(file, "a"));
+      retrying.rmSync(file);
+      for (const folder of created) retrying.rmdirSync(folder);
     } else if (statSync(file).isDirectory()) {
       throw new Error("EISDIR: it is a directory");
     } else {
@@ -45,7 +34,7 @@ export function checkWritable(name: string, file: string): void {
 export function writeText(file: string, text: string): void {
   try {
     makeFolders(dirname(file));
-    writeFileSync(file, text);
+    retrying.writeFileSync(file, text);
   } catch (error) {
     throw notWritable(file, error);
   }

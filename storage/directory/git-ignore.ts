@@ -10,10 +10,10 @@
 //
 // Nothing here throws, because a node must also start on a full disk.
 
-import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 
-import { emitWarning } from "../../runtime/index.js";
+import { emitWarning, retrying } from "../../runtime/index.js";
 import { inheritOwner } from "./file-owner.js";
 import { parseNames } from "../format.js";
 
@@ -42,6 +42,8 @@ const OF_RELEASE_0_5 = ignoreFileText("# kvraft wrote this file, because its dat
 const NODE_DIRECTORY = /^node-\d+$/;
 const SHARD_GROUP_DIRECTORY = /^g\d$/;
 const MAX_NAMED_FILES = 5;
+/** How long to wait for a file that another program has open. The wait blocks a process that may be serving. */
+const PATIENCE_MS = 500;
 
 export interface IgnoreOptions {
   readonly warn?: (message: string) => void;
@@ -154,7 +156,7 @@ function pathsIn(directory: string, pattern = /./): string[] {
 function read(directory: string): string | undefined {
   try {
     // Git may convert line endings at a checkout.
-    return readFileSync(join(directory, IGNORE_FILE), "utf8").replaceAll("\r\n", "\n");
+    return retrying.readFileSync(join(directory, IGNORE_FILE)).toString().replaceAll("\r\n", "\n");
   } catch {
     return undefined;
   }
@@ -163,7 +165,7 @@ function read(directory: string): string | undefined {
 function create(directory: string, text: string): void {
   const file = join(directory, IGNORE_FILE);
   try {
-    writeFileSync(file, text, { flag: "wx", mode: 0o600 });
+    retrying.writeFileSync(file, text, { flag: "wx", mode: 0o600 });
     inheritOwner(file);
   } catch (error) {
     // A partial file would pass for the user's, and never be completed. After any other error, the file is not ours.
@@ -176,9 +178,9 @@ function replace(directory: string, text: string): boolean {
   const temporary = join(directory, `${IGNORE_FILE}.${process.pid}.tmp`);
   try {
     discard(temporary);
-    writeFileSync(temporary, text, { flag: "wx", mode: 0o600, flush: true });
+    retrying.writeFileSync(temporary, text, { flag: "wx", mode: 0o600, flush: true });
     inheritOwner(temporary);
-    renameSync(temporary, join(directory, IGNORE_FILE));
+    retrying.renameSync(temporary, join(directory, IGNORE_FILE), PATIENCE_MS);
     return true;
   } catch {
     discard(temporary);
@@ -189,7 +191,7 @@ function replace(directory: string, text: string): boolean {
 /** Removes a file if it can, and never throws. */
 export function discard(file: string): void {
   try {
-    rmSync(file, { force: true });
+    retrying.rmSync(file, { force: true }, PATIENCE_MS);
   } catch {
     // The node reports a failing disk when it writes its log.
   }

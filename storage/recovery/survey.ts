@@ -7,7 +7,7 @@
 //
 // The start renames such leftovers to `damaged-leftover-*`, and never deletes them.
 
-import { KvraftError } from "../../runtime/index.js";
+import { KvraftError, retrying } from "../../runtime/index.js";
 import { CorruptLogError, isUnreadable } from "../errors.js";
 import type { Directory } from "../files.js";
 import { parseNames, segmentName, snapshotName, type Names } from "../format.js";
@@ -81,6 +81,8 @@ export async function survey(
       files.push(newest.file);
       snapshots.push({ ...of, content: newest.snapshot, problem: null });
     } catch (error) {
+      // A superseded snapshot is not needed, so another program may keep it to itself.
+      if (retrying.isInUse(error) && index !== names.snapshots.at(-1)) continue;
       snapshots.push({ ...of, content: null, problem: asProblem(error, directory.pathOf(of.name)) });
     }
   }

@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 
 import { describe, expect, test } from "vitest";
 
+import { unretriedFileProblems } from "./tidy/file-access.js";
 import {
   cycleProblems,
   entriesOf,
@@ -45,6 +46,7 @@ describe("tidy", () => {
   test("no test has a literal seed", () => expect(literalSeedProblems(tree)).toEqual([]));
   test("no bare tuple position in the product", () => expect(positionProblems(tree)).toEqual([]));
   test("no packed declaration or spread", () => expect(packingProblems(tree)).toEqual([]));
+  test("file operations wait for a virus scanner", () => expect(unretriedFileProblems(tree)).toEqual([]));
   test("cluster versions are compared by feature name", () => expect(versionProblems(tree)).toEqual([]));
 });
 
@@ -284,6 +286,18 @@ describe("tidy rules", () => {
   test("a swap, a real destructuring and a conditional spread are fine", () => {
     const text = "[a, b] = [b, a]; const [c] = [...set]; const [d, e] = [x, y].map(f); f({ ...(a && { a }) });";
     expect(packingProblems(parseTree({ "kvraft/a.ts": text }))).toEqual([]);
+  });
+
+  test.each([
+    'import { rename } from "node:fs/promises";',
+    'import { existsSync, rmSync as remove } from "node:fs";',
+    'import { openSync } from "node:fs";',
+    'import { promises } from "node:fs";',
+    'import * as fs from "node:fs";',
+    'import fs from "node:fs";',
+  ])("a file operation without a retry is found: %s", (text) => {
+    expect(unretriedFileProblems(parseTree({ "server/a.ts": text }))).toHaveLength(1);
+    expect(unretriedFileProblems(parseTree({ "test/a.ts": text }))).toEqual([]);
   });
 
   test("a cluster version that is compared with a number is found", () => {

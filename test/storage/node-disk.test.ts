@@ -40,7 +40,8 @@ function build(file: string, done = new Set<string>()): string {
   const options = { target: ts.ScriptTarget.ES2023, module: ts.ModuleKind.ESNext, verbatimModuleSyntax: true };
   mkdirSync(dirname(target), { recursive: true });
   writeFileSync(target, ts.transpileModule(text, { compilerOptions: options }).outputText);
-  for (const { fileName } of ts.preProcessFile(text).importedFiles) {
+  // `preProcessFile` overlooks an export of a namespace.
+  for (const { fileName } of ts.preProcessFile(text.replace(/^export \* as \w+/gm, "export *")).importedFiles) {
     if (fileName.startsWith(".")) build(join(dirname(file), fileName).replace(/\.js$/, ".ts"), done);
   }
   return target;

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { openStore } from "../../server/index.js";
-import { nodeDisk, openStorage } from "../../storage/index.js";
+import { Directory, nodeDisk, openStorage } from "../../storage/index.js";
 import { writeBackupFile } from "../../tools/cli/backup/files.js";
 import { needs, pretendPlatform } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
@@ -99,7 +99,7 @@ test("on macOS the lock leaves nothing in the temporary directory, and copes wit
 });
 
 /** Makes the next calls of a file operation fail with these codes. */
-function failNext(operation: "rename" | "unlink", ...codes: string[]): void {
+function failNext(operation: "rename" | "unlink" | "open" | "readFile" | "fsync", ...codes: string[]): void {
   const spy = vi.spyOn(fs, operation);
   for (const code of codes) {
     spy.mockImplementationOnce((...args: unknown[]) => {
@@ -124,9 +124,20 @@ test("only on Windows, a file that another program has open is renamed and remov
   pretendPlatform("win32");
   await nodeDisk.rename(from, to);
   failNext("unlink", "EIO", "EBUSY");
-  await expect(nodeDisk.remove(to)).rejects.toMatchObject({ code: "EIO" });
-  await nodeDisk.remove(to);
+  const directory = new Directory(dir, nodeDisk);
+  await expect(directory.removeNow(["b"])).rejects.toMatchObject({ code: "EIO" });
+  await directory.removeNow(["b"]);
   expect(fs.readdirSync(dir)).toEqual([]);
+});
+
+test("on Windows, a file that another program does not share is opened and read a moment later", async () => {
+  const path = join(scratch(), "a");
+  fs.writeFileSync(path, "text");
+  pretendPlatform("win32");
+  failNext("open", "EBUSY", "EBUSY");
+  await (await nodeDisk.open(path, "existing")).close();
+  failNext("readFile", "EBUSY");
+  expect(String(await nodeDisk.read(path))).toBe("text");
 });
 
 test("on Windows a directory that cannot be flushed is no error, but a missing one is", async () => {

@@ -1,11 +1,18 @@
 // `kvraft check`, which tests a recorded history of client operations for linearizability. This file handles the flags,
 // the timeout and the output. history/ parses the file, in kvraft's or Jepsen's format, and runs the checker.
 
-import { readFile } from "node:fs/promises";
-
 import type { Command } from "commander";
 
-import { boolean, integer, KvraftError, oneOf, positive, setting, TimeoutError } from "../../runtime/index.js";
+import {
+  boolean,
+  integer,
+  KvraftError,
+  oneOf,
+  positive,
+  retrying,
+  setting,
+  TimeoutError,
+} from "../../runtime/index.js";
 import type { Resolved } from "../../runtime/index.js";
 import type { CheckResult } from "../../sim/internal.js";
 import { addCommand, readFlags } from "./command.js";
@@ -104,7 +111,7 @@ function readInput({ input }: Outside, timeoutMs: number, timedOut: () => Error)
 
 async function read(file: string): Promise<Uint8Array> {
   try {
-    return await readFile(file);
+    return await retrying.readFile(file);
   } catch (cause) {
     throw unreadable(cause);
   }

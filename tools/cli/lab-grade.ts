@@ -1,11 +1,19 @@
 // `kvraft lab grade`, which runs the MIT 6.824 lab suites on students' submissions (hand-ins), and prints or writes
 // their grades. tools/labs runs the tests, and grade-formats.ts formats the results.
 
-import { accessSync, constants, writeFileSync } from "node:fs";
+import { accessSync, constants } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
 
-import { boolean, integer, InvalidArgumentError, KvraftError, listOf, nonEmpty } from "../../runtime/index.js";
+import {
+  boolean,
+  integer,
+  InvalidArgumentError,
+  KvraftError,
+  listOf,
+  nonEmpty,
+  retrying,
+} from "../../runtime/index.js";
 import { makeFolders } from "../inspector/index.js";
 import { oneOf, setting, type Resolved } from "../../runtime/index.js";
 import { readJsonFile } from "../../server/config/sources.js";
@@ -125,7 +133,7 @@ function progressOf(
 
 function writeFiles(folder: string, grades: readonly Grade[]): void {
   const write = (into: string, name: string, text: string): void =>
-    writing(into, () => writeFileSync(join(into, name), text));
+    writing(into, () => retrying.writeFileSync(join(into, name), text));
   // Without the byte order mark, Excel does not read the names as UTF-8.
   write(folder, "grades.csv", `\ufeff${gradeCsv(grades)}`);
   write(folder, "grades.json", gradeJson(grades));

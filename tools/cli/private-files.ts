@@ -1,7 +1,9 @@
 // Helpers for the files in which the command line stores secrets, which only their owner may read.
 
 import { randomBytes } from "node:crypto";
-import { chmodSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, readdirSync } from "node:fs";
+
+import { retrying } from "../../runtime/index.js";
 
 /** The mode of a file that only its owner may read. */
 export const PRIVATE_FILE = 0o600;
@@ -9,9 +11,9 @@ const SECRET_BYTES = 32;
 
 /** Writes a file that only its owner may read, even if it replaces a file with wider permissions. */
 export function writePrivately(file: string, text: string): void {
-  writeFileSync(file, "", { flag: "a", mode: PRIVATE_FILE });
+  retrying.writeFileSync(file, "", { flag: "a", mode: PRIVATE_FILE });
   chmodSync(file, PRIVATE_FILE);
-  writeFileSync(file, text);
+  retrying.writeFileSync(file, text);
 }
 
 /** Generates a secret into this file unless it already holds one, and makes the file private. */
@@ -23,7 +25,7 @@ export function keepSecret(file: string): void {
 /** Returns the text of a file, or "" if it is missing. */
 export function textIn(file: string): string {
   try {
-    return readFileSync(file, "utf8");
+    return retrying.readFileSync(file).toString();
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return "";
     throw error;

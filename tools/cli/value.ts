@@ -2,10 +2,9 @@
 // bytes.
 
 import { isUtf8 } from "node:buffer";
-import { readFileSync } from "node:fs";
 
 import type { Value } from "../../kvraft/internal.js";
-import { boolean, InvalidArgumentError, nonEmpty, setting } from "../../runtime/index.js";
+import { boolean, InvalidArgumentError, nonEmpty, retrying, setting } from "../../runtime/index.js";
 import { decodeText } from "../../server/config/typed-files.js";
 import { readFlags, warn, type Texts } from "./command.js";
 import type { Outside } from "./outside.js";
@@ -74,7 +73,7 @@ export async function readValue(given: string | undefined, texts: Texts, outside
 
 function readBytes(file: string): Uint8Array {
   try {
-    return readFileSync(file);
+    return retrying.readFileSync(file);
   } catch (error) {
     throw new InvalidArgumentError(`--file ${file} cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }

@@ -14,6 +14,7 @@ const REAL_RUNTIME = [
   "runtime/time/following-clock.ts",
   "runtime/memory/heap-guard.ts",
   "runtime/lazy-builtins.ts",
+  "runtime/retrying-fs.ts",
 ];
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;
 

@@ -1,10 +1,9 @@
 // Reads, writes and describes backups for the command line.
 
-import { createReadStream } from "node:fs";
-import { open, realpath, rename, rm, stat } from "node:fs/promises";
+import { realpath, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 
-import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, retrying } from "../../../runtime/index.js";
 import type { BackupInspection, InspectedGroup } from "../../../server/backup/inspect.js";
 import { diagnosisOf, nodeDisk } from "../../../storage/index.js";
 import type { Outside } from "../outside.js";
@@ -20,7 +19,7 @@ const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code
 export async function* fileBytes(file: string, { input, inputStream }: Outside): AsyncGenerator<Uint8Array> {
   try {
     if (file === "-") yield* inputStream?.() ?? [await input()];
-    else yield* createReadStream(file, { highWaterMark: 1 << 20 });
+    else yield* retrying.createReadStream(file, { highWaterMark: 1 << 20 });
   } catch (error) {
     throw new InvalidArgumentError(`${file} cannot be read (${codeOf(error)})`);
   }
@@ -48,7 +47,7 @@ export async function writeBackupFile(
   const target = await realpath(file).catch(() => file);
   await removeAbandoned(dirname(target));
   const temporary = await partialFileOf(target);
-  const handle = await open(temporary, "wx", PRIVATE_FILE).catch((error: unknown) => {
+  const handle = await retrying.open(temporary, "wx", PRIVATE_FILE).catch((error: unknown) => {
     throw new InvalidArgumentError(`${file} cannot be created (${codeOf(error)}); choose a writable directory`);
   });
   const fail = (error: unknown): never => {
@@ -58,11 +57,11 @@ export async function writeBackupFile(
     for await (const chunk of chunks) await handle.appendFile(chunk).catch(fail);
     await handle.sync().catch(fail);
     await handle.close().catch(fail);
-    await rename(temporary, target).catch(fail);
+    await retrying.rename(temporary, target).catch(fail);
     await nodeDisk.syncDirectory(dirname(target)).catch(fail);
   } finally {
     await handle.close().catch(() => {});
-    await rm(temporary, { force: true }).catch(() => {});
+    await retrying.rm(temporary, { force: true }).catch(() => {});
   }
 }
 
@@ -107,6 +106,12 @@ const MAX_LISTED = 20;
 export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const timeOf = (ms: number): string => new Date(ms).toJSON()?.replace(/\.\d+Z$/, "Z") ?? String(ms);
 
+/** A backup's count of leases includes the keys that have their own TTL, which `kvraft leases` does not list. */
+export function describeLeases(count: number): string {
+  if (count === 0) return "0 leases";
+  return count === 1 ? "1 lease or TTL" : `${count} leases or TTLs`;
+}
+
 function ageOf(ms: number): string {
   if (ms < -60_000) return "in the future by this machine's clock";
   const [unit, length] = AGES.find(([, each]) => ms >= 2 * each) ?? ["second", 1000];
@@ -123,7 +128,7 @@ function listed(names: readonly string[]): string {
 function describeGroup({ name, store, snapshotBytes, entries, sharding }: InspectedGroup): string[] {
   if (store === null)
     return [`group ${name}`, `a program's state machine: snapshot of ${bytes(snapshotBytes)}, log entries: ${entries}`];
-  const content = `${counted(store.keys, "key")}, ${counted(store.leases, "lease")}`;
+  const content = `${counted(store.keys, "key")}, ${describeLeases(store.leases)}`;
   if (sharding === undefined) return [`group ${name}`, `${content}, revision ${store.revision}`];
   const parts = sharding.hasMap ? ["the shard map"] : [];
   if (sharding.name !== null) parts.push(`shard group ${sharding.name}: ${describeShards(sharding.shards)}`);

@@ -7,12 +7,12 @@
 // A partial file from another machine or container stays for at least an hour.
 
 import { createHash, randomBytes } from "node:crypto";
-import { createReadStream } from "node:fs";
-import { lstat, readdir, readlink, rm } from "node:fs/promises";
+import { lstat, readdir, readlink } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 
+import { retrying } from "../../../runtime/index.js";
 import { MAGIC } from "../../../server/backup/format.js";
 
 const PARTIAL = /\.kvraft-(?<host>[\da-f]{8})-(?<pid>\d+)-[\da-f]{8}\.tmp$/;
@@ -47,12 +47,12 @@ export async function removeAbandoned(directory: string): Promise<void> {
       pid === undefined
         ? isOld && stats.isFile() && (await beginsAsBackup(path))
         : isOld || (host === ownHost && !isRunning(Number(pid)));
-    if (isAbandoned) await rm(path).catch(() => {});
+    if (isAbandoned) await retrying.rm(path).catch(() => {});
   }
 }
 
 async function beginsAsBackup(path: string): Promise<boolean> {
-  const start = await buffer(createReadStream(path, { end: MAGIC.length - 1 })).catch(() => null);
+  const start = await buffer(retrying.createReadStream(path, { end: MAGIC.length - 1 })).catch(() => null);
   return start?.equals(MAGIC) === true;
 }
 

@@ -1,12 +1,11 @@
 // `kvraft restore`, which turns a backup or a snapshot of etcd into the data directories of a new cluster, offline. The
 // library's `restore` does the work. This file reads the flags, and prints the report and the next steps.
 
-import { createReadStream } from "node:fs";
 import { addAbortSignal, Readable } from "node:stream";
 
 import type { Command } from "commander";
 
-import { boolean, integer, nonEmpty, setting } from "../../../runtime/index.js";
+import { boolean, integer, nonEmpty, retrying, setting } from "../../../runtime/index.js";
 import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
@@ -19,7 +18,7 @@ import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { visible } from "../visible.js";
 import { describeHistory, describeMove, listed, nameOfFile, refuseEtcdDirectory, withHints } from "./etcd-report.js";
-import { counted, describeShards } from "./files.js";
+import { counted, describeLeases, describeShards } from "./files.js";
 
 const ownFlags = {
   config: setting(
@@ -148,7 +147,7 @@ async function* read(
 ): AsyncGenerator<Uint8Array> {
   let bytes = 0;
   try {
-    const source = file === "-" ? await inputOf(outside) : createReadStream(file, { highWaterMark: 1 << 20 });
+    const source = file === "-" ? await inputOf(outside) : retrying.createReadStream(file, { highWaterMark: 1 << 20 });
     // A pipe that stays open would keep the process alive after Ctrl-C.
     if (source instanceof Readable) addAbortSignal(signal, source);
     for await (const chunk of source) {
@@ -171,7 +170,7 @@ function describe(report: RestoreReport): string[] {
   const origin = etcd === undefined ? `the backup of ${timeOf(backup.createdAtMs)}` : nameOfFile(etcd);
   const lines = [
     `restored ${origin} as cluster "${report.clusterId}", engine ${report.engine}`,
-    ...[report, ...shardClusters].flatMap(describeGroups),
+    ...[report, ...shardClusters].flatMap((cluster) => describeGroups(cluster, etcd !== undefined)),
     ...describeRevisions(report),
   ];
   if (etcd !== undefined) lines.push(...describeMove(etcd, stores[0]?.leases ?? 0));
@@ -237,11 +236,13 @@ function describeRevisions({ etcd, revision, revisionWarning, isTrial }: Restore
   return lines;
 }
 
-function describeGroups({ stores, customGroups, shardGroups, emptiedGroups }: RestoredCluster): string[] {
+function describeGroups(cluster: RestoredCluster, isFromEtcd: boolean): string[] {
+  const { stores, customGroups, shardGroups, emptiedGroups } = cluster;
   const lines = stores.map(({ group, keys, leases }) => {
     if (emptiedGroups?.includes(group))
       return `group ${group}: left empty, because the backup lacks the rest of its sharded store`;
-    const content = `${counted(keys, "key")}, ${counted(leases, "lease")}`;
+    // In etcd, no key has its own TTL.
+    const content = `${counted(keys, "key")}, ${isFromEtcd ? counted(leases, "lease") : describeLeases(leases)}`;
     const member = shardGroups?.find((each) => each.group === group);
     return member
       ? `shard group ${member.name}: ${content}, ${describeShards(member.shards)}`

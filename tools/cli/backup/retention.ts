@@ -1,10 +1,10 @@
 // The series of files that `kvraft backup DIR --keep N` maintains. Their numbers give the order, because a wall clock
 // may be wrong.
 
-import { readdir, rm } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 
-import { formatTimeOfDay, InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import { formatTimeOfDay, InvalidArgumentError, KvraftError, retrying } from "../../../runtime/index.js";
 
 const NUMBER_DIGITS = 6;
 
@@ -32,7 +32,7 @@ export async function addToSeries(
   await write(join(directory, `kvraft-${number}-${time}.${extension}`));
 
   for (const { name } of newestFirst.slice(keep - 1)) {
-    await rm(join(directory, name), { force: true }).catch((cause: NodeJS.ErrnoException) => {
+    await retrying.rm(join(directory, name), { force: true }).catch((cause: NodeJS.ErrnoException) => {
       const what = `the backup is complete, but the old ${name} cannot be removed (${cause.code})`;
       throw new KvraftError("OUTPUT_FAILED", `${what}; remove it yourself`, { cause });
     });

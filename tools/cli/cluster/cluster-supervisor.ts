@@ -5,10 +5,9 @@
 // first started by hand. If its data is in the cluster's directory, this class runs it as soon as its port is free. The
 // user must run any other member.
 
-import { rmSync } from "node:fs";
 import { join } from "node:path";
 
-import { KvraftError, poll, realRuntime } from "../../../runtime/index.js";
+import { KvraftError, poll, realRuntime, retrying } from "../../../runtime/index.js";
 import { addressText, nodeOf } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
 import { connect, type KvClient } from "../../../server/connect.js";
@@ -173,7 +172,7 @@ export class ClusterSupervisor {
   #release(id: number): void {
     const isRunning = this.#running.get(id)?.supervisor.retire();
     this.#running.delete(id);
-    rmSync(nodeFile(this.#plan.directory, id), { force: true });
+    retrying.rmSync(nodeFile(this.#plan.directory, id), { force: true });
     const text = `${this.#nameOf(id)} was removed from the cluster, and ${isRunning ? "will not be restarted" : "stays stopped"}`;
     this.#hooks.report({ event: "removed", group: this.#plan.group, id }, text);
   }

@@ -7,10 +7,11 @@
 // also has a roster (roster.ts).
 
 import { once } from "node:events";
-import { existsSync, renameSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { join } from "node:path";
 
+import { retrying } from "../../../runtime/index.js";
 import { addressText } from "../../../server/config/address-text.js";
 import { resolveCluster, resolveNode } from "../../../server/config/config.js";
 import { ConfigError } from "../../../server/config/error.js";
@@ -186,7 +187,7 @@ export function addressesOf({ nodes, roster }: Plan): NodeAddress[] {
 /** Replaces the file atomically, because a client or a restarting node may read it at any time. */
 function writeJson(file: string, value: object): void {
   writePrivately(`${file}.new`, `${JSON.stringify(value, null, 2)}\n`);
-  renameSync(`${file}.new`, file);
+  retrying.renameSync(`${file}.new`, file);
 }
 
 /** Writes the configuration files of a cluster's nodes and clients. */
@@ -209,7 +210,7 @@ export function writePlan(plan: Plan): void {
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile, ...settings };
     writeJson(nodeFile(directory, id), config);
   }
-  if (roster === null) rmSync(join(directory, ROSTER_FILE), { force: true });
+  if (roster === null) retrying.rmSync(join(directory, ROSTER_FILE), { force: true });
   else writeJson(join(directory, ROSTER_FILE), roster);
   writeJson(join(directory, CLUSTER_FILE), { nodes: all, secretFile });
   if (group === groupName(0)) writeJson(join(directory, "..", CLUSTER_FILE), { nodes: all, secretFile: SECRET_FILE });

@@ -5,11 +5,11 @@
 // remembers the secret, and writes it to a private temporary directory when it is needed. The data directory is not
 // made anew, because the user may yet move it back.
 
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { shell } from "../../../runtime/index.js";
+import { retrying, shell } from "../../../runtime/index.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { LAST_COPY } from "../../../server/protocol/status.js";
 import { writePrivately } from "../private-files.js";
@@ -35,7 +35,7 @@ export class Rescue {
   /** Call it whenever the nodes read their secret. */
   readSecret(): void {
     try {
-      this.#secret = readFileSync(this.#secretFile, "utf8");
+      this.#secret = retrying.readFileSync(this.#secretFile).toString();
     } catch {
       // The nodes keep their last secret too.
     }
@@ -60,7 +60,7 @@ export class Rescue {
 
   /** Removes the copy of the secret. */
   close(): void {
-    if (this.#directory !== undefined) rmSync(this.#directory, { recursive: true, force: true });
+    if (this.#directory !== undefined) retrying.rmSync(this.#directory, { recursive: true, force: true });
   }
 
   #write(plan: Plan): string {
@@ -73,7 +73,7 @@ export class Rescue {
       );
       return directory;
     } catch (error) {
-      rmSync(directory, { recursive: true, force: true });
+      retrying.rmSync(directory, { recursive: true, force: true });
       throw error;
     }
   }

@@ -1,9 +1,10 @@
 // The roster: the list of members of a cluster that `kvraft cluster` runs, once nodes have been added or removed. The
 // command keeps it in members.json, because the next run must know which nodes to start before any node can be asked.
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 
+import { retrying } from "../../../runtime/index.js";
 import { nodeOf } from "../../../server/config/address-text.js";
 import { ConfigError } from "../../../server/config/error.js";
 import type { EngineName, NodeAddress } from "../../../server/config/settings.js";
@@ -49,7 +50,7 @@ export function readRoster(directory: string): Roster | null {
   const file = join(directory, ROSTER_FILE);
   if (!existsSync(file)) return null;
   try {
-    const roster = JSON.parse(readFileSync(file, "utf8")) as Roster;
+    const roster = JSON.parse(retrying.readFileSync(file).toString()) as Roster;
     addressesIn(roster);
     return roster;
   } catch (error) {
@@ -63,7 +64,7 @@ export function readRoster(directory: string): Roster | null {
  */
 export function holdsDataOf(directory: string, { id, incarnation }: Roster["members"][number]): boolean {
   try {
-    const text = readFileSync(join(directory, `node-${id}`, IDENTITY_FILE), "utf8");
+    const text = retrying.readFileSync(join(directory, `node-${id}`, IDENTITY_FILE)).toString();
     return (JSON.parse(text) as { incarnation?: string }).incarnation === incarnation;
   } catch {
     return false;

@@ -1,8 +1,9 @@
 // The process supervisor with which `kvraft cluster` runs each node (see cluster-supervisor.ts).
 
 import { spawn, type ChildProcess } from "node:child_process";
-import { closeSync, fchmodSync, fstatSync, openSync, readSync } from "node:fs";
+import { closeSync, fchmodSync, fstatSync, readSync } from "node:fs";
 
+import { retrying } from "../../../runtime/index.js";
 import { PRIVATE_FILE } from "../private-files.js";
 import type { ReadyMessage, WarningMessage } from "./serve.js";
 
@@ -133,7 +134,7 @@ export class Supervisor {
 function openLog(file: string): { readonly fd: number; readonly size: number } | null {
   let fd: number;
   try {
-    fd = openSync(file, "a+", PRIVATE_FILE);
+    fd = retrying.openSync(file, "a+", PRIVATE_FILE);
   } catch {
     return null;
   }

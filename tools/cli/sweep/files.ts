@@ -1,10 +1,9 @@
 // The files that `kvraft sweep` reads and writes: plans, the summary, and an HTML page for each failed run. A plan
 // describes one simulated run (its cluster, clients and faults), and is generated from a seed or read from JSON.
 
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, retrying } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
@@ -43,7 +42,7 @@ export function seedOf(source: string): number | null {
 export function readPlanFile<P>(source: string, check: (value: unknown) => P): P {
   let plan: unknown;
   try {
-    plan = JSON.parse(decodeText(readFileSync(source)));
+    plan = JSON.parse(decodeText(retrying.readFileSync(source)));
   } catch (cause) {
     throw new InvalidArgumentError(`${source} is neither a seed nor a file with a plan (${(cause as Error).message})`);
   }

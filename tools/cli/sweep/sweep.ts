@@ -3,7 +3,7 @@
 // run (--replay), or reduces a failing plan to a smaller one that still fails (--shrink).
 
 import { execFileSync } from "node:child_process";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -17,6 +17,7 @@ import {
   KvraftError,
   nonEmpty,
   oneOf,
+  retrying,
   setting,
   shell,
 } from "../../../runtime/index.js";
@@ -264,7 +265,7 @@ function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile:
 function readSeedList(file: string, drawing: Drawing): number[] {
   let text: string;
   try {
-    text = decodeText(readFileSync(file));
+    text = decodeText(retrying.readFileSync(file));
   } catch (cause) {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file} cannot be read: ${(cause as Error).message}`, { cause });
   }
@@ -291,7 +292,7 @@ function codeName(): string {
   for (const up of ["../../../", "../../../../"]) {
     const root = fileURLToPath(new URL(up, import.meta.url));
     if (!existsSync(join(root, "package.json"))) continue;
-    const { version } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { version: string };
+    const { version } = JSON.parse(retrying.readFileSync(join(root, "package.json")).toString()) as { version: string };
     if (!existsSync(join(root, ".git"))) return `v${version}`;
     try {
       const git = (...words: string[]): string =>

@@ -5,12 +5,12 @@
 // it rebuilds dist/ under the running program. The archive is plain ustar without times or owners, so equal files give
 // equal bytes.
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, posix } from "node:path";
 import { gzipSync } from "node:zlib";
 
-import { assert } from "../../../runtime/index.js";
+import { assert, retrying } from "../../../runtime/index.js";
 
 /** The files and folders that a student needs: the program, the skeletons, the lessons and the manual. */
 const PACKED = [
@@ -85,7 +85,7 @@ function declarationsOf(home: string): File[] {
     execFileSync(process.execPath, [...tsc, "--outDir", join(folder, "dist")], { cwd: home });
     return readTree(folder, "dist");
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    retrying.rmSync(folder, { recursive: true, force: true });
   }
 }
 

@@ -263,3 +263,19 @@ test("--keep removes the oldest backups by number, only its own, and none after 
   expect(await backUp("--keep", "2", "--custom-groups", "sum")).toBe(0);
   expect(readdirSync(dir).sort()).toEqual([...kept, expect.stringMatching(/^kvraft-000010-\d{8}T\d{6}Z\.backup$/)]);
 });
+
+test("inspect and restore do not call a key's TTL a lease", async () => {
+  const file = join(scratch(), "kv.backup");
+  await using kv = await openStore({ dataDir: scratch() });
+  for (const key of ["a", "b"]) await kv.put(key, "lamp", { ttlMs: 3_600_000 });
+  await writeBackupFile(file, kv.backup());
+  expect((await kvraft(["inspect", file])).out).toContain("2 keys, 2 leases or TTLs");
+  const restored = await kvraft(["restore", file, "--data-dir", join(scratch(), "restored")]);
+  expect(restored.out).toContain("2 keys, 2 leases or TTLs");
+});
+
+test("a command that gets a backup as its data directory advises a restore", async () => {
+  const file = `${ROOT}test/fixtures/backup/format-1.backup`;
+  const { err } = await kvraft(["get", "text", "--data-dir", file]);
+  expect(err).toContain('if the file is a backup, first run "kvraft restore');
+});
