@@ -6,17 +6,19 @@
 // The file is never synced. It survives a killed process, and no holder survives a crash of the machine. A lease that
 // the file lacks gets its whole TTL, so the file may be deleted at any time.
 
-import { closeSync, openSync, renameSync, writeFileSync } from "node:fs";
+import { closeSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { dirname, join } from "node:path";
 
 import { JOBS, LOCKS, type Granted, type RenewalRecord } from "../../kvraft/internal.js";
-import { readOrEmpty, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { readOrEmpty, retrying, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { checkFence, discard, inheritOwner } from "../../storage/index.js";
 
 const FILE = "lock-0-leases.sock.log";
 /** The file is rewritten when it has this many lines more than twice its leases. */
 const SPARE_LINES = 4096;
+/** How long a rewrite may block the store on Windows, while another program has the file open. */
+const PATIENCE_MS = 500;
 /** A line has a lease's id, and then the fields of its `Renewal`. */
 const LINE = /^(\d+) (\d+) (\d+)(?: (\d+))?\n/gm;
 
@@ -129,10 +131,10 @@ export class LeaseLedger implements RenewalRecord {
     if (this.#lines === 0) return discard(this.#path);
     const temporary = `${this.#path}.tmp`;
     discard(temporary);
-    this.#fd = openSync(temporary, "ax", 0o600);
+    this.#fd = retrying.openSync(temporary, "ax", 0o600);
     inheritOwner(temporary);
     writeFileSync(this.#fd, Array.from(this.#renewedAt, lineOf).join(""));
-    renameSync(temporary, this.#path);
+    retrying.renameSync(temporary, this.#path, PATIENCE_MS);
   }
 
   #closeFile(): void {

@@ -22,10 +22,11 @@ import {
   getOrMake,
   readOrEmpty,
   realRuntime,
+  retrying,
   type Clock,
   type TimerHandle,
 } from "../../runtime/index.js";
-import { isAbsence, noteDiagnosis } from "../errors.js";
+import { noteDiagnosis } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
 
 /** An owner looks for questions this often. */
@@ -218,7 +219,7 @@ export async function removeForeignLocks(directory: string): Promise<void> {
       await clock.sleep(ANSWER_POLL_MS);
       await checkUnanswered(questions, directory);
     }
-    for (const question of questions) await fs.unlink(join(question.directory, question.name)).catch(ignoreAbsence);
+    for (const question of questions) await retrying.rm(join(question.directory, question.name), { force: true });
     await checkUnanswered(questions, directory);
     await removeAll(questions.map((each) => join(each.directory, each.record)));
   } finally {
@@ -268,8 +269,4 @@ function createEmpty(file: string): void {
 
 async function removeAll(files: readonly string[]): Promise<void> {
   await Promise.allSettled(files.map((file) => fs.unlink(file)));
-}
-
-function ignoreAbsence(error: unknown): void {
-  if (!isAbsence(error)) throw error;
 }

@@ -18,7 +18,7 @@ const EXEMPT: Readonly<Record<string, string>> = {
   "storage/directory/directory-lock.ts": "Windows renames no lock, and a lock's file that remains counts as stale",
   "storage/directory/lock-record.ts": "its files are empty, and an owner must not block while it answers",
   "server/shared/directory.ts": "the next owner removes an announcement that remains",
-  "server/shared/lease-ledger.ts": "it gives up its file after any error, rather than block the store",
+  "server/shared/lease-ledger.ts": "it writes to an open descriptor",
   "server/config/descriptors.ts": "it reads /proc",
   "server/monitoring/page.ts": "it reads a file of the package",
   "tools/cli/main.ts": "it reads a file of the package",
