@@ -52,7 +52,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     programs: [new URL("./embedded.js", import.meta.url)],
   },
   "small-store": {
-    about: "the memory and the restart of a store with 100 keys, after a million writes",
+    about: "the memory and the restart of a store with 100 keys, after a million writes; starts after a load",
     programs: [new URL("./small-store.js", import.meta.url)],
   },
   full: {

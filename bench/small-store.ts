@@ -1,4 +1,5 @@
-// Measures the memory and the restart of an `openStore` with 100 keys, after about a million writes. See --help.
+// Measures the memory and the restart of an `openStore` with 100 keys, after about a million writes. For comparison, it
+// also measures the starts of a store that was loaded with many keys. See --help.
 //
 // An increment takes 7 bytes of the log, while a snapshot with the history takes 1.6 MB. A snapshot waits until the log
 // is as large as itself, so up to 240,000 increments are replayed. Larger writes, or a lower `maxHistoryBytes`, shorten
@@ -25,10 +26,13 @@ const SMALL_HEAP_FLAGS = ["--max-semi-space-size=4", "--heap-growing-percent=30"
 /** The time of a replay depends on where the kill falls between two snapshots. These counts span one such interval. */
 const INCREMENTS = [960_000, 1_020_000, 1_080_000, 1_140_000];
 const ROUNDS = 5;
+/** The second start may take at most ten times as long with ten times the keys. */
+const LOADED_KEYS = [100_000, 1_000_000] as const;
 
 const HELP = `npm run bench -- small-store [options]
 
   --parts memory,restart   the memory under puts, and a start after a kill beside one after a close
+  --parts loaded           the first and the second start after a load of 100,000 keys, and of a million
   --dir build/bench        where the data are, on a disk; removed afterwards
 `;
 
@@ -90,17 +94,42 @@ function restartAfter(writes: number, folder: string): string[] {
   ];
 }
 
-function measureRestart(): string[][] {
+function makeFolder(): string {
   mkdirSync(options.dir, { recursive: true });
   const folder = mkdtempSync(join(options.dir, "small-store-"));
   process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+function measureRestart(): string[][] {
+  const folder = makeFolder();
   return [
     ["increments", "ms after a kill", "ms after a close", "ratio", "ratio of CPU time"],
     ...INCREMENTS.map((writes) => restartAfter(writes, folder)),
   ];
 }
 
-const PARTS = { memory: measureMemory, restart: measureRestart };
+function startsAfterLoad(keys: number): { first: StepResults["visit"]; second: StepResults["visit"] } {
+  const step = { store: { dataDir: makeFolder() }, writes: keys };
+  run("load", step);
+  return { first: run("visit", step), second: run("visit", step) };
+}
+
+function measureLoaded(): string[][] {
+  const [fewKeys, manyKeys] = LOADED_KEYS;
+  const few = startsAfterLoad(fewKeys);
+  const many = startsAfterLoad(manyKeys);
+  const ratio = many.second.ms / few.second.ms;
+  if (ratio > manyKeys / fewKeys) process.exitCode = 1;
+  return [
+    ["ms", `${grouped(fewKeys)} keys`, `${grouped(manyKeys)} keys`, "ratio"],
+    ["first start", grouped(few.first.ms), grouped(many.first.ms), ""],
+    ["its close", grouped(few.first.closeMs), grouped(many.first.closeMs), ""],
+    ["second start", grouped(few.second.ms), grouped(many.second.ms), ratio.toFixed(1)],
+  ];
+}
+
+const PARTS = { memory: measureMemory, restart: measureRestart, loaded: measureLoaded };
 const parts = options.parts.split(",") as (keyof typeof PARTS)[];
 const unknown = parts.find((part) => !Object.hasOwn(PARTS, part));
 if (unknown !== undefined) {

@@ -14,6 +14,7 @@ import {
 } from "../runtime/index.js";
 import { supports, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
+import type { Loading } from "./protocol/loading.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
 import { nodeStatus } from "./parts/node-status.js";
 import { transferFrom, transferWithRetry, type NodeTransfer } from "./assembly/node-transfer.js";
@@ -220,6 +221,16 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   /** @internal */
   groupOf(name: string): Group {
     return this.#parts.group(name);
+  }
+
+  /** @internal See `NodeFiles.loading`. */
+  get [Internal.loading](): Loading | null {
+    return this.#parts.files.loading;
+  }
+
+  /** @internal See `NodeFiles.owesSnapshot`. */
+  get [Internal.isTakingSnapshot](): boolean {
+    return this.#parts.files.owesSnapshot;
   }
 
   /** @internal See `NodeFiles.prepareToClose`. Only `openStore` calls it. */

@@ -29,6 +29,7 @@ import { defaultTimeoutOf, type DefaultTimeout } from "./client/default-timeout.
 import { resolveNode } from "./config/config.js";
 import { ConfigError, configured } from "./config/error.js";
 import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
+import { stillLoading } from "./protocol/loading.js";
 import { afterLocalLeases, type GatedEnd } from "./local-leases.js";
 import { LocalReads } from "./local-reads.js";
 import type { KvNode } from "./node.js";
@@ -249,9 +250,13 @@ function owningClerk(node: KvNode, runtime: Runtime): ClerkFacade {
   const end: GatedEnd = group.wasEmpty
     ? { ...group.localEnd, isOpen: () => true }
     : afterLocalLeases(group.localEnd, group.kv as KVServer);
+  const about = (): { name: string; trouble: string | null } => {
+    const loading = node[Internal.loading];
+    return { name: "this node", trouble: loading && stillLoading(loading) };
+  };
   const facade = new ClerkFacade({
     name: KV_SERVICE,
-    servers: [untilClosed(untilFailed(group, end), owner)],
+    servers: [untilClosed(untilFailed(group, { ...end, about }), owner)],
     runtime,
     maxBytes: resolveLimits().maxClientFrameBytes,
     [Internal.readLocally]: new LocalReads(group, runtime, end.isOpen).answer,

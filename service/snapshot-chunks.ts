@@ -169,7 +169,12 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
    * snapshot.
    */
   [Internal.guardHeap](guardHeap: Runtime[typeof Internal.guardHeap], logBytes?: () => number): void {
-    this.#checkHeap = guardHeap?.(() => 1 - this.#bytes.left / this.#bytes.length, logBytes);
+    this.#checkHeap = guardHeap?.(() => this[Internal.progress], logBytes);
+  }
+
+  /** @internal The part of the snapshot that has been read, from 0 to 1. */
+  get [Internal.progress](): number {
+    return 1 - this.#bytes.left / this.#bytes.length;
   }
 
   /** @internal Whether all remaining chunks are in memory, so that `for` can read them. */

@@ -37,16 +37,18 @@ import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
 import { Identity } from "../identity/identity.js";
+import type { Loading } from "../protocol/loading.js";
 import { isOutdated } from "../peers/outdated.js";
 import { timedDisk, type GroupObserver } from "../group/observer.js";
 import type { Peers } from "../peers/peers.js";
 import { diskHangTimeoutMs } from "../protocol/status.js";
-import { compactBeforeClose } from "../space/closing-snapshot.js";
+import { awaitReplaySnapshot, compactBeforeClose } from "../space/closing-snapshot.js";
 import { EarlySnapshots } from "../space/early-snapshots.js";
 import { SpaceGate } from "../space/gate.js";
 import { GroupSpace } from "../space/group-space.js";
 import { KeptFiles } from "../space/kept-files.js";
 import { MemoryRelease } from "../space/memory-release.js";
+import { ReplaySnapshot } from "../space/replay-snapshot.js";
 import { liveBytesOf, Shrinker } from "../space/shrinker.js";
 
 export interface NodeFilesOptions {
@@ -83,6 +85,7 @@ export class NodeFiles {
   readonly #storages = new Map<string, GroupStorage>();
   readonly #groups: Group[] = [];
   readonly #earlySnapshots: EarlySnapshots[] = [];
+  readonly #replaySnapshots: ReplaySnapshot[] = [];
   readonly #closed = new AbortController();
   readonly #shrinkers: Shrinker[] = [];
   readonly #memoryRelease: MemoryRelease;
@@ -165,8 +168,20 @@ export class NodeFiles {
     if (storage === undefined || files === undefined) return group;
     const replica = { group, storage: storage.durable };
     keeper.groups.push(files);
+    const report = reportTo({ logger, group: group.name }, "the snapshot after the replay has failed");
+    this.#replaySnapshots.push(new ReplaySnapshot({ files, keeper, clock, report, signal: this.#closed.signal }));
     keeper.kept.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
     return group;
+  }
+
+  /** How far the only group of an embedded store has loaded its data, or null if it is not loading. */
+  get loading(): Loading | null {
+    return this.space.keeper.groups[0]?.replay.loading ?? null;
+  }
+
+  /** Whether the snapshot that follows a long replay is still to be written. */
+  get owesSnapshot(): boolean {
+    return this.#replaySnapshots.some(({ isPending }) => isPending);
   }
 
   /** Frees the memory and the disk space of deleted data. Call it periodically. @throws what a snapshot throws */
@@ -214,9 +229,12 @@ export class NodeFiles {
   async prepareToClose(limits: CallOptions): Promise<void> {
     const { logger, runtime } = this.#options;
     if (await this.missingFile()) return;
-    await compactBeforeClose(this.space.keeper, this.#shrinkers[0], runtime.clock, limits).catch((err: unknown) =>
-      logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer"),
-    );
+    try {
+      const left = await awaitReplaySnapshot(this.#replaySnapshots[0], runtime.clock, limits);
+      await compactBeforeClose(this.space.keeper, this.#shrinkers[0], runtime.clock, left);
+    } catch (err) {
+      logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer");
+    }
   }
 
   stats(): StorageStats[] {

@@ -72,11 +72,11 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
 
   const warn = warnerOf(participant, options.warn ?? emitWarning);
   const handle: Handle = { isClosing: false, onLink: (link) => warnOfLimits(options, link, warn) };
-  const leave = async ({ timeoutMs }: CallOptions): Promise<void> => {
+  const leave = async (limits: CallOptions): Promise<void> => {
     participant.handles.delete(handle);
     if (participant.handles.size > 0) return;
     forget(participant);
-    await participant.detach(timeoutMs);
+    await participant.detach(limits);
   };
   participant.handles.add(handle);
   participant.attach();

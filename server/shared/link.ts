@@ -2,7 +2,7 @@
 // the owner or a guest.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
-import type { Runtime } from "../../runtime/index.js";
+import type { CallOptions, Runtime } from "../../runtime/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
 import type { LocalReads } from "../local-reads.js";
 import type { OwnerFacts, SharedDirectory } from "./directory.js";
@@ -49,6 +49,6 @@ export interface Link {
   readonly readLocally?: LocalReads["answer"];
   /** Resolves when the link should be closed. An error means that this process has failed as the owner. */
   readonly ended: Promise<Error | undefined>;
-  /** An owner may take `snapshotMs` to shorten the next start. */
-  close(snapshotMs?: number): Promise<void>;
+  /** Within `limits`, an owner may write a snapshot to shorten the next start. */
+  close(limits?: CallOptions): Promise<void>;
 }

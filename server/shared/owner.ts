@@ -12,6 +12,7 @@ import { listen } from "../../transport/index.js";
 import type { NodeOptions } from "../parts/node-options.js";
 import { DEFAULT_GROUP, NODE_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
+import type { Loading } from "../protocol/loading.js";
 import { isOfClosedStore } from "../local-leases.js";
 import { LocalReads } from "../local-reads.js";
 import type { KvNode } from "../node.js";
@@ -25,6 +26,7 @@ import type { Announcement, OwnerFacts } from "./directory.js";
 import { withExitWindows } from "./exit-window.js";
 import { LeaseLedger } from "./lease-ledger.js";
 import { DEFAULT_LIMIT, OWNER_SERVICE, SOCKET_CLUSTER_ID, type Link, type OwnerStatus, type Sharing } from "./link.js";
+import { reportLoading } from "./loading-file.js";
 import { Presence } from "./presence.js";
 import { localSockets } from "./sockets.js";
 
@@ -58,10 +60,17 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
     undo.push(() => ledger.close());
     const node = await nodeOf(sharing);
     node.on("error", (failure) => end(errorOfFailed(failure)));
-    await node.start({ hasPort: false });
-    undo.push(() => node.close());
+    let loadingOf = (): Loading => ({ step: "files", fraction: 0 });
+    const endReport = reportLoading(sharing, () => loadingOf());
+    try {
+      await node.start({ hasPort: false });
+      undo.push(() => node.close());
+      loadingOf = () => node[Internal.loading] ?? { step: "log", fraction: 1 };
+      await catchUp(sharing, node.groupOf(DEFAULT_GROUP), ledger, signal);
+    } finally {
+      await endReport();
+    }
     const group = node.groupOf(DEFAULT_GROUP);
-    await catchUp(sharing, group, ledger, signal);
     const services = servicesOf(sharing, node, () => end(undefined));
     const owner = await factsOf(sharing);
     const addresses = await socketAddressesIn(sharing.directory.path);
@@ -77,7 +86,7 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
       readLocally: new LocalReads(group, runtime, () => true).answer,
       ended,
       // The guests are still served while the snapshot is written.
-      close: (timeoutMs = Infinity) => node[Internal.prepareToClose]({ timeoutMs }).then(() => unwind(undo)),
+      close: (limits = {}) => node[Internal.prepareToClose](limits).then(() => unwind(undo)),
     };
   } catch (error) {
     await unwind(undo);
@@ -164,8 +173,8 @@ function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => vo
         needsLargerHeap: needsLargerHeap(server, limits),
       }),
       HandOver: () => {
-        // A backup cannot go on with another owner.
-        const isDone = (): boolean => node.backups.size === 0;
+        // A backup cannot go on with another owner, and without the snapshot that owner would repeat a long replay.
+        const isDone = (): boolean => node.backups.size === 0 && !node[Internal.isTakingSnapshot];
         void poll(runtime.clock, { intervalMs: BACKUP_POLL_MS }, isDone).then(resign);
         return { isDeferred: !isDone() };
       },

@@ -23,7 +23,7 @@ import {
   onAbort,
   withDeadline,
 } from "../../runtime/index.js";
-import { ProcessRef, realRuntime, type Clock, type DiskLock } from "../../runtime/index.js";
+import { ProcessRef, realRuntime, type CallOptions, type Clock, type DiskLock } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/internal.js";
 import {
   checkUnlocked,
@@ -34,9 +34,11 @@ import {
   untilHoldersRun,
 } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import { stillLoading } from "../protocol/loading.js";
 import { errorOfFailed } from "../store-node.js";
 import { joinOwner } from "./guest.js";
 import { OWNER_SERVICE, type Link, type OwnerStatus, type Sharing } from "./link.js";
+import { readLoading } from "./loading-file.js";
 import { becomeOwner } from "./owner.js";
 
 const MIN_BACKOFF_MS = 4;
@@ -121,7 +123,7 @@ export class Participant {
   /** Set while this process waits for the lock's holder to respond. It does not try the lock meanwhile. */
   #isProbing = false;
   #stop = new AbortController();
-  #snapshotMs: number | undefined;
+  #closeLimits: CallOptions | undefined;
   #running: Promise<void> = Promise.resolve();
   #change: Promise<null> | undefined;
   #onChange: (value: null) => void = () => {};
@@ -146,8 +148,8 @@ export class Participant {
   }
 
   /** Ends the loop, and gives up the directory. @throws CloseTimeoutError */
-  detach(snapshotMs?: number): Promise<void> {
-    this.#snapshotMs = snapshotMs;
+  detach(limits?: CallOptions): Promise<void> {
+    this.#closeLimits = limits;
     this.#stop.abort();
     return this.processRef.during(this.#running).finally(() => this.#changed());
   }
@@ -200,6 +202,8 @@ export class Participant {
     const name = `process ${this.#holder.pid}, which owns ${dataDir}`;
     if (!this.#holder.isSharing) return { name, trouble: "has opened it without shared: true; end that process" };
     if (this.link?.readLocally !== undefined) return { name, trouble: null };
+    const loading = this.link === undefined ? readLoading(dataDir) : null;
+    if (loading !== null) return { name, trouble: stillLoading(loading, this.sharing.isCommand) };
     if (this.isLoading) return { name, trouble: "is loading the store" };
     if (this.#holder.pid === process.pid) return { name, trouble: STALLED_THREAD };
     if (this.#holder.pid === this.#workerPid) return { name, trouble: STALLED_WORKER };
@@ -257,13 +261,13 @@ export class Participant {
     this.#changed();
     const unfitness = await untilEnded(link, signal);
     this.link = this.#holder = undefined;
-    if (signal.aborted) return link.close(this.#snapshotMs);
+    if (signal.aborted) return link.close(this.#closeLimits);
 
     this.#unfitness ??= unfitness;
     const hasSmallHeap = !link.owner.isCommand && (runtime.heapBytes ?? 0) < link.owner.heapBytes;
     if (link.readLocally !== undefined) this.#reluctanceMs = ABSTENTION_MS;
     else this.#reluctanceMs = isCommand || hasSmallHeap ? RELUCTANCE_MS : 0;
-    await this.processRef.during(link.close(0)).catch((error: Error) => (this.#unfitness ??= error));
+    await this.processRef.during(link.close({ timeoutMs: 0 })).catch((error: Error) => (this.#unfitness ??= error));
   }
 
   /** Makes one attempt. Resolves to undefined if another process is in the way for now. */

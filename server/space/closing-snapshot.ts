@@ -8,11 +8,13 @@
 //
 // `close()` skips or abandons a snapshot that would outlast three seconds (about 800,000 small keys or 500 MB), its
 // `timeoutMs` or its `signal`. It takes no snapshot with `maxRaftState: -1`, or if the disk has no room for the
-// history.
+// history. Before all that, it waits for the snapshot of replay-snapshot.ts, which only `timeoutMs` and `signal` limit.
 
+import { remainingOf } from "../../kvraft/internal.js";
 import { Internal, poll, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { GroupSpace } from "./group-space.js";
 import type { SpaceKeeper } from "./keeper.js";
+import type { ReplaySnapshot } from "./replay-snapshot.js";
 import type { Shrinker } from "./shrinker.js";
 import { loadNsOf, replayNsOf, type LogSize, type Sizes } from "./snapshot-costs.js";
 
@@ -29,6 +31,23 @@ export function isWorthSnapshot(log: LogSize, sizes: Sizes, timeoutMs = MAX_WAIT
 }
 
 const canWriteWithin = (timeoutMs: number, sizes: Sizes): boolean => WRITE_FACTOR * loadNsOf(sizes) <= timeoutMs * 1e6;
+
+/**
+ * Waits for the snapshot that follows a long replay, and returns the limits that remain. @throws TimeoutError,
+ * AbortError
+ */
+export async function awaitReplaySnapshot(
+  snapshot: ReplaySnapshot | undefined,
+  clock: Clock,
+  limits: CallOptions,
+): Promise<CallOptions> {
+  if (snapshot?.isPending !== true || limits.timeoutMs === 0) return limits;
+  const beganAt = clock.now();
+  const gaveUp = new AbortController();
+  const waiting = withDeadline(clock, "the snapshot after the replay", limits, snapshot.untilWritten(gaveUp.signal));
+  await waiting.finally(() => gaveUp.abort());
+  return remainingOf(clock, beganAt, limits);
+}
 
 /**
  * Replaces the log with a snapshot if that is worth it, and trims the reserve of preallocated disk space. The snapshot

@@ -1,6 +1,7 @@
 // Estimates the disk space that one group's next snapshot needs and would free, and compacts the group's log on
 // request. A compaction closes the current log segment, waits until it is applied, and takes the snapshot that lets the
-// segment be deleted. keeper.ts, shrinker.ts, early-snapshots.ts and closing-snapshot.ts decide when.
+// segment be deleted. keeper.ts, shrinker.ts, early-snapshots.ts, replay-snapshot.ts and closing-snapshot.ts decide
+// when.
 //
 // On a nearly full disk, a due snapshot waits until it can free 64 KiB, or about 3 % of the state if that is more.
 //
@@ -16,6 +17,8 @@ import { ReplayCheck } from "./replay-check.js";
 
 /** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
 const OVERHEAD_BYTES = 16 << 10;
+/** A smaller log is replayed quickly, or is left to early-snapshots.ts and closing-snapshot.ts. */
+export const LONG_LOG_BYTES: number = 4 << 20;
 const POLL_MS = 10;
 /** A compaction waits for each step this long, not counting the time in which the disk works. */
 const STEP_TIMEOUT_MS = 1000;
@@ -48,6 +51,8 @@ export class GroupSpace {
    * the group.
    */
   allowsPlainSnapshot = false;
+  /** A compaction that is about to replace the log, so that a plain snapshot is needless. It never rejects. */
+  plannedCompaction: Promise<void> | undefined;
   readonly #storage: DurableStorage;
   readonly #clock: Clock;
   readonly #report: (error: unknown) => void;
@@ -220,7 +225,9 @@ export class GroupSpace {
     const applied = service.lastApplied;
     // A larger snapshot that leaves the segment in place could take the room of the one that would free it.
     const grows = this.neededBytes > storage.stats().snapshotBytes + OVERHEAD_BYTES;
-    const mustWait = service.isRestoring || (!isComplete && !this.isBlocked && grows);
+    // A snapshot in the middle of a long replay would leave the rest to be replayed at the next start.
+    const isReplaying = this.replay.loading !== null && this.group.raft.stateSize() >= LONG_LOG_BYTES;
+    const mustWait = service.isRestoring || (!isComplete && !this.isBlocked && (grows || isReplaying));
     // The first call may only have waited for a snapshot that had begun earlier.
     const hasRoom = mustWait || (await this.#snapshot()) || (await this.#snapshot());
     await until(() => !this.isSaving);

@@ -1,10 +1,11 @@
 // Warns, and holds back optional snapshots, if replaying a group's log may have lost writes. Releases 0.3.0 to 0.5.0
 // could damage stored text (kvraft/store/items/damaged-text.ts), so a logged transaction that compares such text may be
 // decided differently now. Only the release that wrote the log can still recover those writes, and a snapshot would
-// delete the log.
+// delete the log. It also tells how far the replay has come.
 
 import { Internal } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
+import type { Loading } from "../protocol/loading.js";
 
 const OPENING = "acknowledged writes may be missing: the log compares";
 
@@ -12,13 +13,15 @@ export const isReplayWarning = (message: string): boolean => message.startsWith(
 
 export class ReplayCheck {
   readonly #group: Group;
-  /** The end of the log when the node started. */
+  /** The bounds of the log when the node started. */
+  readonly #startIndex: number;
   readonly #endIndex: number;
   #hasWarned = false;
 
   constructor(group: Group, warn: (message: string) => void) {
     const { kv, name, raft } = group;
     this.#group = group;
+    this.#startIndex = raft.status().lastIncludedIndex;
     this.#endIndex = raft.status().lastIndex;
     if (kv === null) return;
     const hooks = kv.store[Internal.hooks];
@@ -29,6 +32,17 @@ export class ReplayCheck {
       const ending = `If nothing is missing, "kvraft snapshot --group ${name}" ends this warning, and the way back; a store of openStore must run as a server for that`;
       warn(replayWarning(key, ending));
     };
+  }
+
+  /** How far the group has loaded the data that it started with, or null once it has all of them or has failed. */
+  get loading(): Loading | null {
+    const { failure, raft, service } = this.#group;
+    if (failure !== null) return null;
+    if (service.isRestoring) return { step: "snapshot", fraction: service[Internal.progress].restored };
+    const { appliedIndex, lastIndex } = raft.status();
+    const endIndex = Math.min(this.#endIndex, lastIndex);
+    if (appliedIndex >= endIndex) return null;
+    return { step: "log", fraction: (appliedIndex - this.#startIndex) / (endIndex - this.#startIndex) };
   }
 
   /** Whether optional snapshots must wait, because the replay has found such a comparison or may still find one. */

@@ -8,6 +8,9 @@
 // when the log has grown by 200 MiB. When it has written 40 MiB, it runs unthrottled if the log has gained over 10 MiB
 // meanwhile. New entries wait if the gain is over 52 MiB, which is half of 64 + 40.
 //
+// A server that starts with a long log takes no snapshot until it has replayed that log, because the next start would
+// have to replay the rest again. The snapshot that has become due meanwhile is not throttled.
+//
 // A node with a port keeps up to 8 MiB of the replaced entries in memory, so a follower that lags by less needs no
 // snapshot. If the snapshot is larger than 32 MiB, the leader also keeps older entries, up to the snapshot's size, for
 // a follower that has answered in the last ten minutes. Restarting that follower then costs no snapshot transfer.
@@ -32,6 +35,8 @@ const UNTHROTTLED_GAIN = 1 / 4;
  * New entries wait if the log gains more than this for each byte, beyond a burst of this fraction of `maxRaftState`.
  */
 const MAX_GAIN = 1 / 2;
+/** A smaller log is replayed within milliseconds, so no snapshot waits for that. */
+const LONG_LOG_BYTES = 64 << 10;
 
 /** The settings are those of `ServerOptions`. */
 interface CompactionOptions {
@@ -69,6 +74,10 @@ export class Compaction {
   #newEntries = 0;
   /** If the log was still large after the last snapshot, the index at which to take another one. Otherwise Infinity. */
   #backlogEnd = Infinity;
+  /** While the server replays the long log that it started with, the last index of that log. Otherwise 0. */
+  #replayEnd = 0;
+  /** Whether the next snapshot has waited for the end of the replay. */
+  #followsReplay = false;
   #saving: Promise<void> | null = null;
   /** The size of the log from which its gain during the snapshot in progress is counted. */
   #gainFrom = 0;
@@ -85,6 +94,10 @@ export class Compaction {
 
   get isSaving(): boolean {
     return this.#saving !== null;
+  }
+
+  get writtenBytes(): number {
+    return this.#writtenBytes;
   }
 
   get #log(): ReplicatedLog {
@@ -144,7 +157,10 @@ export class Compaction {
     const { view: chunks, signal } = this.#server[Internal.access].freeze(() => machine.snapshot());
     this.#gainFrom = Math.max(this.#log.stateSize(), this.#targetBytes);
     this.#writtenBytes = 0;
-    const isBehind = (): boolean => this.isInHurry || this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
+    const followsReplay = this.#followsReplay;
+    this.#followsReplay = false;
+    const isBehind = (): boolean =>
+      followsReplay || this.isInHurry || this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
     const stream = machine.hasStableSnapshots
       ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isBehind)
       : joinChunks(chunks);
@@ -170,6 +186,12 @@ export class Compaction {
     }
   }
 
+  /** Call this once the log exists, before any entry is applied. */
+  onStart(): void {
+    if (this.#options.maxRaftState > 0 && this.#log.stateSize() >= LONG_LOG_BYTES)
+      this.#replayEnd = this.#log.status().lastIndex;
+  }
+
   /** Notes that the state is being restored from a snapshot of this size. */
   onRestore(index: number, bytes: number): void {
     this.#snapshotBytes = bytes;
@@ -185,10 +207,19 @@ export class Compaction {
   /** Call this after each applied entry. */
   snapshotIfLarge(): void {
     if (this.#options.maxRaftState <= 0) return;
+    this.#newEntries++;
+    if (this.#server.lastApplied >= this.#replayEnd) this.#snapshotIfDue();
+  }
+
+  #snapshotIfDue(): void {
     const bytes = this.#log.stateSize();
     if (bytes < this.#minLogBytes) this.#minLogBytes = bytes;
-    if (this.#isLarge(bytes, this.#minLogBytes)) this.#beginSnapshot();
-    if (++this.#newEntries >= (this.#options.maxLogEntries ?? Infinity)) this.#beginSnapshot();
+    const isLarge = this.#isLarge(bytes, this.#minLogBytes);
+    const hasManyEntries = this.#newEntries >= (this.#options.maxLogEntries ?? Infinity);
+    if (this.#replayEnd > 0) this.#followsReplay = isLarge || hasManyEntries;
+    this.#replayEnd = 0;
+    if (isLarge) this.#beginSnapshot();
+    if (hasManyEntries) this.#beginSnapshot();
   }
 
   /**
@@ -196,9 +227,17 @@ export class Compaction {
    * the entries applied by then, and left the log large.
    */
   snapshotIfCaughtUp(): void {
+    if (this.#replayEnd > 0) this.#snapshotIfReplayed();
     if (this.#backlogEnd === Infinity) return;
     const { appliedIndex, killed } = this.#log.status();
     if (appliedIndex >= this.#backlogEnd && !killed && !this.#server.isRestoring) this.#beginSnapshot();
+  }
+
+  /** The service may never see the entry at `#replayEnd`: it may be a no-op, or a leader may have truncated it. */
+  #snapshotIfReplayed(): void {
+    const { appliedIndex, killed, lastIndex } = this.#log.status();
+    const isReplayed = appliedIndex >= Math.min(this.#replayEnd, lastIndex);
+    if (isReplayed && !killed && !this.#server.isRestoring) this.#snapshotIfDue();
   }
 
   /** Returns whether a log that has grown from `fromBytes` to `bytes` is worth a snapshot. */

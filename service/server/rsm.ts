@@ -46,6 +46,14 @@ interface Waiter<R> {
   readonly reject: (error: Error) => void;
 }
 
+/** @internal How far a server's slow work has come. */
+export interface Progress {
+  /** The part of the snapshot that the restore in progress has read, from 0 to 1. */
+  readonly restored: number;
+  /** The bytes that the latest snapshot has written so far. */
+  readonly savedBytes: number;
+}
+
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
 /**
  * The most pending proposals of an earlier term that are rejected per event-loop tick. Each needs a costly stack trace.
@@ -87,6 +95,8 @@ export class Rsm<E, R> {
   [Internal.onApplied]: (() => void) | undefined;
   /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
   #restoring: Promise<void> | null = null;
+  /** The snapshot that `#restoring` reads, once it is open. */
+  #restoredChunks: SnapshotChunks | null = null;
   /** The replacement of a diverged state that is in progress (see `rebuild`), or null. */
   #rebuild: Rebuild | null = null;
   #failure: Error | null = null;
@@ -121,6 +131,7 @@ export class Rsm<E, R> {
     }
     // The service itself also works with an engine that cannot change its members.
     this.log = engine({ ...options, peers, isFull }) as ReplicatedLog;
+    this.#compaction.onStart();
     this.#stopListening = this.log.onStateChange(() => this.#onStateChange());
     void this.#applyLoop();
   }
@@ -253,6 +264,11 @@ export class Rsm<E, R> {
     return this.#compaction.isSaving;
   }
 
+  /** @internal */
+  get [Internal.progress](): Progress {
+    return { restored: this.#restoredChunks?.[Internal.progress] ?? 0, savedBytes: this.#compaction.writtenBytes };
+  }
+
   /** @internal See `Compaction.isInHurry`. */
   [Internal.hurrySnapshots](isInHurry: boolean): void {
     this.#compaction.isInHurry = isInHurry;
@@ -303,6 +319,7 @@ export class Rsm<E, R> {
     try {
       if (this.#restoring !== null) await this.#restoring;
       this.#restoring = null;
+      this.#restoredChunks = null;
       const { applyCh } = this.log;
       for await (const first of applyCh) {
         // Messages that are ready form one run, because an `await` for each would be costly.
@@ -367,6 +384,7 @@ export class Rsm<E, R> {
     this.#restoring = this.#restore(data, last, `the snapshot up to entry ${last}`) ?? null;
     await this.#restoring;
     this.#restoring = null;
+    this.#restoredChunks = null;
     this.#lastApplied = last;
     // The snapshot may or may not include the pending proposals up to its index. Their results are unavailable anyway.
     for (const [index] of this.#waiters) if (index <= last) this.#reject(index, true);
@@ -383,6 +401,7 @@ export class Rsm<E, R> {
     // The first restore begins before the log exists.
     const isFirst = this.log === undefined;
     const restore = (chunks: SnapshotChunks): void | Promise<void> => {
+      this.#restoredChunks = chunks;
       chunks[Internal.isOwnSnapshot] = isFirst;
       chunks[Internal.guardHeap](this.#runtime[Internal.guardHeap], () => this.log?.stateSize() ?? 0);
       return this.#machine.restore(chunks, index);

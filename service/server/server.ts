@@ -12,7 +12,7 @@ import { Handlers } from "./handlers.js";
 import { otherEnds } from "./member-ends.js";
 import { handlerOptionsOf, maxVersionsOf, type ServiceOptions } from "./options.js";
 import type { RebuildSource } from "./rebuild.js";
-import { Rsm } from "./rsm.js";
+import { Rsm, type Progress } from "./rsm.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
 import type { Frozen, WaitLimits } from "./state-access.js";
 import { NO_LIMITS, type StateLimits } from "../state-machine.js";
@@ -190,6 +190,11 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal */
   get [Internal.isTakingSnapshot](): boolean {
     return this.#rsm[Internal.isTakingSnapshot];
+  }
+
+  /** @internal */
+  get [Internal.progress](): Progress {
+    return this.#rsm[Internal.progress];
   }
 
   /** @internal See `Compaction.isInHurry`. */

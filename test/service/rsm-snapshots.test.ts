@@ -157,3 +157,25 @@ test("a snapshot requested during another one includes everything applied so far
     expect(log.snapshots.map(({ index }) => index)).toEqual([1, 2]);
   });
 });
+
+test.each([
+  ["a command", 50],
+  ["an entry that a leader truncates", 60],
+])("the first snapshot follows the replay of a long log that ends with %s", (_, endAtStart) =>
+  forSeeds(1, async (runtime) => {
+    const log = new FakeLog();
+    const covered = (): number => log.snapshots.at(-1)?.index ?? 0;
+    let lastIndex = endAtStart;
+    let appliedIndex = 0;
+    log.stateSize = () => 10_000 * (lastIndex - covered());
+    log.status = () => ({ lastIncludedIndex: covered(), lastIndex, appliedIndex }) as never;
+    rsmOn(log, new Sum(() => []), { maxRaftState: 100_000, runtime });
+    lastIndex = 50;
+    for (let i = 0; i < 50; i++) log.start(1);
+    while (appliedIndex < 50) {
+      log.commit(++appliedIndex);
+      await runtime.clock.sleep(5);
+    }
+    expect(log.snapshots.map(({ index }) => index)).toEqual([50]);
+  }),
+);

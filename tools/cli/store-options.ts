@@ -47,11 +47,17 @@ export async function withStore(
 
   // A command that calls a cluster must not pay for loading the code of a whole node, so it is imported only here.
   const { openDirectory } = await import("../../server/shared/directory-client.js");
-  const client = await openDirectory({ dataDir, mayCreate, warn: (message) => warn(outside, message) });
+  const { LoadingBar } = await import("./loading-bar.js");
+  const bar = new LoadingBar(dataDir, outside);
+  const client = await bar.whileOpening(
+    openDirectory({ dataDir, mayCreate, warn: (message) => warn(outside, message) }),
+  );
   try {
+    // The default timeout is meant for a call, and not for the load by another process.
+    if (texts["timeout"] === undefined) await bar.untilLoaded();
     return await use({ ...ofCalls, client });
   } finally {
-    await client[Symbol.asyncDispose]();
+    await bar.whileClosing(client[Symbol.asyncDispose]());
   }
 }
 

@@ -7,8 +7,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type * as Server from "../../../server/index.js";
 import { KVRAFT } from "./embedded.js";
 import { ownCpuMicros } from "../figures.js";
+import { putAll } from "../fill.js";
 
 const KEYS = 100;
+const LARGE_VALUE = "v".repeat(100);
 const INCREMENTS_AT_ONCE = 1000;
 
 export interface StepOptions {
@@ -21,6 +23,8 @@ export interface StepOptions {
 export interface StepResults {
   readonly put: Readonly<Record<"startBytes" | "peakBytes" | "idleBytes" | "liveBytes" | "cpuMs", number>>;
   readonly increment: null;
+  readonly load: null;
+  readonly visit: Readonly<Record<"ms" | "closeMs", number>>;
   readonly start: Readonly<Record<"ms" | "cpuMs", number>>;
 }
 
@@ -48,7 +52,7 @@ async function increment(): Promise<null> {
   return null;
 }
 
-/** Only this step closes the store, so that the next start is a clean one. */
+/** This step closes the store, so that the next start is a clean one. */
 async function start(): Promise<StepResults["start"]> {
   const count = Number(await store.get(keyOf(0)));
   const result = { ms: performance.now(), cpuMs: ownCpuMicros() / 1000 };
@@ -57,6 +61,25 @@ async function start(): Promise<StepResults["start"]> {
   return result;
 }
 
-const STEPS = { put, increment, start };
+/** Keys have 30 bytes, and are written in a scattered order. */
+const largeKeyOf = (write: number): string => `k/${String((write * 7919) % options.writes).padStart(28, "0")}`;
+
+/** Writes `writes` different keys, and closes the store. */
+async function load(): Promise<null> {
+  await putAll([store], options.writes, (clerk, i) => clerk.put(largeKeyOf(i), LARGE_VALUE));
+  await store.close();
+  return null;
+}
+
+/** A short program: it reads the last key of the load, and closes the store. */
+async function visit(): Promise<StepResults["visit"]> {
+  const value = await store.get(largeKeyOf(options.writes - 1));
+  const ms = performance.now();
+  if (value !== LARGE_VALUE) throw new Error("the last key of the load is missing");
+  await store.close();
+  return { ms, closeMs: performance.now() - ms };
+}
+
+const STEPS = { put, increment, start, load, visit };
 writeSync(1, JSON.stringify(await STEPS[name]()));
 process.exit();
