@@ -134,7 +134,8 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
 });
 
 test("one node is grown by editing nodes: the operator takes the wrong way, and then the right one", async () => {
-  const [saveOwn, saveOthers, list, moveOther, joinAgain, add, moveOwn, replace] = SECTIONS.get(TWO_CLUSTERS)!;
+  const [makeFolder, saveOwn, saveOthers, list, moveOther, joinAgain, add, moveOwn, replace] =
+    SECTIONS.get(TWO_CLUSTERS)!;
   const members = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`);
   const { cwd, type, run, serve, client } = terminal(members.join(","));
   await client.close();
@@ -147,11 +148,12 @@ test("one node is grown by editing nodes: the operator takes the wrong way, and 
   const stopped = serve(1);
   expect(await stopped.ended).toBe(Exit.node);
   expect(stopped.stderr).toContain("recovery.md#two-clusters-claim-one-node");
+  await run(makeFolder);
   await run(saveOwn);
   await run(saveOthers);
   expect(await run(list)).toBe("new\tdesk\n");
-  expect(await contentsOf([readFileSync(join(cwd, "alone.backup"))])).toEqual({ old: "lamp" });
-  expect(await contentsOf([readFileSync(join(cwd, "others.backup"))])).toEqual({ new: "desk" });
+  expect(await contentsOf([readFileSync(join(cwd, "both-sides/alone.backup"))])).toEqual({ old: "lamp" });
+  expect(await contentsOf([readFileSync(join(cwd, "both-sides/others.backup"))])).toEqual({ new: "desk" });
 
   await run(moveOwn);
   const emptied = type(`${replace} --myid 1`);
