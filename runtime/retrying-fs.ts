@@ -103,7 +103,7 @@ export function createReadStream(
   ): void => {
     const attempt = (): Promise<number> =>
       new Promise((resolve, reject) => openOnce(path, "r", (error, fd) => (error ? reject(error) : resolve(fd))));
-    retry(attempt, isSharingViolation).then((fd) => done(null, fd), done);
+    process.getBuiltinModule("node:util").callbackify(() => retry(attempt, isSharingViolation))(done);
   };
   return fs().createReadStream(path, { ...options, fs: { open: openRetrying, read, close } });
 }

@@ -30,7 +30,7 @@ export { openStored, readStored, type OpenedState } from "./recovery/read.js";
 export { discard, hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./directory/git-ignore.js";
 export { absolutePath, joinPath } from "./paths.js";
 export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./directory/file-watch.js";
-export { checkFence, isLockedElsewhere } from "./directory/lock-record.js";
+export { isLockedElsewhere, isTakenOver } from "./directory/lock-record.js";
 export { checkUnlocked, socketAddressesIn, untilHoldersRun } from "./directory/directory-lock.js";
 export { inheritOwner } from "./directory/file-owner.js";
 export type { ChangedFile } from "./directory/inventory.js";

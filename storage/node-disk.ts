@@ -2,7 +2,7 @@
 // differences between operating systems, and the preallocation that makes synced appends fast.
 
 import * as fs from "node:fs";
-import { dirname, resolve as absolute } from "node:path";
+import { basename, dirname, resolve as absolute } from "node:path";
 
 import {
   Internal,
@@ -17,7 +17,7 @@ import { diagnose } from "./directory/diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js";
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
 import { inheritOwner, isOfOtherUser } from "./directory/file-owner.js";
-import { checkFence } from "./directory/lock-record.js";
+import { isTakenOver } from "./directory/lock-record.js";
 import { freeBytesOf } from "./directory/free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
@@ -30,15 +30,21 @@ function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
   });
 }
 
-/** Like `call`, for a change to a file in `directory`. It fails if another process has taken over that directory. */
-function change<T = void>(directory: string, start: (callback: Callback<T>) => void): Promise<T> {
-  return call((callback) => {
-    checkFence(directory);
-    start(callback);
-  });
+/** Returns the directory whose lock guards a segment or a snapshot, and undefined for any other file. */
+function guardOf(file: string): string | undefined {
+  return /^(wal|snapshot)-/.test(basename(file)) ? absolute(dirname(file)) : undefined;
 }
 
-const directoryOf = (file: string): string => absolute(dirname(file));
+/**
+ * Like `call`, for a change to a file. It fails if another process has taken over the directory `guard`. A running node
+ * rarely gets this far, because file-watch.ts delays its writes.
+ */
+function change<T = void>(guard: string | undefined, start: (callback: Callback<T>) => void): Promise<T> {
+  if (guard === undefined || !isTakenOver(guard)) return call(start);
+  const error = new Error("the directory's lock was removed while this process was blocked");
+  noteDiagnosis(error, "another process may have opened the directory; stop that process");
+  return Promise.reject(error);
+}
 
 /**
  * On Linux, files are opened with O_DSYNC, so a write returns once it is durable. A separate sync through the thread
@@ -60,7 +66,7 @@ const ZERO_FLAGS = fs.constants.O_WRONLY | SYNCED;
 
 class NodeFile implements DiskFile {
   readonly #fd: number;
-  readonly #directory: string;
+  readonly #guard: string | undefined;
   readonly writeSynced?: DiskFile["write"];
   /** The offset up to which the file's blocks are allocated, or -1 if it is unknown. */
   #filled = -1;
@@ -74,7 +80,7 @@ class NodeFile implements DiskFile {
 
   constructor(fd: number, path: string) {
     this.#fd = fd;
-    this.#directory = directoryOf(path);
+    this.#guard = guardOf(path);
     if (SYNCED !== 0) this.writeSynced = (bytes, position) => this.#writePreallocated(bytes, position);
   }
 
@@ -117,7 +123,7 @@ class NodeFile implements DiskFile {
     }
     const fd = this.#zeros;
     try {
-      this.#filled += await change<number>(this.#directory, (callback) =>
+      this.#filled += await change<number>(this.#guard, (callback) =>
         fs.write(fd, ZEROS, 0, bytes, this.#filled, callback),
       );
     } catch (error) {
@@ -163,7 +169,7 @@ class NodeFile implements DiskFile {
   }
 
   write(bytes: Uint8Array, position: number): Promise<number> {
-    return change(this.#directory, (callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
+    return change(this.#guard, (callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
   }
 
   /**
@@ -177,7 +183,7 @@ class NodeFile implements DiskFile {
   async truncate(size: number): Promise<void> {
     await this.#filling;
     this.#filled = -1;
-    await change(this.#directory, (callback) => fs.ftruncate(this.#fd, size, callback));
+    await change(this.#guard, (callback) => fs.ftruncate(this.#fd, size, callback));
   }
 
   /**
@@ -194,7 +200,7 @@ class NodeFile implements DiskFile {
 
 function openFile(path: string, mode: keyof typeof FLAGS, extraFlags = 0): Promise<number> {
   const open = (callback: Callback<number>): void => fs.open(path, FLAGS[mode] | extraFlags, 0o600, callback);
-  return mode === "create" ? change(directoryOf(path), open) : call(open);
+  return mode === "create" ? change(guardOf(path), open) : call(open);
 }
 
 async function stampOf(path: string): Promise<FileStamp | null> {
@@ -277,12 +283,12 @@ class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return retrying.retry(() => change(directoryOf(to), (callback) => fs.rename(from, to, callback)));
+    return retrying.retry(() => change(guardOf(to), (callback) => fs.rename(from, to, callback)));
   }
 
   /** Tries only once, because the caller knows whether to wait for a file that is in use; see files.ts. */
   remove(path: string): Promise<void> {
-    return change(directoryOf(path), (callback) => fs.unlink(path, callback));
+    return change(guardOf(path), (callback) => fs.unlink(path, callback));
   }
 
   async syncDirectory(path: string): Promise<void> {

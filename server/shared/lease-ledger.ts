@@ -6,13 +6,13 @@
 // The file is never synced. It survives a killed process, and no holder survives a crash of the machine. A lease that
 // the file lacks gets its whole TTL, so the file may be deleted at any time.
 
-import { closeSync, writeFileSync } from "node:fs";
+import { closeSync, ftruncateSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { dirname, join } from "node:path";
 
 import { JOBS, LOCKS, type Granted, type RenewalRecord } from "../../kvraft/internal.js";
 import { readOrEmpty, retrying, timeOfDay, type Runtime } from "../../runtime/index.js";
-import { checkFence, discard, inheritOwner } from "../../storage/index.js";
+import { discard, inheritOwner, isTakenOver } from "../../storage/index.js";
 
 const FILE = "lock-0-leases.sock.log";
 /** The file is rewritten when it has this many lines more than twice its leases. */
@@ -102,7 +102,7 @@ export class LeaseLedger implements RenewalRecord {
   }
 
   close(): void {
-    if (this.#fd !== undefined && this.#renewedAt.size === 0) discard(this.#path);
+    if (this.#fd !== undefined && this.#renewedAt.size === 0) this.#write(() => discard(this.#path));
     this.#isRecording = false;
     this.#closeFile();
   }
@@ -116,8 +116,8 @@ export class LeaseLedger implements RenewalRecord {
   /** A file that misses a renewal would let a lease expire early, so it is given up after any error. */
   #write(write: () => void): void {
     try {
-      checkFence(dirname(this.#path));
-      write();
+      if (isTakenOver(dirname(this.#path))) this.#abandonFile();
+      else write();
     } catch {
       this.#renewedAt.clear();
       this.#closeFile();
@@ -135,6 +135,12 @@ export class LeaseLedger implements RenewalRecord {
     inheritOwner(temporary);
     writeFileSync(this.#fd, Array.from(this.#renewedAt, lineOf).join(""));
     retrying.renameSync(temporary, this.#path, PATIENCE_MS);
+  }
+
+  /** The path may name a successor's file by now, so this owner empties its own through the descriptor. */
+  #abandonFile(): void {
+    if (this.#fd !== undefined) ftruncateSync(this.#fd);
+    this.#closeFile();
   }
 
   #closeFile(): void {

@@ -76,6 +76,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
       if (await probe(directory, prefix, others)) await removeForeignLocks(path);
       for (const other of others) if (NAME.test(other) || BESIDE_LOCK.test(other)) await removeName(`${path}/${other}`);
     } catch (error) {
+      await diagnose(error as Error);
       await release();
       throw isDiskFull(error) ? new DiskFullError(directory, error, "then start again") : error;
     }
@@ -191,8 +192,8 @@ function isAlive(path: string): Promise<boolean> {
 }
 
 /**
- * Probes the lock without taking it. It writes only to ask an owner under another kernel, and skips that on a full or
- * read-only disk.
+ * Probes the lock without taking it. It writes only to ask an owner under another kernel, and to remove that owner's
+ * lock if there is no answer. It skips both on a full or read-only disk.
  * @throws DirectoryLockedError if a running process holds the lock
  */
 export async function checkUnlocked(directory: string): Promise<void> {

@@ -31,6 +31,7 @@ import {
 } from "../../runtime/index.js";
 import { isAbsence } from "../errors.js";
 import { Inventory, type ChangedFile } from "./inventory.js";
+import { isTakenOver } from "./lock-record.js";
 import { joinPath } from "../paths.js";
 import { WatchedLock } from "./watched-lock.js";
 import { WriteSamples } from "./write-samples.js";
@@ -203,7 +204,10 @@ export class FileWatch {
   }
 
   #lostLock(): WatchedLock | undefined {
-    for (const lock of this.#locks) if (lock.isLost) return lock;
+    for (const lock of this.#locks) {
+      lock.isLost ||= isTakenOver(lock.directory);
+      if (lock.isLost) return lock;
+    }
     return undefined;
   }
 
@@ -265,7 +269,8 @@ export class FileWatch {
   #whileLocked<T>(open: OpenFile, write: () => Promise<T>): Promise<T> {
     const lost = this.#lostLock();
     if (lost === undefined || open.isDetached) return this.#track(write());
-    if (this.#isClosed) return Promise.reject(new FilesGoneError(lost.file, lost.remedy));
+    // Nothing takes a lock again before the node has started.
+    if (this.#isClosed || !this.#isWatching) return Promise.reject(new FilesGoneError(lost.file, lost.remedy));
     return new Promise<void>((release) => this.#held.push(release)).then(() => this.#whileLocked(open, write));
   }
 
@@ -321,11 +326,19 @@ export class FileWatch {
       await this.inventory?.note(path, true);
       return this.#sampled(open, samples);
     }
+    // A snapshot that is being written waits too, because the disk would refuse it for good after a takeover.
+    const isGuarded = this.inventory !== undefined && basename(path).startsWith("snapshot-");
+    const guarded =
+      (write: DiskFile["write"]): DiskFile["write"] =>
+      (bytes, position) => {
+        const run = (): Promise<number> => write.call(file, bytes, position);
+        return isGuarded ? this.#whileLocked(open, run) : run();
+      };
     return {
       size: () => file.size(),
       read: (position, length) => file.read(position, length),
-      write: (bytes, position) => file.write(bytes, position),
-      ...(file.writeSynced && { writeSynced: file.writeSynced.bind(file) }),
+      write: guarded((bytes, position) => file.write(bytes, position)),
+      ...(file.writeSynced && { writeSynced: guarded(file.writeSynced) }),
       sync: () => file.sync(),
       truncate: (size) => file.truncate(size),
       close: () => {

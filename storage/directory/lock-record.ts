@@ -9,7 +9,7 @@
 //   lock-7-3fa1.sock.yes-<random>          the answer
 //
 // Without an answer the contender removes the lock, because a restart of the machine changes the boot id too. The owner
-// may only have been blocked, so after a pause it looks at its lock before it writes again (`checkFence`).
+// may only have been blocked, so after a pause it looks at its lock before it writes again (`isTakenOver`).
 
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, realpathSync, renameSync, writeFileSync } from "node:fs";
@@ -23,17 +23,17 @@ import {
   readOrEmpty,
   realRuntime,
   retrying,
-  type Clock,
+  timeOfDay,
+  type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
-import { noteDiagnosis } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
 
 /** An owner looks for questions this often. */
 const POLL_MS = 1000;
 /** If an owner has not looked for this long, it was paused, and must look before it writes. */
 const OVERDUE_MS = 2000;
-/** A contender waits this long for an answer. A lock cannot be taken over during a shorter pause. */
+/** A contender waits this long for an answer. Up to `POLL_MS` of that may pass before an owner's pause begins. */
 const ANSWER_MS = 4000;
 const ANSWER_POLL_MS = 50;
 
@@ -52,18 +52,18 @@ function ownKernel(): string {
 const records = new Map<string, Set<LockRecord>>();
 
 /**
- * Call it just before changing a file in `directory`, which must be an absolute path.
- * @throws if this thread's lock on that directory has been taken over
+ * Whether this thread's lock on `directory`, an absolute path, may have been taken over. Call it just before a write,
+ * with no `await` in between.
  */
-export function checkFence(directory: string): void {
-  const own = records.get(directory);
-  if (own === undefined) return;
-  for (const record of own) {
-    if (!record.isTakenOver()) continue;
-    const error = new Error("the directory's lock was removed while this process was blocked");
-    noteDiagnosis(error, "another process may have opened the directory; stop that process");
-    throw error;
-  }
+export function isTakenOver(directory: string): boolean {
+  for (const record of records.get(directory) ?? []) if (record.isTakenOver()) return true;
+  return false;
+}
+
+/** A moment by two clocks. The monotonic one stands still while a machine is suspended, and the other can be set. */
+interface Moment {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
 }
 
 /** The owner's side. It keeps the record of one lock in place, and answers questions until `close` is called. */
@@ -73,10 +73,10 @@ export class LockRecord {
   readonly #paths: string[];
   readonly #lock: string;
   readonly #record: string;
-  readonly #clock: Clock = backgroundRuntime().clock;
+  readonly #runtime: Runtime = backgroundRuntime();
   #timer: TimerHandle | undefined;
   /** When the last look began that left no question unanswered. */
-  #lookedAtMs: number;
+  #lookedAt: Moment;
   #state: "new" | "held" | "taken over" | "ended" = "new";
 
   /** Writes the record. Create the lock's file after that, so that no contender finds it without its record. */
@@ -85,7 +85,7 @@ export class LockRecord {
     this.#paths = [directory];
     this.#lock = lock;
     this.#record = `${lock}.on-${ownKernel()}`;
-    this.#lookedAtMs = this.#clock.now();
+    this.#lookedAt = this.#now();
     this.#writeRecord();
   }
 
@@ -99,14 +99,14 @@ export class LockRecord {
 
   /** Whether the lock has vanished during a pause of this process that was long enough for a contender to take it. */
   isTakenOver(): boolean {
-    if (this.#isOverdue()) this.#answer();
+    if (this.#msSinceLook() >= OVERDUE_MS) this.#answer();
     return this.#state === "taken over";
   }
 
   /** Call it after the lock's file has been removed. */
   async close(): Promise<void> {
     this.#state = "ended";
-    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    if (this.#timer !== undefined) this.#runtime.clock.clearTimeout(this.#timer);
     for (const path of this.#paths) {
       records.get(path)?.delete(this);
       if (records.get(path)?.size === 0) records.delete(path);
@@ -115,23 +115,32 @@ export class LockRecord {
     await removeAll(names.map((name) => join(this.#directory, name)));
   }
 
-  #isOverdue(): boolean {
-    return this.#clock.now() - this.#lookedAtMs >= OVERDUE_MS;
+  #now(): Moment {
+    return { monotonicMs: this.#runtime.clock.now(), wallMs: timeOfDay(this.#runtime) };
   }
 
+  #msSinceLook(): number {
+    const { monotonicMs, wallMs } = this.#now();
+    return Math.max(monotonicMs - this.#lookedAt.monotonicMs, wallMs - this.#lookedAt.wallMs);
+  }
+
+  /** The next look does not wait for this one, which may be queued behind the program's jobs in the thread pool. */
   #schedule(): void {
     if (this.#state !== "held") return;
-    this.#timer = this.#clock.setTimeout(() => void this.#poll().then(() => this.#schedule()), POLL_MS);
+    this.#timer = this.#runtime.clock.setTimeout(() => {
+      void this.#poll();
+      this.#schedule();
+    }, POLL_MS);
   }
 
   /** The usual look is asynchronous, so that a slow disk does not block the event loop. */
   async #poll(): Promise<void> {
-    if (this.#isOverdue()) return this.#answer();
-    const beganAtMs = this.#clock.now();
+    if (this.#msSinceLook() >= OVERDUE_MS) return this.#answer();
+    const beganAt = this.#now();
     const names = await namesIn(this.#directory);
     const isQuiet = names.includes(this.#lock) && names.includes(this.#record) && this.#questionsIn(names).length === 0;
-    if (isQuiet) this.#lookedAtMs = Math.max(this.#lookedAtMs, beganAtMs);
-    else this.#answer();
+    if (!isQuiet) this.#answer();
+    else if (beganAt.monotonicMs > this.#lookedAt.monotonicMs) this.#lookedAt = beganAt;
   }
 
   /**
@@ -140,7 +149,7 @@ export class LockRecord {
    */
   #answer(): void {
     if (this.#state !== "held") return;
-    const beganAtMs = this.#clock.now();
+    const beganAt = this.#now();
     try {
       for (const question of this.#questionsIn(readdirSync(this.#directory))) this.#reply(question);
       const names = readdirSync(this.#directory);
@@ -148,12 +157,12 @@ export class LockRecord {
         if (!names.includes(this.#record)) this.#writeRecord();
       } else {
         // After a shorter pause, a cleaner of temporary files has removed the lock. file-watch.ts takes it again.
-        this.#state = this.#clock.now() - this.#lookedAtMs > ANSWER_MS - POLL_MS ? "taken over" : "ended";
+        this.#state = this.#msSinceLook() > ANSWER_MS - POLL_MS ? "taken over" : "ended";
       }
     } catch {
       // A directory that cannot be listed proves nothing. file-watch.ts reports it if it is gone.
     }
-    this.#lookedAtMs = beganAtMs;
+    this.#lookedAt = beganAt;
   }
 
   #questionsIn(names: readonly string[]): string[] {

@@ -61,9 +61,9 @@ async function stateOf(
 }
 
 /**
- * Loads what recovery would find in a stopped server's directory. It writes nothing, not even a lock, so it works on a
- * full or read-only disk. `upgrade` is as in `openStorage`. With `salvaging`, it reports damage there, and returns what
- * is intact.
+ * Loads what recovery would find in a stopped server's directory. It changes no data and takes no lock, so it works on
+ * a full or read-only disk. `upgrade` is as in `openStorage`. With `salvaging`, it reports damage there, and returns
+ * what is intact.
  * @throws DirectoryLockedError if the server is running; CorruptLogError; FormatTooNewError; DiskFailedError
  */
 export async function readStored(

@@ -9,8 +9,10 @@ import { join } from "node:path";
 
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 
+import { realRuntime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
-import { checkUnlocked, nodeDisk } from "../../storage/index.js";
+import { checkUnlocked, FileWatch, nodeDisk } from "../../storage/index.js";
+import { Exit } from "../../tools/cli/outside.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
 import { PROGRAM } from "../harness/process/processes.js";
@@ -24,6 +26,9 @@ const OTHER_KERNEL = `
   net.connect = (path, ...rest) => connect(typeof path === "string" && isForeign(path) ? __filename : path, ...rest);
   const { readFileSync } = fs;
   fs.readFileSync = (path, ...rest) => (String(path).endsWith("boot_id") ? "other\\n" : readFileSync(path, ...rest));
+  const timing = Object.getPrototypeOf(performance);
+  const { now } = timing;
+  timing.now = () => now.call(performance) - (globalThis.suspendedMs ?? 0);
   require("node:module").syncBuiltinESMExports();`;
 const BLOCK = 'console.log("ready"); (await import("node:fs")).readSync(0, Buffer.alloc(1))';
 const REFUSAL = { code: "DIRECTORY_LOCKED", message: expect.stringMatching(/on linux, .*Docker Desktop.*docker exec/) };
@@ -51,6 +56,13 @@ const pathsIn = (pattern: RegExp) =>
   readdirSync(dataDir, { recursive: true, encoding: "utf8" })
     .filter((name) => pattern.test(name))
     .map((name) => join(dataDir, name));
+
+/** Returns the flags of a process whose kernel is neither this one nor that of `flags`. */
+function thirdKernel(): string[] {
+  const preload = join(scratch(), "third-kernel.cjs");
+  writeFileSync(preload, OTHER_KERNEL.replace('"other', '"third'));
+  return ["--require", preload];
+}
 
 /** Counts the rounds of questions. Each round has its own random id, and lasts for as long as a start waits. */
 function countWaits(): () => number {
@@ -131,8 +143,15 @@ test.for([
 
 const contents = () => pathsIn(/wal-|snapshot-|node\.json/).map((path) => [path, readFileSync(path, "base64")]);
 
-test.for([false, true])("an owner (shared: %s) that was too blocked to answer writes nothing more", async (shared) => {
-  const code = `await kv.put("a", "1"); ${BLOCK};
+// The monotonic clock of a suspended machine stands still.
+const SUSPEND = `const beganAt = performance.now(); ${BLOCK}; globalThis.suspendedMs = performance.now() - beganAt`;
+
+test.for([
+  ["blocked", false, BLOCK],
+  ["blocked, and shares", true, BLOCK],
+  ["suspended", false, SUSPEND],
+])("an owner that could not answer writes nothing more (%s)", async ([, shared, pause]) => {
+  const code = `await kv.put("a", "1"); ${pause};
     console.log(await kv.put("a", "late", { timeoutMs: 3000 }).then(() => "written", () => "refused"))`;
   const owner = await sharer(dataDir, code, { flags, store: { shared } });
   const kv = await openStore({ dataDir });
@@ -147,7 +166,7 @@ test.for([false, true])("an owner (shared: %s) that was too blocked to answer wr
 
 test("the disk itself refuses every change once its lock has vanished during a long pause", async () => {
   await nodeDisk.makeDirectory(dataDir);
-  const path = join(dataDir, "file");
+  const path = join(dataDir, "wal-1.log");
   onTestFinished((await nodeDisk.lock(dataDir)).release);
   const file = await nodeDisk.open(path, "create");
   onTestFinished(() => file.close());
@@ -164,6 +183,47 @@ test("the disk itself refuses every change once its lock has vanished during a l
   ]);
   expect(changes.map(({ reason }) => reason?.message)).toEqual(Array(6).fill(expect.stringContaining("was blocked")));
   expect(readFileSync(path, "utf8")).toBe("first");
+});
+
+test("an owner answers while the program's jobs fill the thread pool", async () => {
+  const pipe = join(scratch(), "pipe");
+  spawnSync("mkfifo", [pipe]);
+  const code = `const fs = await import("node:fs");
+    for (let i = 0; i < 4; i++) fs.open(${JSON.stringify(pipe)}, "r", () => {});
+    await new Promise((resolve) => setTimeout(resolve, 1100)); stay()`;
+  await sharer(dataDir, code, { flags });
+  await expect(openStore({ dataDir })).rejects.toMatchObject(REFUSAL);
+});
+
+test("an owner that was taken over leaves its successor's record of leases alone", async () => {
+  const code = `await kv.lock("a", { ttlMs: 6000 }); ${BLOCK};
+    await new Promise((resolve) => setTimeout(resolve, 500)); console.log("awake"); stay()`;
+  const owner = await sharer(dataDir, code, { flags });
+  await (await share(dataDir)).lock("b", { ttlMs: 600_000 });
+  owner.child.stdin.write("\n");
+  await owner.nextLine();
+  expect(pathsIn(/leases/).map((path) => readFileSync(path, "utf8"))).toEqual([expect.stringMatching(/^\d+ /)]);
+});
+
+test("a snapshot goes on if a cleaner has removed the lock during a long pause", async () => {
+  const watch = new FileWatch(nodeDisk, realRuntime().clock);
+  await watch.disk.makeDirectory(dataDir);
+  onTestFinished((await watch.disk.lock(dataDir)).release);
+  watch.start();
+  const file = await watch.disk.open(join(dataDir, "snapshot-1.data.tmp"), "create");
+  onTestFinished(() => file.close());
+  for (const lock of pathsIn(/\.sock$/)) rmSync(lock);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
+  const writing = file.write(Buffer.from("late"), 0);
+  await watch.check();
+  expect(await writing).toBe(4);
+});
+
+test("kvraft cluster refuses a directory whose node runs under another kernel", async () => {
+  await sharer(dataDir, "stay()", { flags });
+  const command = [...thirdKernel(), PROGRAM, "cluster", "--data-dir", dataDir];
+  const { status, stderr } = spawnSync(process.execPath, command, { encoding: "utf8", timeout: 30_000 });
+  expect([status, stderr]).toEqual([Exit.node, REFUSAL.message]);
 });
 
 test("git ignores the record", async () => {

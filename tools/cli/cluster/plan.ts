@@ -11,15 +11,22 @@ import { existsSync } from "node:fs";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { join } from "node:path";
 
-import { retrying } from "../../../runtime/index.js";
+import { DirectoryLockedError, retrying } from "../../../runtime/index.js";
 import { addressText } from "../../../server/config/address-text.js";
 import { resolveCluster, resolveNode } from "../../../server/config/config.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
-import { DEFAULT_ENGINE } from "../../../server/config/settings.js";
+import { DEFAULT_ENGINE, DEFAULT_GROUP } from "../../../server/config/settings.js";
 import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../server/config/settings.js";
 import { readConfigFile } from "../../../server/config/sources.js";
-import { diagnosisOf, hideClusterFromGit, nodeDisk } from "../../../storage/index.js";
+import {
+  checkUnlocked,
+  diagnosisOf,
+  hideClusterFromGit,
+  isLockedElsewhere,
+  nodeDisk,
+  storesIn,
+} from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
 import { checkFit, engineOfData, findNodes } from "./found-data.js";
 import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
@@ -79,6 +86,7 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
   const { dataDir, etcdPort } = flags;
   const isNew = !existsSync(join(dataDir, CLUSTER_FILE));
   const groups = groupsOf(flags, isNew);
+  await Promise.all(groups.flatMap((group) => storesIn(directoryOf(dataDir, group))).map(checkNotRunElsewhere));
   const wanted: Plan[] = [];
   for (const [i, group] of groups.entries()) {
     const found = await findNodes(directoryOf(dataDir, group));
@@ -95,6 +103,13 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
   // The first cluster goes last, because it writes the cluster.json at the top.
   for (const plan of plans.toReversed()) writePlan(plan);
   return plans;
+}
+
+/** A node under another kernel uses no port here, so only its lock shows that it runs. @throws DirectoryLockedError */
+async function checkNotRunElsewhere(nodeDirectory: string): Promise<void> {
+  await checkUnlocked(join(nodeDirectory, DEFAULT_GROUP)).catch((error: unknown) => {
+    if (error instanceof DirectoryLockedError && isLockedElsewhere(error)) throw error;
+  });
 }
 
 /** Returns the addresses for a new plain cluster. @throws ConfigError if one of its ports is in use. */
