@@ -1,6 +1,6 @@
 import { openStore } from "kvraft/server";
 
-// A standalone server runs inside .next, which each build deletes.
+// A standalone server runs inside distDir, here .next, which each build deletes.
 const project = process.cwd().replace(/[/\\]\.next[/\\].*/, "");
 
 let store;
