@@ -289,7 +289,8 @@ async function list(dir: string): Promise<string[]> {
     return (await readdir(dir)).sort();
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    throw new ConfigError("dir", `${dir} cannot be read (${code}); name the directory of a stopped node`);
+    const ifFile = code === "ENOTDIR" ? ", and not a file such as a backup" : "";
+    throw new ConfigError("dir", `${dir} cannot be read (${code}); name the directory of a stopped node${ifFile}`);
   }
 }
 

@@ -12,7 +12,7 @@
 // may only have been blocked, so after a pause it looks at its lock before it writes again (`isTakenOver`).
 
 import { randomBytes } from "node:crypto";
-import { existsSync, readdirSync, realpathSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, lstatSync, readdirSync, realpathSync, renameSync, writeFileSync } from "node:fs";
 import * as fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 
@@ -27,6 +27,7 @@ import {
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
+import { isAbsence } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
 
 /** An owner looks for questions this often. */
@@ -153,16 +154,28 @@ export class LockRecord {
     try {
       for (const question of this.#questionsIn(readdirSync(this.#directory))) this.#reply(question);
       const names = readdirSync(this.#directory);
-      if (names.includes(this.#lock)) {
-        if (!names.includes(this.#record)) this.#writeRecord();
-      } else {
-        // After a shorter pause, a cleaner of temporary files has removed the lock. file-watch.ts takes it again.
-        this.#state = this.#msSinceLook() > ANSWER_MS - POLL_MS ? "taken over" : "ended";
-      }
-    } catch {
-      // A directory that cannot be listed proves nothing. file-watch.ts reports it if it is gone.
+      if (!names.includes(this.#lock)) this.#onLockGone();
+      else if (!names.includes(this.#record)) this.#writeRecord();
+    } catch (error) {
+      // file-watch.ts reports a directory that is gone. After another error, such as EMFILE, the next write looks
+      // again.
+      if (!isAbsence(error)) return this.#lookAtLockAlone();
     }
     this.#lookedAt = beganAt;
+  }
+
+  /** Unlike a listing, this needs no file descriptor. */
+  #lookAtLockAlone(): void {
+    try {
+      lstatSync(join(this.#directory, this.#lock));
+    } catch (error) {
+      if (isAbsence(error)) this.#onLockGone();
+    }
+  }
+
+  /** After a short pause, a cleaner of temporary files has removed the lock, and file-watch.ts takes it again. */
+  #onLockGone(): void {
+    this.#state = this.#msSinceLook() > ANSWER_MS - POLL_MS ? "taken over" : "ended";
   }
 
   #questionsIn(names: readonly string[]): string[] {

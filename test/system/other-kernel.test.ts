@@ -3,7 +3,8 @@
 // boot id, and makes the sockets of other processes refuse.
 
 import { spawnSync } from "node:child_process";
-import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import fs, { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import { join } from "node:path";
 
@@ -62,6 +63,17 @@ function thirdKernel(): string[] {
   const preload = join(scratch(), "third-kernel.cjs");
   writeFileSync(preload, OTHER_KERNEL.replace('"other', '"third'));
   return ["--require", preload];
+}
+
+function failNextListing(code: string): void {
+  const spy = vi.spyOn(fs, "readdirSync").mockImplementationOnce(() => {
+    throw Object.assign(new Error(code), { code });
+  });
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    spy.mockRestore();
+    syncBuiltinESMExports();
+  });
 }
 
 /** Counts the rounds of questions. Each round has its own random id, and lasts for as long as a start waits. */
@@ -164,7 +176,7 @@ test.for([
   expect(contents()).toEqual(before);
 });
 
-test("the disk itself refuses every change once its lock has vanished during a long pause", async () => {
+test.for([null, "EMFILE"])("the disk refuses every change after a takeover (listing fails with %s)", async (code) => {
   await nodeDisk.makeDirectory(dataDir);
   const path = join(dataDir, "wal-1.log");
   onTestFinished((await nodeDisk.lock(dataDir)).release);
@@ -173,6 +185,7 @@ test("the disk itself refuses every change once its lock has vanished during a l
   await file.write(Buffer.from("first"), 0);
   for (const lock of pathsIn(/\.sock$/)) rmSync(lock);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
+  if (code !== null) failNextListing(code);
   const changes = await Promise.allSettled([
     file.write(Buffer.from("late"), 0),
     file.writeSynced(Buffer.from("late"), 0),
