@@ -97,6 +97,7 @@ export const prefetch = Symbol.for("kvraft.key.prefetch");
 export const pauseIfLong = Symbol.for("kvraft.key.pauseIfLong");
 export const prepareToClose = Symbol.for("kvraft.key.prepareToClose");
 export const files = Symbol.for("kvraft.key.files");
+export const unpagedKeys = Symbol.for("kvraft.key.unpagedKeys");
 export const newCommands = Symbol.for("kvraft.key.newCommands");
 export const hasUnread = Symbol.for("kvraft.key.hasUnread");
 export const refuseSimulated = Symbol.for("kvraft.key.refuseSimulated");

@@ -474,6 +474,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return new RestoredState();
   }
 
+  /** @internal `RestoredState.unpagedKeys` of the last restore. */
+  [Internal.unpagedKeys] = 0;
+
   /** @internal Replaces the state with one that has been read completely. */
   [Internal.adopt](restored: RestoredState): void {
     const { listener } = this.leases;
@@ -482,6 +485,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#writer = this.#writerAt(restored.revision);
     this.#revision = restored.revision;
     this.#clusterVersion = restored.clusterVersion;
+    this[Internal.unpagedKeys] = restored.unpagedKeys;
     this.leases.listener = listener;
     listener?.onReplaced();
     this.#hooks.onRestore?.();

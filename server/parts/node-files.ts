@@ -230,7 +230,7 @@ export class NodeFiles {
     const { logger, runtime } = this.#options;
     if (await this.missingFile()) return;
     try {
-      const left = await awaitReplaySnapshot(this.#replaySnapshots[0], runtime.clock, limits);
+      const left = await awaitReplaySnapshot(this.#replaySnapshots[0], runtime, limits);
       await compactBeforeClose(this.space.keeper, this.#shrinkers[0], runtime.clock, left);
     } catch (err) {
       logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer");

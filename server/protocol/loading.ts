@@ -16,5 +16,5 @@ export function describeLoading({ step, fraction }: Loading): string {
 /** Returns what the error of a call says about the store's node. */
 export function stillLoading(loading: Loading, isCommand = false): string {
   const advice = isCommand ? "leave out --timeout" : "give the first call { timeoutMs: Infinity }";
-  return `no answer, because it is still loading the store (${describeLoading(loading)}); to wait for that, ${advice}`;
+  return `no answer yet, because the store is still loading (${describeLoading(loading)}); to wait for that, ${advice}`;
 }

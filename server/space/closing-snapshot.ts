@@ -11,7 +11,8 @@
 // history. Before all that, it waits for the snapshot of replay-snapshot.ts, which only `timeoutMs` and `signal` limit.
 
 import { remainingOf } from "../../kvraft/internal.js";
-import { Internal, poll, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
+import { Internal, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
+import type { CallOptions, Clock, Runtime } from "../../runtime/index.js";
 import type { GroupSpace } from "./group-space.js";
 import type { SpaceKeeper } from "./keeper.js";
 import type { ReplaySnapshot } from "./replay-snapshot.js";
@@ -24,6 +25,9 @@ const MIN_REPLAY_NS = 20e6;
 const MAX_WAIT_MS = 3000;
 /** A snapshot takes about this many times as long to write as to load. */
 const WRITE_FACTOR = 2;
+const CLOSED_TOO_EARLY =
+  "close() has timed out before the store had loaded its data and written a snapshot, so the next start is as slow " +
+  "as this one. To wait for the snapshot, call close({ timeoutMs: Infinity })";
 
 /** Whether a log takes longer to replay than a snapshot would to load, and that snapshot can be written in time. */
 export function isWorthSnapshot(log: LogSize, sizes: Sizes, timeoutMs = MAX_WAIT_MS): boolean {
@@ -38,14 +42,22 @@ const canWriteWithin = (timeoutMs: number, sizes: Sizes): boolean => WRITE_FACTO
  */
 export async function awaitReplaySnapshot(
   snapshot: ReplaySnapshot | undefined,
-  clock: Clock,
+  { clock, warn }: Runtime,
   limits: CallOptions,
 ): Promise<CallOptions> {
   if (snapshot?.isPending !== true || limits.timeoutMs === 0) return limits;
   const beganAt = clock.now();
   const gaveUp = new AbortController();
   const waiting = withDeadline(clock, "the snapshot after the replay", limits, snapshot.untilWritten(gaveUp.signal));
-  await waiting.finally(() => gaveUp.abort());
+  try {
+    await waiting;
+  } catch (error) {
+    // The limit may be the store's default timeout, which the program never meant for this wait.
+    if (error instanceof TimeoutError) warn?.(CLOSED_TOO_EARLY);
+    throw error;
+  } finally {
+    gaveUp.abort();
+  }
   return remainingOf(clock, beganAt, limits);
 }
 

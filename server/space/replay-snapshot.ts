@@ -5,14 +5,23 @@
 // For example, a store starts with a snapshot of 60 MB and a log of 90 MB. The log is over half as large as the
 // snapshot, so a new snapshot is certain. With a log of 10 MB, the estimates of snapshot-costs.ts decide once the log
 // is applied.
+//
+// A restore leaves no log, but a snapshot in a format that is slow to load. That one is replaced in the same way.
 
 import { ignoreExpected, Internal, poll, type Clock } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
 import { LONG_LOG_BYTES, type GroupSpace } from "./group-space.js";
 import type { SpaceKeeper } from "./keeper.js";
 import { loadNsOf, replayNsOf } from "./snapshot-costs.js";
 
 /** A log of this fraction of its snapshot's size always gets a new snapshot. */
 const CERTAIN_FRACTION = 1 / 2;
+/** A log below `LONG_LOG_BYTES` is long too if it has this many commands, such as increments of a few bytes each. */
+const MANY_COMMANDS = 100_000;
+/** A snapshot with this many keys in rows takes about half a second longer to load than one with pages. */
+const MANY_UNPAGED_KEYS = 100_000;
+/** A group whose files are smaller than this has neither so many commands nor so many keys. */
+const MIN_FILE_BYTES = 512 << 10;
 const POLL_MS = 10;
 /** A closing store stops waiting if its disk has allowed no progress for this long. */
 const STALL_MS = 30_000;
@@ -36,8 +45,8 @@ export class ReplaySnapshot {
     const { files, report, signal } = options;
     const { kv, raft, snapshotBytes } = files.group;
     this.#options = options;
-    this.#isCertain = raft.stateSize() >= CERTAIN_FRACTION * snapshotBytes;
-    if (kv === null || !files.takesSnapshots || raft.stateSize() < LONG_LOG_BYTES) return;
+    this.#isCertain = raft.stateSize() >= Math.max(LONG_LOG_BYTES, CERTAIN_FRACTION * snapshotBytes);
+    if (kv === null || !files.takesSnapshots || raft.stateSize() + snapshotBytes < MIN_FILE_BYTES) return;
     this.isPending = true;
     const done = this.#run()
       .catch(ignoreExpected)
@@ -82,7 +91,7 @@ export class ReplaySnapshot {
 
   async #run(): Promise<void> {
     const { clock, files, signal } = this.#options;
-    const { integrity, raft, service } = files.group;
+    const { raft, service } = files.group;
     await poll(clock, { intervalMs: POLL_MS, signal }, () => this.#hasStopped || files.replay.loading === null);
     if (this.#hasStopped || !this.#isDue()) return;
     service[Internal.hurrySnapshots]();
@@ -91,7 +100,9 @@ export class ReplaySnapshot {
         await poll(clock, { intervalMs: POLL_MS, signal }, () => !service[Internal.isTakingSnapshot]);
       } else if (this.#isAlone) {
         // The log may end with the no-op of the new term. The service never sees that entry, so no snapshot covers it.
-        if (service.lastApplied < raft.status().lastIndex) await integrity.logNoop().catch(ignoreExpected);
+        // And after a restore, a snapshot needs a later entry than the one that it replaces.
+        const { lastIncludedIndex, lastIndex } = raft.status();
+        if (service.lastApplied < lastIndex || lastIndex === lastIncludedIndex) await this.#logNoop();
         await files.compactEarly(signal);
       } else {
         // A plain snapshot leaves the newest entries in the files, for followers that lag.
@@ -102,6 +113,13 @@ export class ReplaySnapshot {
     }
   }
 
+  async #logNoop(): Promise<void> {
+    const { clock, files, signal } = this.#options;
+    const { integrity, raft } = files.group;
+    await poll(clock, { intervalMs: POLL_MS, signal }, () => this.#hasStopped || raft.getState().isLeader);
+    await integrity.logNoop().catch(ignoreExpected);
+  }
+
   #isDue(): boolean {
     const { files, keeper } = this.#options;
     const { kv, raft } = files.group;
@@ -109,8 +127,11 @@ export class ReplaySnapshot {
     if (kv[Internal.isTakingSnapshot]) return true;
     const log = { bytes: raft.stateSize(), commands: kv[Internal.newCommands] };
     const sizes = kv.status();
+    if (keeper.state !== "ok" || !keeper.fitsHistory(sizes.historyBytes)) return false;
+    if (kv.store[Internal.unpagedKeys] >= MANY_UNPAGED_KEYS && supports(kv.versions.cluster, "packedPages"))
+      return true;
     // A snapshot may have replaced the log already, for example the leader's.
-    if (log.bytes < LONG_LOG_BYTES || keeper.state !== "ok" || !keeper.fitsHistory(sizes.historyBytes)) return false;
+    if (log.bytes < LONG_LOG_BYTES && log.commands < MANY_COMMANDS) return false;
     return this.#isCertain || replayNsOf(log, sizes) > loadNsOf(sizes);
   }
 }

@@ -111,6 +111,9 @@ export class RestoredState {
   /** Whether the history may be decoded after the restore. The server then calls `History.decodeSaved`. */
   mayDeferHistory = false;
   hasDeferredHistory = false;
+  /** The number of keys if the snapshot has them all in rows, which load four times as slowly as pages. Otherwise 0. */
+  unpagedKeys = 0;
+  #hasItemPages = false;
 
   add(bytes: Uint8Array): void {
     if (this.mayDeferHistory && this.#deferHistory(bytes)) return;
@@ -133,6 +136,7 @@ export class RestoredState {
       case ChunkKind.basedItems:
         for (let at = 1; at < chunk.length; at += ITEM_CELLS + Number(isBased))
           keyspace.add(itemAt(chunk, at, isBased, clusterVersion));
+        if (!this.#hasItemPages) this.unpagedKeys += (chunk.length - 1) / (ITEM_CELLS + Number(isBased));
         return;
       case ChunkKind.ttlPage:
         this.#expectPages();
@@ -140,6 +144,7 @@ export class RestoredState {
         return keyspace.leases.ttls.restorePage(chunk[PAGE_AT]);
       case ChunkKind.itemPage:
         this.#expectPages();
+        this.#hasItemPages = true;
         return keyspace.addPage(chunk[PAGE_AT], this.#hasTtlPages);
       case ChunkKind.history:
       case ChunkKind.basedHistory:

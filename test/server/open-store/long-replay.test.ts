@@ -7,10 +7,11 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { Internal, realRuntime, TimeoutError } from "../../../runtime/index.js";
-import { openStore } from "../../../server/index.js";
+import { openStore, restore } from "../../../server/index.js";
 import { SharedDirectory } from "../../../server/shared/directory.js";
 import { readLoading, reportLoading } from "../../../server/shared/loading-file.js";
 import { SimDisk, simulate } from "../../../sim/internal.js";
+import { scratch } from "../../harness/process/nodes.js";
 import { SEED } from "../../harness/runner/depth.js";
 
 const KEYS = 100;
@@ -32,7 +33,7 @@ const story = (tell: (world) => Promise<unknown>) =>
       await using kv = await open();
       expect(await kv.get(`k${KEYS - 1}`, { timeoutMs: 2000 })).toBe(VALUE);
     };
-    return tell({ clock: runtime.clock, disk, open, snapshots, expectNoReplay });
+    return tell({ clock: runtime.clock, disk, open, slow, snapshots, expectNoReplay });
   });
 
 describe.each([{}, { maxRaftState: 1 << 20 }, { maxRaftState: 1 << 30 }])("with the options %o", (options) => {
@@ -66,6 +67,47 @@ test.each(["timeoutMs", "signal"])("close waits only within its %s", (limit) =>
   }),
 );
 
+test("close warns if the store's default timeout ends its wait", () =>
+  story(async ({ open, slow }) => {
+    const warn = vi.fn();
+    await (await open({ timeoutMs: 2000, runtime: { ...slow, warn } })).close();
+    expect(warn.mock.calls).toEqual([[expect.stringContaining("close({ timeoutMs: Infinity })")]]);
+  }));
+
+describe("on the real disk", () => {
+  const snapshotsIn = (dataDir) => readdirSync(join(dataDir, "node-1/kv")).filter((name) => name.startsWith("snap"));
+
+  async function read(dataDir: string, key: string): Promise<string> {
+    await using kv = await openStore({ dataDir });
+    return await kv.get(key);
+  }
+
+  test("the first start after a restore replaces its snapshot, and the second does not", async () => {
+    await using kv = await openStore();
+    for (let batch = 0; batch < 100; batch++)
+      await Promise.all(Array.from({ length: 1000 }, (_, i) => kv.put(`${batch}/${i}`, "v")));
+    const dataDir = scratch();
+    await restore(kv.backup(), { dataDir });
+    const restored = snapshotsIn(dataDir);
+    expect(await read(dataDir, "7/7")).toBe("v");
+    const replaced = snapshotsIn(dataDir);
+    expect(replaced).not.toEqual(restored);
+    expect(await read(dataDir, "7/7")).toBe("v");
+    expect(snapshotsIn(dataDir)).toEqual(replaced);
+  });
+
+  test("a small log of many commands gets its snapshot without a close", async () => {
+    const dataDir = scratch();
+    const filled = await openStore({ dataDir, maxRaftState: -1 });
+    for (let batch = 0; batch < 110; batch++)
+      await Promise.all(Array.from({ length: 1000 }, (_, i) => filled.increment(`${i}`)));
+    await filled.close();
+    await using kv = await openStore({ dataDir, maxRaftState: 1 << 30 });
+    expect(await kv.get("7")).toBe("110");
+    await expect.poll(() => snapshotsIn(dataDir), { timeout: 30_000 }).toEqual([expect.stringMatching(/data$/)]);
+  });
+});
+
 test("close does not wait for a replay that no snapshot follows", () =>
   story(async ({ clock, open }) => {
     const kv = await open({ maxRaftState: -1 });
@@ -88,7 +130,9 @@ test("a call that times out says how far the store has loaded, and how to wait",
     await using kv = await open({ timeoutMs: 5000 });
     const error = await kv.get("k0").catch((caught) => caught);
     expect(error).toBeInstanceOf(TimeoutError);
-    expect(error.message).toMatch(/still loading the store \([1-9]\d? % of its log is replayed\).*timeoutMs: Infinity/);
+    expect(error.message).toMatch(
+      /the store is still loading \([1-9]\d? % of its log is replayed\).*timeoutMs: Infinity/,
+    );
     expect(await kv.get("k0", { timeoutMs: Infinity })).toBe(VALUE);
   }));
 
