@@ -95,17 +95,42 @@ async function rateOf(store: Embedded, [callers, call, operationsPerCall = 1]: L
   return (done * operationsPerCall * 1000) / (performance.now() - begun);
 }
 
-/** Gives each store a turn in each round. Returns a row with their medians, and the median ratio of the first two. */
-async function compare(title: string, measure: (store: number) => Promise<number>, turns = rounds): Promise<string[]> {
+type Measure = (store: number) => Promise<number>;
+
+/** Gives each store one turn, and returns their figures. */
+async function measureRound(measure: Measure): Promise<number[]> {
+  const figures: number[] = [];
+  for (const store of names.keys()) figures.push(await measure(store));
+  return figures;
+}
+
+/** Returns a row with the stores' medians over the rounds, and the median and range of the first two stores' ratio. */
+function rowOf(title: string, figures: readonly (readonly number[])[]): string[] {
+  const medianOf = (store: number): number =>
+    percentile(
+      figures.map((round) => round[store] as number),
+      0.5,
+    );
+  const ratios = figures.map(([first = NaN, second = NaN]) => first / second);
+  const range = ratios.length > 1 ? ` (${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)})` : "";
+  return [title, ...names.map((_, store) => grouped(medianOf(store))), percentile(ratios, 0.5).toFixed(2) + range];
+}
+
+async function compare(title: string, measure: Measure, turns = rounds): Promise<string[]> {
   const figures: number[][] = [];
-  for (let round = 0; round < turns; round++) {
-    const own: number[] = [];
-    for (const store of names.keys()) own.push(await measure(store));
-    figures.push(own);
+  for (let round = 0; round < turns; round++) figures.push(await measureRound(measure));
+  return rowOf(title, figures);
+}
+
+/** Each round runs all loads, so that a change in the disk's speed affects all rows alike. */
+async function compareLoads(stores: readonly Embedded[]): Promise<string[][]> {
+  const loads = Object.entries(LOADS).map(([title, load]) => ({ title, load, figures: [] as number[][] }));
+  for (const { load } of loads) for (const store of stores) await rateOf(store, load, WARM_UP_MS);
+  for (let round = 0; round < rounds; round++) {
+    for (const { load, figures } of loads)
+      figures.push(await measureRound((store) => rateOf(stores[store] as Embedded, load, TURN_MS)));
   }
-  const medianOf = (pick: (own: readonly number[]) => number): number => percentile(figures.map(pick), 0.5);
-  const ratio = medianOf(([first = NaN, second = NaN]) => first / second);
-  return [title, ...names.map((_, store) => grouped(medianOf((own) => own[store] as number))), ratio.toFixed(2)];
+  return loads.map(({ title, figures }) => rowOf(title, figures));
 }
 
 function diskBytesOf(dir: string): number {
@@ -187,11 +212,8 @@ async function main(folder: string): Promise<void> {
     await rateOf(store, BATCHES, WARM_UP_MS);
     stores.push(store);
   }
-  const rows = [["", ...names.map((name) => (name === "sqlite" ? "SQLite" : name)), "ratio"]];
-  for (const [title, load] of Object.entries(LOADS)) {
-    for (const store of stores) await rateOf(store, load, WARM_UP_MS);
-    rows.push(await compare(title, (store) => rateOf(stores[store] as Embedded, load, TURN_MS)));
-  }
+  const rows = [["", ...names.map((name) => (name === "sqlite" ? "SQLite" : name)), "ratio (range)"]];
+  rows.push(...(await compareLoads(stores)));
   const isOnlyKvraft = names.every((name) => name === "kvraft" || name === "release");
   // The gets of the other stores never yield to the event loop, so no writer runs beside them in the same way.
   if (isOnlyKvraft) {
