@@ -1,11 +1,13 @@
 // Starts an election before the election timeout, if the leader's process seems to have died.
 //
-// The transport gives the hint: the leader's connections have closed, and its port refuses a new one. The hint can be
-// wrong, as behind a firewall that rejects one follower, so no guarantee depends on it. It only lets the follower start
-// a pre-vote early, and ends its leader stickiness. A majority must have the same hint before any term rises.
+// The transport gives the hint: the leader's connections have closed, and a new one is refused or hung up. The hint can
+// be wrong, as behind a firewall that rejects one follower, so no guarantee depends on it. It only lets the follower
+// start a pre-vote early, and ends its leader stickiness. A majority must have the same hint before any term rises.
 //
 // For example, the leader S1 is killed at 0 ms. S2 gets the hint at 2 ms, and asks for pre-votes at 15 ms. S3 refuses,
 // because its own hint comes only at 20 ms. S2 asks again at 33 ms, and wins.
+//
+// If S3 is so late that S2 has stopped asking, S3 asks. Either S3 wins, or S2 refuses it and then begins to ask again.
 
 import type { Random } from "../../runtime/index.js";
 import type { ReplicaConfig } from "./config.js";
@@ -16,8 +18,8 @@ import type { ReplicaConfig } from "./config.js";
  */
 const SPEED_UP = 40;
 /**
- * Pre-votes are repeated for this long. A voter that has no hint by then will get none, for example because it runs an
- * older release.
+ * Pre-votes are repeated for this long. A voter that has no hint by then may never get one, for example because it
+ * runs an older release.
  */
 const RETRY_WINDOW_MS = 250;
 
@@ -27,7 +29,8 @@ export class EarlyElection {
   dueAt = Infinity;
   readonly #config: Readonly<ReplicaConfig>;
   readonly #random: Random;
-  readonly #retryUntil: number;
+  #retryUntil: number;
+  #isStopped = false;
 
   constructor(now: number, config: Readonly<ReplicaConfig>, random: Random) {
     this.#config = config;
@@ -42,8 +45,16 @@ export class EarlyElection {
     this.dueAt = at <= this.#retryUntil ? at : Infinity;
   }
 
+  /** Begins the pre-votes again at once, if their time has run out without an election. */
+  resume(now: number): void {
+    if (this.#isStopped || this.dueAt !== Infinity) return;
+    this.#retryUntil = now + RETRY_WINDOW_MS;
+    this.dueAt = now;
+  }
+
   /** Leaves further pre-votes to the election timer, because an election is in progress. */
   stop(): void {
+    this.#isStopped = true;
     this.dueAt = Infinity;
   }
 

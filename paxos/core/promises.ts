@@ -38,6 +38,8 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
     if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
   }
   if (granted && message.probe) state.giveWayTo(message.sender);
+  // A proposer that lags may have noticed the leader's crash late, and would now grant this server's probe.
+  if (!granted && message.probe) state.earlyElection?.resume(state.now);
   const reply = makePrepareReply(state, message, granted, votes, next);
   // A probe promises nothing, so its reply does not wait for the votes that a slow disk is syncing. If it did, this
   // server's own timer would fire meanwhile, and the two proposers would duel.

@@ -66,6 +66,8 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
     // If both servers suspect that their leader has died, one of them stops campaigning, to avoid a split vote.
     state.giveWayTo(message.candidate, isAhead);
   }
+  // A candidate with a shorter log may have noticed the leader's crash late, and would now grant this server's request.
+  if (!granted && message.preVote) state.earlyElection?.resume(state.now);
   const reply: RequestVoteReply = {
     type: "requestVoteReply",
     term: state.term,

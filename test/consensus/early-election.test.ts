@@ -37,14 +37,14 @@ describe.each([
     }
   });
 
-  test("a server asks again if the other's hint is late, although only its own log can win", () => {
+  test.each([100, 350])("a server asks again if the other's hint is %i ms late, and has a shorter log", (lateMs) => {
     const cluster = start();
     cluster.propose(0, "second");
     cluster.carry(0, 1);
     cluster.crash(0);
     cluster.mail = [];
     hint(cluster, [1]);
-    cluster.run(100);
+    cluster.run(lateMs);
     expect(leadersOf(cluster)).toEqual([]);
     hint(cluster, [2]);
     cluster.run(25);
