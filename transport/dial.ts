@@ -25,6 +25,7 @@ import type { Endpoint } from "./settings.js";
 import { resolvedTo } from "./sockets.js";
 import { addressText } from "./text.js";
 import { clientTls } from "./tls.js";
+import { isRefusalOrReset, noteVacancy } from "./vacancy.js";
 
 /** The server to call, and the identity with which to call it. */
 export interface DialTarget extends Endpoint {
@@ -47,6 +48,8 @@ export interface DialTarget extends Endpoint {
   readonly isUntimed?: ((method: string) => boolean) | undefined;
   /** See `ConnectOptions.backgroundMethod`. */
   readonly backgroundMethod?: string | undefined;
+  /** What all connections to this server have learned. */
+  readonly past?: { hasHandshaken: boolean };
 }
 
 /** The server, as its challenge describes it. */
@@ -91,6 +94,7 @@ export class Dial implements ChannelOwner {
   #isReady = false;
   #isOver = false;
   #hasServerHungUp = false;
+  #wasRefusedOrReset = false;
   #hasTimedOut = false;
   readonly #timer;
 
@@ -108,7 +112,6 @@ export class Dial implements ChannelOwner {
     if (tls === undefined) {
       this.#socket = address ? sockets.connect({ host, port }, [address]) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
-      this.#socket.once("end", () => (this.#hasServerHungUp = true));
     } else {
       const socket = process.getBuiltinModule("node:tls").connect({
         host,
@@ -120,7 +123,12 @@ export class Dial implements ChannelOwner {
       socket.once("secureConnect", () => this.#onConnect());
       this.#socket = socket;
     }
-    this.#socket.once("error", (cause: NodeJS.ErrnoException) => this.close(connectionError(cause, this.#isReady)));
+    // TLS reports a hang-up during its handshake from a listener of its own, as ECONNRESET.
+    this.#socket.once("end", () => (this.#hasServerHungUp = true));
+    this.#socket.once("error", (cause: NodeJS.ErrnoException) => {
+      this.#wasRefusedOrReset = isRefusalOrReset(cause);
+      this.close(connectionError(cause, this.#isReady));
+    });
     this.#socket.once("close", () => this.close(new DisconnectedError("the connection ended")));
   }
 
@@ -140,6 +148,8 @@ export class Dial implements ChannelOwner {
     if (this.#isOver) return;
     this.#isOver = true;
     pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#timer);
+    const isDropped = (this.#hasServerHungUp || this.#wasRefusedOrReset) && error instanceof DisconnectedError;
+    if (isDropped && !this.hasChallenge) noteVacancy(error);
     this.#owner.onLost(this.#explain(error));
   }
 
@@ -148,6 +158,8 @@ export class Dial implements ChannelOwner {
     const isRejected = this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
     // A server that rejects a client hangs up. One that stays silent is only busy.
     if (!isRejected || this.#hasTimedOut) return error;
+    // After a handshake with this server, a proxy whose node is down is far more likely than a mistake about TLS.
+    if (this.#target.past?.hasHandshaken === true) return error;
     const what = `${error.message} before the server identified itself`;
     if (this.#target.keyring.tls !== undefined) {
       // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node
@@ -269,6 +281,7 @@ export class Dial implements ChannelOwner {
     const refusal = this.#identityRefusal();
     if (refusal !== null) throw refusal;
     this.#isReady = true;
+    if (this.#target.past !== undefined) this.#target.past.hasHandshaken = true;
     pausesOf(runtime.clock).clock.clearTimeout(this.#timer);
     channel.acceptFrames(limits.maxFrameBytes, Infinity);
     channel.watch(limits.idleMs, Math.min(limits.pingMs, welcome.idleMs / 3));

@@ -194,7 +194,8 @@ class MultiConnectionEnd implements NodeEnd {
   #node: EndState["node"] = null;
   #skippedBackoffAtMs = -Infinity;
 
-  constructor(target: DialTarget, { isBulk, onChange }: ConnectOptions) {
+  constructor(given: DialTarget, { isBulk, onChange }: ConnectOptions) {
+    const target = { ...given, past: { hasHandshaken: false } };
     this.#onChange = onChange;
     this.#target = target;
     this.dns = target.names?.watch(target.host);

@@ -76,3 +76,8 @@ export class DisconnectedError extends errorOf("DISCONNECTED") {
 
 export const authorityWithdrawn = (): Error =>
   new DisconnectedError("the authority of the other side's certificate was withdrawn");
+
+/** Whether another node than the expected one, or a node of another cluster, has answered. */
+export function isWrongServer(error: Error): boolean {
+  return error instanceof RefusedError && (error.reason === "node" || error.reason === "cluster");
+}

@@ -1,12 +1,13 @@
 import type { Clock } from "../../runtime/index.js";
-import type { NodeEnd } from "../../transport/index.js";
+import { isVacancy, type NodeEnd } from "../../transport/index.js";
 
 /**
  * Notices that a peer's process has probably died, so that its followers need not wait for their election timeout
  * (consensus/core/early-election.ts).
  *
- * Two things must both have happened. The peer's own connections to this node have closed, and its port refuses a new
- * one, or leads to a restarted process. A refusal alone could come from a proxy in front of a healthy peer.
+ * Two things must both have happened. The peer's own connections to this node have closed, and its address is vacant
+ * (transport/vacancy.ts), or leads to a restarted process. A vacant address alone could be a proxy that restarts in
+ * front of a healthy peer, or a peer that sheds new connections.
  */
 export class CrashHints {
   readonly #clock: Clock;
@@ -30,10 +31,9 @@ export class CrashHints {
 
   /** Call it whenever the state of this node's connection to a peer may have changed. */
   check(id: number, end: NodeEnd): void {
-    const isRefused = (end.state().error?.cause as NodeJS.ErrnoException | undefined)?.code === "ECONNREFUSED";
     const hasRestarted = end.bootId !== (this.#bootIds.get(id) || end.bootId);
     this.#bootIds.set(id, end.bootId);
     const closedAt = this.#closedAt.get(id);
-    if (closedAt !== undefined && (isRefused || hasRestarted)) this.#onHint(id, closedAt);
+    if (closedAt !== undefined && (isVacancy(end.state().error) || hasRestarted)) this.#onHint(id, closedAt);
   }
 }

@@ -4,7 +4,8 @@
 import type { TimerHandle } from "../../runtime/index.js";
 import type { Credential } from "../auth/credentials.js";
 import { Dial, type DialOwner, type DialTarget } from "../dial.js";
-import { DisconnectedError, RefusedError } from "../errors.js";
+import { DisconnectedError, isWrongServer, RefusedError } from "../errors.js";
+import { isVacancy, noteVacancy } from "../vacancy.js";
 
 /** How long an address may stay silent before the next one is dialled too. RFC 8305 recommends this delay. */
 const STAGGER_MS = 250;
@@ -24,6 +25,9 @@ export class AddressRace {
   #timer: TimerHandle | undefined;
   /** The most telling failure so far. */
   #error: Error | undefined;
+  #hasFoundVacancy = false;
+  /** Whether the right server has answered at some address, if only to refuse. */
+  #isServerAlive = false;
 
   /** `addresses` must not be empty. */
   constructor(target: DialTarget, credential: Credential, owner: DialOwner, addresses: readonly string[]) {
@@ -71,8 +75,12 @@ export class AddressRace {
   #onLost(dial: Dial, error: Error): void {
     if (!this.#dials.delete(dial)) return;
     if (this.#error === undefined || weightOf(error) > weightOf(this.#error)) this.#error = error;
-    if (this.#untried.length > 0) this.#dialNext();
-    else if (this.#dials.size === 0) this.#owner.onLost(this.#error);
+    this.#hasFoundVacancy ||= isVacancy(error);
+    this.#isServerAlive ||= (dial.hasChallenge || error instanceof RefusedError) && !isWrongServer(error);
+    if (this.#untried.length > 0) return this.#dialNext();
+    if (this.#dials.size > 0) return;
+    if (this.#hasFoundVacancy && !this.#isServerAlive) noteVacancy(this.#error);
+    this.#owner.onLost(this.#error);
   }
 
   /** Closes all dials but the winner, without telling the owner. */

@@ -8,7 +8,7 @@ import { AddressRace } from "./address-race.js";
 import type { Channel } from "../framing/channel.js";
 import type { Credential } from "../auth/credentials.js";
 import type { CalledNode, DialOwner, DialTarget } from "../dial.js";
-import { DisconnectedError, RefusedError } from "../errors.js";
+import { DisconnectedError, isWrongServer, RefusedError } from "../errors.js";
 import type { Welcome } from "../handshake.js";
 import type { NameCache, WatchedName } from "./name-cache.js";
 
@@ -22,9 +22,6 @@ const CAUTIOUS_HEAD_START_MS = 1000;
 
 /** The addresses at which a connection's earlier attempt has met a wrong server after a slow lookup. */
 const doubtedAddresses = new WeakMap<DialOwner, readonly string[]>();
-
-const isWrongServer = (error: Error): boolean =>
-  error instanceof RefusedError && (error.reason === "node" || error.reason === "cluster");
 
 /**
  * One attempt to connect to a host name, with stale-while-revalidate: it requests a lookup, and dials the last good
