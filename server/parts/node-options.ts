@@ -32,7 +32,7 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
    * memory.
    */
   readonly logMemoryBytes?: number | undefined;
-  /** @internal For `kvraft cluster --shard-groups`: writes wait until their group is part of the sharded store. */
+  /** @internal For `kvraft cluster --shard-groups`: writes and watches wait until their group is sharded. */
   readonly awaitsShards?: boolean | undefined;
   /** @internal For the simulator, which can neither load a module nor run an HTTP/2 server. */
   readonly openEtcdFront?: (options: FrontOptions) => Promise<Front>;

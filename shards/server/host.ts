@@ -40,7 +40,7 @@ const PART_BYTES = 256 << 10;
  * A scan of all shards holds one page of each. Together they take about this many bytes, however many shards there are.
  */
 const SCAN_BYTES = 16 << 20;
-/** How often a write that waits for the group to become sharded is checked again. */
+/** How often a call that waits for the group to become sharded is checked again. */
 const AWAIT_SHARDS_MS = 50;
 
 type AnyOp = WriteOp | ShardCommand | null;
@@ -59,7 +59,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly diskClaims: DiskClaims;
   /** Returns how many more bytes of state the group's disks can take. */
   diskRoom: () => number = () => Infinity;
-  /** Whether plain writes wait while the group is empty and not sharded. */
+  /** Whether plain writes and watches wait while the group is empty and not sharded. */
   awaitsShards = false;
   readonly hosted = new Map<number, Hosted>();
   /**
@@ -212,9 +212,12 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return list.flatMap((what, index): Denial[] => (isPlain(what) ? [[index, why, false, SHARDED, hasMap]] : []));
   }
 
+  get #isAwaitingShards(): boolean {
+    return this.awaitsShards && !this.#group.isSharded && !this.#group.hasPlainData;
+  }
+
   admit(ops: readonly AnyOp[]): Promise<unknown> | null {
-    if (this.awaitsShards && !this.#group.isSharded && !this.#group.hasPlainData && ops.some(isPlain))
-      return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
+    if (this.#isAwaitingShards && ops.some(isPlain)) return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
     if (wait !== null || this.#plain.log.wallClocks === undefined) return wait;
     // Ask every shard's host, even after one has returned a promise, so that their waits run at the same time.
@@ -257,6 +260,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {
+    // A client cannot move a watch stream to a shard, so the query for changes with which each watch begins must wait.
+    if (this.#isAwaitingShards && queries.some((query) => query[0] === QueryKind.changes))
+      return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     if (!this.#group.isSharded)
       return this.#plain.prepare((queries.some(isShardCall) ? queries.filter(isPlain) : queries) as readonly Query[]);
     // A new leader may learn only from the read barrier that the group is sharded. The retry screens the queries again.

@@ -106,7 +106,10 @@ export class ShardServer extends KVServerBase {
     return status;
   }
 
-  /** @internal Delays unrouted writes until the group is sharded, because only an empty group can become sharded. */
+  /**
+   * @internal Delays unrouted writes until the group is sharded, because only an empty group can become sharded.
+   * Watches wait too.
+   */
   awaitShards(): void {
     this.#host.awaitsShards = true;
   }

@@ -81,7 +81,7 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const announced = new Promise<void>((resolve) => (onAnnounced = resolve));
   const logger = tellingParent(jsonLogger(logLevel, { node: myid }, outside.err), announced);
   for (const { variable, message } of unknown) logger.warn({ variable }, message);
-  // `kvraft cluster` sets this variable to make the node hold writes until it is part of a sharded store.
+  // `kvraft cluster` sets this variable to make the node hold writes and watches until it is part of a sharded store.
   const awaitsShards = environment[AWAITS_SHARDS] !== undefined;
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
   const starting = startNode({ ...(config as NodeConfig), logger, awaitsShards });
