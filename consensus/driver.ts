@@ -25,6 +25,7 @@ import { ApplyChannel } from "./apply-channel.js";
 import { CoreLoop, type Gated, type Notice } from "./core-loop.js";
 import {
   resolveReplicaConfig,
+  type ElectionReason,
   type Entry,
   type LeaderCommit,
   type MemberList,
@@ -304,6 +305,10 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   [Internal.suspectLeader](id: number, since: number): void {
     if (!this.#isKilled) this.#core[Internal.suspectLeader]?.(this.#now(), id, since);
     this.#loop.run();
+  }
+
+  get [Internal.electionReason](): ElectionReason | undefined {
+    return this.#core.state[Internal.electionReason];
   }
 
   announceCommits(durationMs: number): void {

@@ -4,7 +4,7 @@
 
 import { Internal, type SnapshotBlob, type CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/internal.js";
-import type { MemberList, MembersView, ServerStatus } from "./core/index.js";
+import type { ElectionReason, MemberList, MembersView, ServerStatus } from "./core/index.js";
 
 /** A message from a replicated log to its service. Messages arrive in index order. */
 export type ApplyMsg =
@@ -79,6 +79,8 @@ export interface ReplicatedLog {
    * server follows that one, and has got no message from it after the time `since`.
    */
   [Internal.suspectLeader]?(id: number, since: number): void;
+  /** @internal Why this server began its latest election. */
+  readonly [Internal.electionReason]?: ElectionReason | undefined;
   /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
   readonly service: Service;
   kill(): void;

@@ -39,6 +39,7 @@ export const paging = Symbol.for("kvraft.key.paging");
 export const withholdSnapshots = Symbol.for("kvraft.key.withholdSnapshots");
 export const suspend = Symbol.for("kvraft.key.suspend");
 export const suspectLeader = Symbol.for("kvraft.key.suspectLeader");
+export const electionReason = Symbol.for("kvraft.key.electionReason");
 export const confirmLeadership = Symbol.for("kvraft.key.confirmLeadership");
 
 // The users of a port, guards, and the endpoints of a shard group

@@ -4,6 +4,7 @@ export { decodeMembers, encodeMembers, firstMemberList, isSameList } from "./mem
 export { MAX_SERVER_ID, packMembers, unpackMembers } from "./member-list.js";
 export type { Member, MemberList, MembersView } from "./member-list.js";
 export { Members } from "./members.js";
+export { ELECTION_REASONS, type ElectionReason } from "./election-reason.js";
 export { BadMessageError, MembersBusyError, RefusedMessageError } from "./errors.js";
 export * from "./messages.js";
 export { committedIndex, jointCommittedIndex, jointVoteResult, voteResult, type VoteResult } from "./quorum.js";

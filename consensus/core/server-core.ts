@@ -147,6 +147,7 @@ export class ServerCore<
     } else if (state.now >= state.electionDeadline) {
       if (this.#isSuspended) return state.resetElectionTimer();
       if (state.isSyncingVote) return state.postponeElection();
+      state[Internal.electionReason] = "timeout";
       if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
       state.becomeFollower(state.term, null);
       state.resetElectionTimer();
@@ -173,6 +174,7 @@ export class ServerCore<
     const { state } = this;
     early.scheduleRetry(state.now);
     if (this.#isSuspended || !state.isVoter || state.isSyncingVote) return;
+    state[Internal.electionReason] = "leader_crashed";
     // The election timer keeps running, so that a pre-vote which fails delays nothing.
     const { electionDeadline } = state;
     state.startElection("precandidate");

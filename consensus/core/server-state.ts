@@ -3,13 +3,14 @@
 // Disk writes are numbered, and complete in order. The hard state, stored as the log's `head`, is the term and the
 // vote. `Q` is the type of the engine's requests, `A` of its replies, and `P` of a follower's progress.
 
-import { assert, type Random, type SnapshotBlob } from "../../runtime/index.js";
+import { assert, Internal, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import { NO_CHANGE, type ChunkWrite, type Row, type StorageWrite, type StoredSnapshot } from "../../storage/index.js";
 import { CommitNotices } from "./commit-notices.js";
 import type { ReplicaConfig } from "./config.js";
 import { RefusedMessageError } from "./errors.js";
 import { DiskWrites } from "./disk-writes.js";
 import type { EarlyElection } from "./early-election.js";
+import type { ElectionReason } from "./election-reason.js";
 import { MemberState } from "./member-state.js";
 import type { Progress } from "./progress.js";
 import type { VoteResult } from "./quorum.js";
@@ -80,6 +81,8 @@ export abstract class ServerState<
   knownCommit = 0;
 
   // Volatile state on candidates.
+  /** @internal Why the latest campaign began. It is only reported, and no decision depends on it. */
+  [Internal.electionReason]: ElectionReason = "timeout";
   readonly #voteTiming = new VoteTiming();
   readonly votes = new Map<number, boolean>();
   /** The write that makes this candidate's own vote durable; the vote counts from then on. */

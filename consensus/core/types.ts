@@ -5,6 +5,7 @@
 import { type Internal, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
+import type { ElectionReason } from "./election-reason.js";
 import type { Member, MemberList } from "./member-list.js";
 import type { Members } from "./members.js";
 
@@ -263,6 +264,8 @@ export interface ReplicaState {
   readonly memberHistory: MemberLists;
   /** A counter that rises whenever a member list may have been added, dropped or committed. */
   readonly membersVersion: number;
+  /** @internal See `ReplicatedLog`. */
+  readonly [Internal.electionReason]?: ElectionReason;
   isLeader(): boolean;
   isChangingMembers(): boolean;
 }

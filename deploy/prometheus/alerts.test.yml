@@ -278,7 +278,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kvraft, group: kv }
             exp_annotations:
-              summary: "Group kv keeps changing its leader. Look for pauses, or raise electionTimeout."
+              summary: "Group kv keeps changing its leader, and kvraft_election_reasons_total says why. For timeouts, look for pauses, or raise electionTimeout."
   - name: KvraftDiskFailing
     interval: 1m
     input_series:

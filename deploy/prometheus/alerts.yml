@@ -66,7 +66,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Group {{ $labels.group }} keeps changing its leader. Look for pauses, or raise electionTimeout."
+          summary: "Group {{ $labels.group }} keeps changing its leader, and kvraft_election_reasons_total says why. For timeouts, look for pauses, or raise electionTimeout."
       - alert: KvraftDiskFailing
         expr: kvraft_disk_ok == 0 or kvraft_disk_oldest_wait_seconds > 5
         for: 1m

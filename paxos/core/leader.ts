@@ -2,6 +2,7 @@
 // sends them to the acceptors in Accept messages (phase 2a), and handles their votes. commit.ts decides when an
 // instance is chosen.
 
+import { Internal } from "../../runtime/index.js";
 import { makeEntry, type Entry, EntryType } from "../../consensus/core/index.js";
 import type { AcceptorProgress } from "./acceptor-progress.js";
 import { countVotes } from "./commit.js";
@@ -69,7 +70,10 @@ export function propose(state: PaxosState, type: EntryType, data: readonly Uint8
 }
 
 export function heartbeat(state: PaxosState): void {
-  if (isLearningStuck(state)) return prepare(state);
+  if (isLearningStuck(state)) {
+    state[Internal.electionReason] = "timeout";
+    return prepare(state);
+  }
   requestChosen(state);
   for (const acceptor of state.followers) {
     sendAccepts(state, acceptor);

@@ -4,6 +4,7 @@
 //
 // A Prepare with `probe` is a pre-vote. promises.ts has the acceptor's side.
 
+import { Internal } from "../../runtime/index.js";
 import { noteChosen, requestChosen } from "./learner.js";
 import { checkProposer } from "./promises.js";
 import { MAX_PREPARE_TIMEOUTS, type PaxosState } from "./state.js";
@@ -14,6 +15,7 @@ import type { InstanceVote, PrepareReply, TakeOver } from "./messages.js";
  * never reuses the ballot. `handover` is the ballot of the leader that requested a leadership transfer, or 0.
  */
 export function prepare(state: PaxosState, handover = 0): void {
+  if (handover !== 0) state[Internal.electionReason] = "transfer";
   if (state.isLeader()) state.becomeFollower(state.term, null);
   // `unheardBallots` counts the consecutive attempts that timed out in phase 1, and lengthens the wait for promises. An
   // attempt counts only if a pre-vote has shown that a majority would promise.

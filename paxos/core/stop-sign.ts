@@ -7,6 +7,7 @@
 //
 // Raft's rule, to use members as soon as they are in the log, is unsafe here. A Paxos proposer may win with a short
 // log, so it could get the promises of an old majority and overwrite a value that a newer majority has chosen.
+import { Internal } from "../../runtime/index.js";
 import { EntryType } from "../../consensus/core/index.js";
 import { propose, sendAccepts, sendHeartbeat } from "./leader.js";
 import { prepare } from "./prepare.js";
@@ -38,6 +39,7 @@ function restartCampaign(state: PaxosState): void {
   const wasLeader = state.isLeader();
   // The acceptors voted for the entry in this ballot, so one last heartbeat in it saves each of them a Learn request.
   for (const acceptor of state.followers) sendHeartbeat(state, acceptor);
+  state[Internal.electionReason] = "membership";
   // An earlier leader may have proposed this server's removal, which phase 1 then found.
   if (wasLeader && state.isVoter) return prepare(state);
   state.becomeFollower(state.term, null);

@@ -9,6 +9,7 @@
 // Example: the leader of term 4 dies, and S1's timer fires first. S2 grants it a pre-vote for term 5, and stores
 // nothing. S1 syncs term 5 and its own vote, and asks again. S2 syncs its vote and replies, so S1 leads with two votes
 // of three.
+import { Internal } from "../../runtime/index.js";
 import type { RaftState } from "./state.js";
 import type { RequestVote, RequestVoteReply, TimeoutNow } from "./messages.js";
 
@@ -32,6 +33,7 @@ export function handleTimeoutNow(state: RaftState, request: number, message: Tim
  * others.
  */
 function campaign(state: RaftState, isTransfer: boolean): void {
+  if (isTransfer) state[Internal.electionReason] = "transfer";
   state.campaignIsTransfer = isTransfer;
   state.becomeCandidate();
 }

@@ -318,7 +318,7 @@ export class Group {
     const leader = this.leader;
     if ((role === "candidate" || role === "leader") && term > this.#electionTerm) {
       this.#electionTerm = term;
-      this.#options.listener.onElection(this.name, term);
+      this.#options.listener.onElection(this.name, term, this.raft[Internal.electionReason]);
     }
     if (leader === this.#leader && (term === this.#term || leader === null)) return;
     this.#leader = leader;

@@ -1,7 +1,7 @@
 // The options from which a `Group` (group.ts) is built. A program passes only `GroupSettings`, and the node supplies
 // the rest.
 
-import type { MemberOptions } from "../../consensus/index.js";
+import type { ElectionReason, MemberOptions } from "../../consensus/index.js";
 import type { Query, WriteOp } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { RaftConfig } from "../../raft/internal.js";
@@ -126,7 +126,8 @@ export interface GroupOptions {
 }
 
 export interface GroupListener {
-  onElection(group: string, term: number): void;
+  /** An engine that a program has written itself gives no reason. */
+  onElection(group: string, term: number, reason: ElectionReason | undefined): void;
   onLeader(group: string, leader: number | null, term: number): void;
   onSnapshot(group: string, index: number, bytes: number, isInstalled: boolean): void;
   onFailure(group: string, error: Error): void;

@@ -3,6 +3,7 @@
 
 import { getHeapStatistics } from "node:v8";
 
+import { ELECTION_REASONS, type ElectionReason } from "../../consensus/index.js";
 import type { Services } from "../../labrpc/internal.js";
 import type { ShardState } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
@@ -189,6 +190,7 @@ const ETCD_GAUGES: Gauges<EtcdStatus> = {
 export class NodeMetrics {
   readonly #registry = new Registry();
   readonly #elections = this.#counter("kvraft_elections_total", "elections started by the node");
+  readonly #electionReasons = this.#counter("kvraft_election_reasons_total", "elections started, by reason", "reason");
   readonly #leaders = this.#counter("kvraft_leader_changes_total", "leader changes seen by the node");
   readonly #snapshots = this.#counter("kvraft_snapshots_total", "snapshots taken or installed", "origin");
   readonly #errors = this.#counter("kvraft_request_errors_total", "client requests that were not served", "reason");
@@ -302,8 +304,9 @@ export class NodeMetrics {
     }
   }
 
-  electionStarted(group: string): void {
+  electionStarted(group: string, reason: ElectionReason | undefined): void {
     this.#elections.inc({ group });
+    if (reason !== undefined) this.#electionReasons.inc({ group, reason });
   }
 
   leaderChanged(group: string): void {
@@ -328,6 +331,7 @@ export class NodeMetrics {
   observerOf(group: string): GroupObserver {
     this.#groups.add(group);
     for (const counter of [this.#elections, this.#leaders]) counter.inc({ group }, 0);
+    for (const reason of ELECTION_REASONS) this.#electionReasons.inc({ group, reason }, 0);
     for (const origin of ["own", "leader"]) this.#snapshots.inc({ group, origin }, 0);
     for (const reason of ERROR_REASONS) this.#errors.inc({ group, reason }, 0);
     const into = (histogram: Histogram, kind?: string): ((ms: number) => void) => {

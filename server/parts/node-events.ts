@@ -1,5 +1,6 @@
 import type { EventEmitter } from "node:events";
 
+import type { ElectionReason } from "../../consensus/index.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { GroupListener } from "../group/options.js";
@@ -12,6 +13,8 @@ export class EventRelay implements GroupListener {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #metrics: NodeMetrics | undefined;
+  /** The last leader that each group has known. */
+  readonly #lastLeaders = new Map<string, { readonly leader: number; readonly term: number }>();
   /** Buffers events until the node has started, and is null afterwards. */
   #early: (() => void)[] | null = [];
 
@@ -35,15 +38,23 @@ export class EventRelay implements GroupListener {
     this.#early = null;
   }
 
-  onElection(group: string, term: number): void {
-    this.#metrics?.electionStarted(group);
-    this.#logger.info({ group, term }, "starting an election");
+  onElection(group: string, term: number, reason: ElectionReason | undefined): void {
+    this.#metrics?.electionStarted(group, reason);
+    this.#logger.info({ group, term, reason }, "starting an election");
   }
 
   onLeader(group: string, leader: number | null, term: number): void {
-    if (leader !== null) this.#metrics?.leaderChanged(group);
+    if (leader !== null) this.#countLeader(group, leader, term);
     this.#logger.info({ group, leader, term }, leader === null ? "no leader is known" : `node ${leader} leads`);
     this.emit("leader", { group, leader, term });
+  }
+
+  /** A follower that loses its leader, and finds it again in the same term, has seen no change of leader. */
+  #countLeader(group: string, leader: number, term: number): void {
+    const last = this.#lastLeaders.get(group);
+    if (last?.leader === leader && last.term === term) return;
+    this.#lastLeaders.set(group, { leader, term });
+    this.#metrics?.leaderChanged(group);
   }
 
   onSnapshot(group: string, index: number, bytes: number, isInstalled: boolean): void {

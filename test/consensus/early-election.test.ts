@@ -125,6 +125,18 @@ describe.each([
     expect(cluster.core(1).state.earlyElection.dueAt).toBe(Infinity);
   });
 
+  test("an election that the timer begins after the early pre-votes have failed has the reason timeout", () => {
+    const cluster = start();
+    const { state } = cluster.core(1);
+    cluster.crash(0);
+    cluster.cut(1, 2);
+    hint(cluster, [1]);
+    cluster.run(400);
+    expect(state[Internal.electionReason]).toBe("leader_crashed");
+    cluster.run(state.electionDeadline - cluster.now + 1);
+    expect(state[Internal.electionReason]).toBe("timeout");
+  });
+
   test("a candidate with a slow disk is not interrupted", () => {
     const cluster = start();
     cluster.crash(0);
