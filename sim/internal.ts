@@ -9,6 +9,7 @@ export { callingFiles, HARMLESS_SIGNALS, installStubsEarly, intercept, runningSc
 export type { MachineContext } from "./cluster/machine.js";
 export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";
 export { checkConditions, NameServer, socketsOf, type SimulatedSocket, type WriteObserver } from "./net/index.js";
+export { PROXY_CLOSINGS, TcpProxy } from "./net/index.js";
 export {
   EventKind,
   type KvEntry,

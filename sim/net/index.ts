@@ -4,4 +4,5 @@ export type { Diversion, Leg, NetLoss, NetMessage, NetObserver } from "./message
 export { NameServer } from "./names.js";
 export { LinkNetwork } from "./network.js";
 export { Pipe } from "./pipe.js";
+export { PROXY_CLOSINGS, TcpProxy } from "./proxy.js";
 export { socketsOf, type SimulatedSocket, type WriteObserver } from "./sockets.js";

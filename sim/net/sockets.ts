@@ -7,6 +7,7 @@ import { Internal, type Listener, type Random, type Resolver, type Socket, type 
 import type { Host, Stack } from "./host.js";
 import { DirectedLink } from "./directed-link.js";
 import { nameServerOf, SimResolver } from "./names.js";
+import { proxyOf } from "./proxy.js";
 
 /** The receive window: maximum bytes in flight to a program or waiting to be read by it. */
 const WINDOW_BYTES = 1 << 20;
@@ -89,6 +90,7 @@ class TcpStack implements Sockets, Stack {
 
   end(power: boolean): void {
     this.#isOver = true;
+    proxyOf(this.host)?.onCrash(power);
     for (const socket of this.sockets) socket.die(power);
     nameServerOf(this.host.network)?.onCrash(this.host.name);
   }
@@ -211,7 +213,10 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     return Math.max(0, this.#queuedBytes - SEND_BUFFER_BYTES);
   }
 
-  /** Connects to the port. The attempt is refused if there is no listener, and hangs if the host is unreachable. */
+  /**
+   * Connects to the port. The attempt is refused if nothing listens, and hangs if the host is unreachable. A proxy
+   * listens even while the program does not.
+   */
   call(): void {
     const { to } = this.#way.link;
     this.#way.carry(() => {
@@ -220,13 +225,17 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
       const called = new TcpSocket(stack, this.#stack.host, this.#stack.freePort());
       called.#other = this;
       const listener = stack.listeners.get(this.remotePort);
-      if (listener === undefined) {
+      const proxy = proxyOf(to);
+      const isListening = proxy?.isListening ?? listener !== undefined;
+      if (!isListening) {
         called.#isClosed = true;
         stack.sockets.delete(called);
         called.#way.carry(() => this.#fail("connect", "ECONNREFUSED"));
         return;
       }
       called.#way.carry(() => this.#onConnected(called));
+      if (listener === undefined) return proxy?.close(called);
+      proxy?.relay(called);
       listener.take(called);
     });
   }

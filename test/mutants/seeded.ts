@@ -54,7 +54,9 @@ async function findNodes({ engine, firstSeed, runs }: SweepJob, tell: Tell): Pro
   for (let run = 1; run <= runs; run++) {
     const seed = firstSeed + run - 1;
     tell({ run, seed });
-    const { violation } = await checkPlanRun(planOf(seed, { engine, nodes: true }), { checkDeterminism: false });
+    // No mutant needs proxies, which would only change the runs of the seeds that catch it.
+    const { proxies: _, ...plan } = planOf(seed, { engine, nodes: true });
+    const { violation } = await checkPlanRun(plan, { checkDeterminism: false });
     if (violation !== null) return { caught: true, by: violation.rule, detail: violation.message };
   }
   return SURVIVED;

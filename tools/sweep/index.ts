@@ -25,7 +25,7 @@ export type {
   ServerView,
 } from "./observer.js";
 export { ENGINES } from "./cluster/engine.js";
-export { MARKS, PAXOS_MARKS, SHARD_MARKS } from "./marks.js";
+export { MARKS, NODE_MARKS, PAXOS_MARKS, SHARD_MARKS } from "./marks.js";
 export { generateShow, NETWORK_FAULTS } from "./plan/show.js";
 export type { MakeProgram, MemberCommands, MembersReport, Program } from "./cluster/program.js";
 export { INVARIANTS, type Invariant } from "./invariant-list.js";
@@ -55,5 +55,6 @@ export { checkClocks, ROUNDING_MS, type CheckedStore } from "./workload/clock-ch
 export { withClocks } from "./workload/node-clocks.js";
 export { describeDns, dnsDelayMs, dnsPlan, generateDns, withoutDns, type DnsPlan } from "./plan/dns.js";
 export { startDns } from "./cluster/dns.js";
+export { describeProxies, withoutProxies, withProxies } from "./plan/proxies.js";
 export { withSlowness } from "./plan/slow.js";
 export { withShardedScaleLoad } from "./plan/scale-scenarios.js";

@@ -135,7 +135,14 @@ export const SHARD_MARKS = {
   groupFull: "a write was refused because of its group's limits",
 } as const;
 
-export type Mark = keyof typeof MARKS | keyof typeof SHARD_MARKS;
+/** The rare states that only whole nodes reach. A sweep of whole nodes counts these in addition to the engine's. */
+export const NODE_MARKS = {
+  proxyReloaded: "a proxy reloaded gracefully",
+  proxyRestarted: "a proxy restarted, and reset its connections",
+  hintBehindProxy: "a follower suspected that its leader had died behind a proxy",
+} as const;
+
+export type Mark = keyof typeof MARKS | keyof typeof NODE_MARKS | keyof typeof SHARD_MARKS;
 
 /** The marks that Paxos can reach too. For Paxos, read "term" as "ballot". */
 const SHARED = [

@@ -103,7 +103,7 @@ export interface ClusterEvents {
   intervened: { readonly intervention: ClusterIntervention };
   /** The run has reached a mark: a rare state that is counted for coverage. */
   reached: { readonly mark: Mark };
-  /** A step of a sharded store, or a fault in one of its other groups, in words. */
+  /** A step of a sharded store, or a fault in one of its other groups or in a proxy, in words. */
   noted: { readonly text: string };
   phase: { readonly phase: "chaos" | "liveness" | "reading" | "settling" | "over" };
   violation: { readonly violation: Violation };

@@ -23,6 +23,7 @@ import { hideLeader } from "./cluster/hidden-leader.js";
 import { Load } from "./workload/load.js";
 import { runSteadyLoad } from "./workload/steady-load.js";
 import { Nemesis } from "./cluster/nemesis.js";
+import { startProxies } from "./cluster/proxies.js";
 import type { ClusterObserver } from "./observer.js";
 import type { Plan } from "./plan/plan.js";
 import { hasCoordination } from "./plan/scale.js";
@@ -172,6 +173,7 @@ class Run {
     const { clock, hub, plan } = sim;
     const nemesis = new Nemesis(sim);
     hub.emit("phase", { phase: "chaos" });
+    if (plan.proxies !== undefined) startProxies(plan.proxies, sim);
     for (const machine of sim.cluster.machines) machine.start();
     nemesis.start();
     if (plan.clocks !== undefined) scheduleClockFaults(plan.clocks, clock, sim.cluster.machines);

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
-import { checkPlan, ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
+import { checkPlan, ENGINE_NAMES, NODE_MARKS, runPlan } from "../../../tools/sweep/index.js";
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
 import { cases, SEED, seedsOf, storedSeed } from "../../harness/runner/depth.js";
@@ -20,6 +20,21 @@ test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are determin
 test("half of the plans cut the clients off from the leader", () => {
   const plans = [2, 4, 6, 8].map((seed) => planOf(seed, { engine: "raft", nodes: true }));
   expect(plans.some(({ hidesLeader }) => hidesLeader)).toBe(true);
+});
+
+test.each(ENGINE_NAMES)("full nodes of %s meet reloads, restarts and crash hints behind proxies", async (engine) => {
+  const missing = new Set(Object.keys(NODE_MARKS));
+  for (const seed of seedsOf(1000)) {
+    const plan = planOf(seed, { engine, nodes: true });
+    const killsLeader = plan.faults.some((fault) => fault.kind === "crashLeader" && !fault.power);
+    const hasBothFaults = new Set(plan.proxies?.faults.map(({ kind }) => kind)).size === 2;
+    if (!killsLeader || !hasBothFaults || plan.slow !== undefined) continue;
+    const { violation, coverage } = await runPlan(plan, { program: nodeProgram });
+    expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
+    for (const mark of Object.keys(coverage)) missing.delete(mark);
+    if (missing.size === 0) break;
+  }
+  expect([...missing]).toEqual([]);
 });
 
 test("a plan for full nodes does not run without them", async () => {

@@ -10,9 +10,9 @@ import { planOf } from "../../../tools/sweep/runner/index.js";
 import { FIXED_SEED, seedsOf } from "../../harness/runner/depth.js";
 
 const LOADS = ["workers", "watchers", ...Object.keys(scaleLoads)];
-const CONDITIONS = ["slow", "members", "shards", "earlySnapshots", "clocks", "nodes", "dns"];
-/** The etcd port refuses a sharded store. */
-const NOT_OFFERED = ["etcdLoad with shards"];
+const CONDITIONS = ["slow", "members", "shards", "earlySnapshots", "clocks", "nodes", "dns", "proxies"];
+/** The etcd port refuses a sharded store, and only fleets, which have no proxies, serve it from whole nodes. */
+const NOT_OFFERED = ["etcdLoad with shards", "etcdLoad with proxies"];
 
 function pairsOf(loads: readonly string[], conditions: readonly string[]): string[] {
   return loads.flatMap((load) => conditions.map((condition) => `${load} with ${condition}`));

@@ -23,6 +23,8 @@ interface Seen {
   voters: number;
   generation: number;
   isChanging: boolean;
+  /** Whether the server suspects that its leader has died. */
+  hasHint: boolean;
 }
 
 const newSeen = (): Seen => ({
@@ -36,6 +38,7 @@ const newSeen = (): Seen => ({
   voters: 0,
   generation: 0,
   isChanging: false,
+  hasHint: false,
 });
 
 type Input = { readonly type: string };
@@ -49,6 +52,7 @@ export class Coverage implements ClusterObserver {
   readonly #evictable: boolean;
   /** The store has limits, and an operation may fail for them. */
   readonly #mayRefuse: boolean;
+  readonly #hasProxies: boolean;
   #down: number;
   /** The index of the last entry that opened a session, and the number of such entries. */
   #lastRegistered = 0;
@@ -61,12 +65,13 @@ export class Coverage implements ClusterObserver {
   /** How often a server became leader by a leadership transfer. */
   handOvers = 0;
 
-  constructor({ servers, kv }: Plan) {
+  constructor({ servers, kv, proxies }: Plan) {
     this.#seen = Array.from({ length: servers }, newSeen);
     this.majority = (servers >>> 1) + 1;
     this.#down = servers;
     this.#evictable = kv.maxSessions < 100;
     this.#mayRefuse = kv.limits !== undefined;
+    this.#hasProxies = proxies !== undefined;
   }
 
   /** Returns the counts: `fault.<kind>` for each injected fault class, and the marks of `MARKS`. */
@@ -229,6 +234,13 @@ export class Coverage implements ClusterObserver {
     seen.role = role;
     seen.term = term;
     return before;
+  }
+
+  /** Records the mark for a crash hint that a server has just accepted. */
+  protected hintMarks(server: number, hasHint: boolean): void {
+    const seen = this.#at(server);
+    if (this.#hasProxies && hasHint && !seen.hasHint) this.mark("hintBehindProxy");
+    seen.hasHint = hasHint;
   }
 
   /** Records the marks for the outcomes of reads and of a leadership transfer. */

@@ -110,6 +110,7 @@ export class PaxosCoverage extends Coverage {
     const acceptor = this.#at(server);
     const { role, term } = this.seenOf(server);
     if (state.role !== role || state.term !== term) this.#roleMarks(acceptor, event);
+    this.hintMarks(server, state.earlyElection !== null);
     if (input.type === "request") this.#requestMarks(input.message, event);
     else if (input.type === "reply") this.#replyMarks(acceptor, input.from, input.message, event);
     else if (input.type === "read" && state.commitIndex < state.recoveredTo) this.mark("readWaitedForPhase1");

@@ -70,6 +70,7 @@ export class RaftCoverage extends Coverage {
     const log = this.#at(server);
     const { role, term } = this.seenOf(server);
     if (state.role !== role || state.term !== term) this.#roleMarks(log, event);
+    this.hintMarks(server, state.earlyElection !== null);
     if (input.type === "request") this.#requestMarks(server, input.message, effects, state);
     else if (input.type === "reply") this.#replyMarks(event);
     else if (input.type === "read" && state.log.termAt(state.commitIndex) !== state.term) {

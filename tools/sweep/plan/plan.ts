@@ -13,6 +13,7 @@ import { clockPlan } from "./clocks.js";
 import { heapsPlan } from "./memory.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
 import { membersPlan } from "./members.js";
+import { proxiesPlan } from "./proxies.js";
 import { hasCoordination, scaleLoads } from "./scale.js";
 import { shardsPlan } from "./shards.js";
 import { watcher, worker } from "./workers.js";
@@ -208,6 +209,8 @@ const plan = allOf(
     hidesLeader: boolean,
     /** If set, nodes and clients look up the names of the servers. It needs `nodes`. */
     dns: dnsPlan,
+    /** If set, each server is behind a TCP proxy. It needs `nodes`. */
+    proxies: proxiesPlan,
     /** If true, results include revisions, and the history is checked in revision order. */
     hasRevisions: boolean,
     /** Additional clients that use locks, leases and transactions. With them, the store has no limits. */
@@ -255,8 +258,8 @@ export type Plan = Of<typeof plan>;
 export function checkPlan(value: unknown): Plan {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("it is not an object");
   const checked = plan(value, "");
-  const { core: healed, electionTimeouts, far, faults, interventions, members, servers, upgrades } = checked;
-  const parts = { core: healed, electionTimeouts, far, faults, interventions, members, upgrades };
+  const { core: healed, electionTimeouts, far, faults, interventions, members, proxies, servers, upgrades } = checked;
+  const parts = { core: healed, electionTimeouts, far, faults, interventions, members, proxies, upgrades };
   checkServers(parts, "", integer(0, servers - 1));
   if (members !== undefined) integer(1, servers)(members.first, "members.first");
   for (const [i, { action }] of interventions.entries()) {

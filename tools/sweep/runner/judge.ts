@@ -11,6 +11,7 @@ import {
   generateShardedPlan,
   runPlan,
   withClocks,
+  withProxies,
   withShardedScaleLoad,
   withSlowness,
 } from "../index.js";
@@ -57,7 +58,7 @@ function fastPlanOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
     disk,
     raft: { ...plan.raft, lossyNetwork: false },
   });
-  return withDns(seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes);
+  return withProxies(withDns(seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes));
 }
 
 /** Adds the seed's DNS, and the time that its lookups may take, unless the plan measures latency or load. */

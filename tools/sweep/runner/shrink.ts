@@ -1,7 +1,15 @@
 // Minimizes a failing plan, so that a person can read the failure.
 
 import { ddmin } from "../../../sim/internal.js";
-import { runPlan, withoutDns, withoutHeaps, type MemberChange, type Outcome, type Plan } from "../index.js";
+import {
+  runPlan,
+  withoutDns,
+  withoutHeaps,
+  withoutProxies,
+  type MemberChange,
+  type Outcome,
+  type Plan,
+} from "../index.js";
 import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
 
@@ -144,6 +152,7 @@ function sizeOf(plan: Plan): number {
 const PLAINER: readonly ((plan: Plan) => Plan | null)[] = [
   withoutDns,
   withoutHeaps,
+  withoutProxies,
   (plan) => {
     const { network } = plan;
     if (network.loss + network.slow + network.duplicate === 0) return null;

@@ -1,7 +1,7 @@
 // The sweep itself: runs one deterministic fault simulation per seed, and adds up the outcomes. `kvraft sweep` calls
 // it.
 
-import { ENGINES, SHARD_MARKS, type Outcome } from "../index.js";
+import { ENGINES, NODE_MARKS, SHARD_MARKS, type Outcome } from "../index.js";
 import type { CheckOptions } from "./judge.js";
 import { runSeeds } from "./pool.js";
 import { Tally } from "./tally.js";
@@ -35,7 +35,8 @@ export interface Swept {
   readonly unreached: readonly Unreached[] | null;
 }
 
-async function makeTally({ engine, shards, fleet }: SweepOptions): Promise<Tally> {
+async function makeTally({ engine, nodes, shards, fleet }: SweepOptions): Promise<Tally> {
+  if (nodes) return new Tally({ ...ENGINES[engine].marks, ...NODE_MARKS });
   if (!fleet) return new Tally(shards ? SHARD_MARKS : ENGINES[engine].marks);
   const { FEATURES, FLEET_FAULTS, pairsOf } = await import("../fleet/index.js");
   return new Tally(Object.fromEntries(pairsOf(FEATURES).map((pair) => [pair, ""])), FLEET_FAULTS);

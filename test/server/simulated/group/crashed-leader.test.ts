@@ -4,7 +4,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { socketsOf } from "../../../../sim/internal.js";
+import { PROXY_CLOSINGS, socketsOf, TcpProxy } from "../../../../sim/internal.js";
 import { seedsOf } from "../../../harness/runner/depth.js";
 import { kvOf, withNodes } from "../../../harness/sim/node-story.js";
 
@@ -83,19 +83,60 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
       { conditions: { delayMs: [10, 10] }, disk: {} },
     ));
 
-  test("a proxy that restarts in front of a working leader causes no election", () =>
-    story(async (cluster, { id }) => {
-      const { term } = kvOf(cluster, id);
-      const stack = socketsOf(cluster.machine(id).host);
-      const [[port, listener]] = stack.listeners;
-      stack.listeners.delete(port);
-      for (const socket of stack.sockets) if (socket.remotePort !== port) socket.reset();
-      await cluster.runtime.clock.sleep(3000);
-      const { peers } = cluster.node((id % 3) + 1).status();
-      expect(peers.find((peer) => peer.id === id).error).toContain("ECONNREFUSED");
-      stack.listeners.set(port, listener);
-      expect(cluster.ids.map((each) => kvOf(cluster, each).term)).toEqual([term, term, term]);
-    }));
+  describe.each(PROXY_CLOSINGS)("behind proxies that close by %s", (closing) => {
+    const proxiedStory = (tell) =>
+      withNodes(
+        async (cluster) => {
+          const proxies = cluster.ids.map((id) => new TcpProxy(cluster.machine(id).host, closing));
+          await cluster.startAll();
+          const { clerk, id } = await settle(cluster);
+          await tell(cluster, { clerk, id, proxy: proxies[id - 1] });
+        },
+        { ...LOCAL, settings: { engine } },
+      );
+
+    test("a write resumes within 150 ms of the leader's crash", () =>
+      proxiedStory(async (cluster, { clerk, id }) => {
+        cluster.crash(id);
+        expect(await msOf(cluster, clerk.put("k", "v"))).toBeLessThan(150);
+        const { peers } = cluster.node((id % 3) + 1).status();
+        expect(peers.find((peer) => peer.id === id).error).not.toContain("ECONNREFUSED");
+      }));
+
+    test("the followers of a leader that loses power wait for their election timeout", () =>
+      proxiedStory(async (cluster, { clerk, id }) => {
+        cluster.crash(id, true);
+        expect(await msOf(cluster, clerk.put("k", "v"))).toBeGreaterThan(400);
+      }));
+
+    test.each([
+      ["reload", 0],
+      ["reload", 1000],
+      ["restart", 0],
+      ["restart", 3000],
+    ])("a %s of the leader's proxy that takes %i ms causes no election", (fault, forMs) =>
+      proxiedStory(async (cluster, { clerk, id, proxy }) => {
+        const { term } = kvOf(cluster, id);
+        const { sockets } = socketsOf(cluster.machine(id).host);
+        const before = [...sockets];
+        proxy[fault](forMs);
+        await cluster.runtime.clock.sleep(500);
+        const { error } = cluster
+          .node((id % 3) + 1)
+          .status()
+          .peers.find((peer) => peer.id === id);
+        expect(String(error).includes("ECONNREFUSED")).toBe(fault === "restart" && forMs > 500);
+        await cluster.runtime.clock.sleep(3000);
+        await clerk.put("k", "v");
+        expect(cluster.ids.map((each) => kvOf(cluster, each).term)).toEqual([term, term, term]);
+        // Only the leader's own connections to its two followers have survived.
+        const { port } = cluster.addressOf(id);
+        expect(before.filter((socket) => sockets.has(socket))).toEqual(
+          before.filter(({ remotePort }) => remotePort === port),
+        );
+      }),
+    );
+  });
 
   test("a node with a long election timeout still comes last", () =>
     withNodes(
