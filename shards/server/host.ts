@@ -8,7 +8,7 @@
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { supports, type Denial, type Host, type Permit } from "../../service/internal.js";
+import { ASK_AGAIN, supports, type Denial, type Host, type Permit } from "../../service/internal.js";
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
 import { setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type {
@@ -260,9 +260,6 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {
-    // A client cannot move a watch stream to a shard, so the query for changes with which each watch begins must wait.
-    if (this.#isAwaitingShards && queries.some((query) => query[0] === QueryKind.changes))
-      return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     if (!this.#group.isSharded)
       return this.#plain.prepare((queries.some(isShardCall) ? queries.filter(isPlain) : queries) as readonly Query[]);
     // A new leader may learn only from the read barrier that the group is sharded. The retry screens the queries again.
@@ -298,6 +295,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   answer(query: AnyQuery, caller: Caller | undefined, mayHold?: boolean): unknown {
+    // A client cannot move a watch stream to a shard, so the query for changes with which each watch begins must wait.
+    // The client repeats it, so nothing is left waiting here once the client has gone.
+    if (this.#isAwaitingShards && query[0] === QueryKind.changes)
+      return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS).then(() => ASK_AGAIN);
     if (!isShardCall(query)) return this.#plain.answer(query, caller, mayHold);
     if (query[0] === ShardKind.claim) {
       const [, shard, epoch, bytes] = query;

@@ -2,9 +2,10 @@
 
 // Calls that begin during the first start of a sharded store, before its map exists, succeed once the store is set up.
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import type { Clerk } from "../../../../kvraft/index.js";
+import { ShardHost } from "../../../../shards/server/host.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 
 /** Resolves once an item shows the value "late", which is written after the set-up. */
@@ -54,3 +55,21 @@ test.each(Object.keys(CALLS))("%s", (name) =>
     { settings: { awaitsShards: true } },
   ),
 );
+
+test("the leader stops working for a waiting watch once its client has closed", () =>
+  withNodes(
+    async (cluster) => {
+      const { clock } = cluster.runtime;
+      await cluster.startAll();
+      const client = cluster.connect();
+      untilLate(client.clerk.watch("a/")).catch(() => {});
+      await clock.sleep(5000);
+      await client.close();
+      await clock.sleep(1000);
+      const prepare = vi.spyOn(ShardHost.prototype, "prepare");
+      onTestFinished(() => prepare.mockRestore());
+      await clock.sleep(1000);
+      expect(prepare).not.toHaveBeenCalled();
+    },
+    { settings: { awaitsShards: true } },
+  ));
