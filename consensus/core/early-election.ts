@@ -45,11 +45,14 @@ export class EarlyElection {
     this.dueAt = at <= this.#retryUntil ? at : Infinity;
   }
 
-  /** Begins the pre-votes again at once, if their time has run out without an election. */
+  /**
+   * Begins the pre-votes again, if their time has run out without an election. The first one has the usual delay,
+   * because the refused candidate may win with the votes of others, and the two would then split the vote.
+   */
   resume(now: number): void {
     if (this.#isStopped || this.dueAt !== Infinity) return;
     this.#retryUntil = now + RETRY_WINDOW_MS;
-    this.dueAt = now;
+    this.scheduleRetry(now);
   }
 
   /** Leaves further pre-votes to the election timer, because an election is in progress. */

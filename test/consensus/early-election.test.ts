@@ -47,10 +47,24 @@ describe.each([
     cluster.run(lateMs);
     expect(leadersOf(cluster)).toEqual([]);
     hint(cluster, [2]);
-    cluster.run(25);
+    cluster.run(lateMs > 250 ? 50 : 25);
     expect(leadersOf(cluster)).toHaveLength(1);
     cluster.commit(leadersOf(cluster)[0], "third");
     expect(cluster.committed(2)).toContain("second");
+  });
+
+  test("a server that refuses a late candidate leaves it time to win with other votes", () => {
+    const cluster = start({ size: 5 });
+    cluster.propose(0, "second");
+    cluster.carry(0, 1);
+    cluster.crash(0);
+    cluster.mail = [];
+    hint(cluster, [1, 2]);
+    cluster.run(350);
+    hint(cluster, [3, 4]);
+    cluster.tick(3);
+    cluster.carry(3, 1);
+    expect(cluster.core(1).deadline()).toBeGreaterThan(cluster.now + 10);
   });
 
   test("two servers that ask at the same moment do not split the vote", () => {
