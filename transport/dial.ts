@@ -25,7 +25,7 @@ import type { Endpoint } from "./settings.js";
 import { resolvedTo } from "./sockets.js";
 import { addressText } from "./text.js";
 import { clientTls } from "./tls.js";
-import { isRefusalOrReset, noteVacancy } from "./vacancy.js";
+import { noteVacancy, vacancyOfSocketError, type Vacancy } from "./vacancy.js";
 
 /** The server to call, and the identity with which to call it. */
 export interface DialTarget extends Endpoint {
@@ -94,7 +94,7 @@ export class Dial implements ChannelOwner {
   #isReady = false;
   #isOver = false;
   #hasServerHungUp = false;
-  #wasRefusedOrReset = false;
+  #socketVacancy: Vacancy | undefined;
   #hasTimedOut = false;
   readonly #timer;
 
@@ -126,7 +126,7 @@ export class Dial implements ChannelOwner {
     // TLS reports a hang-up during its handshake from a listener of its own, as ECONNRESET.
     this.#socket.once("end", () => (this.#hasServerHungUp = true));
     this.#socket.once("error", (cause: NodeJS.ErrnoException) => {
-      this.#wasRefusedOrReset = isRefusalOrReset(cause);
+      this.#socketVacancy = vacancyOfSocketError(cause);
       this.close(connectionError(cause, this.#isReady));
     });
     this.#socket.once("close", () => this.close(new DisconnectedError("the connection ended")));
@@ -148,18 +148,28 @@ export class Dial implements ChannelOwner {
     if (this.#isOver) return;
     this.#isOver = true;
     pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#timer);
-    const isDropped = (this.#hasServerHungUp || this.#wasRefusedOrReset) && error instanceof DisconnectedError;
-    if (isDropped && !this.hasChallenge) noteVacancy(error);
-    this.#owner.onLost(this.#explain(error));
+    const vacancy = this.#vacancyOf(error);
+    const explained = this.#explain(error, vacancy);
+    noteVacancy(explained, vacancy);
+    this.#owner.onLost(explained);
+  }
+
+  #vacancyOf(error: Error): Vacancy | undefined {
+    if (this.hasChallenge || !(error instanceof DisconnectedError)) return undefined;
+    return this.#hasServerHungUp ? "hung up" : this.#socketVacancy;
   }
 
   /** Adds the likely cause to the error of a connection that ended before the server's challenge. */
-  #explain(error: Error): Error {
+  #explain(error: Error, vacancy: Vacancy | undefined): Error {
+    // After a handshake with this server, a proxy whose node is down is far more likely than a mistake about TLS.
+    if (this.#target.past?.hasHandshaken === true) {
+      if (vacancy !== "hung up") return error;
+      const message = "cannot connect: the other side hung up before the server identified itself";
+      return new DisconnectedError(message, { cause: error });
+    }
     const isRejected = this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
     // A server that rejects a client hangs up. One that stays silent is only busy.
     if (!isRejected || this.#hasTimedOut) return error;
-    // After a handshake with this server, a proxy whose node is down is far more likely than a mistake about TLS.
-    if (this.#target.past?.hasHandshaken === true) return error;
     const what = `${error.message} before the server identified itself`;
     if (this.#target.keyring.tls !== undefined) {
       // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node

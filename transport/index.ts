@@ -36,5 +36,5 @@ export { listen, type ConnectionInfo, type ListenOptions, type TransportServer }
 export { checkName } from "./settings.js";
 export { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
 export { addressText, clip, quote } from "./text.js";
-export { isVacancy } from "./vacancy.js";
+export { vacancyOf } from "./vacancy.js";
 export { reportTo, singleFlight, type SingleFlight } from "./task-errors.js";

@@ -1,21 +1,27 @@
 // Tells whether an attempt to connect has found the server's address vacant, which suggests that its process has died.
-// The port then refuses, or a proxy in front of it accepts the connection and hangs up. Only the crash hint uses this
-// (server/peers/crash-hints.ts), so the errors themselves stay as they are.
+// Only the crash hint uses this (server/peers/crash-hints.ts), so the errors have no field for it.
 
-const vacancies = new WeakSet<Error>();
+/**
+ * A port without a process refuses. A proxy in front of it accepts the connection, and then hangs up or resets it
+ * before the server's challenge.
+ */
+export type Vacancy = "refused" | "hung up";
 
-export function noteVacancy(error: Error): void {
-  vacancies.add(error);
+const vacancies = new WeakMap<Error, Vacancy>();
+
+export function noteVacancy(error: Error, vacancy: Vacancy | undefined): void {
+  if (vacancy === undefined) vacancies.delete(error);
+  else vacancies.set(error, vacancy);
 }
 
-/** Whether this error, or one that has caused it, comes from a vacant address. */
-export function isVacancy(error: unknown): boolean {
-  return error instanceof Error && (vacancies.has(error) || isVacancy(error.cause));
+/** Returns what this error, or one that has caused it, says about the address. */
+export function vacancyOf(error: unknown): Vacancy | undefined {
+  return error instanceof Error ? (vacancies.get(error) ?? vacancyOf(error.cause)) : undefined;
 }
 
-/** Whether a socket's error means that the other side has refused or reset the connection. */
-export function isRefusalOrReset(error: NodeJS.ErrnoException & { errors?: Error[] }): boolean {
+export function vacancyOfSocketError(error: NodeJS.ErrnoException & { errors?: Error[] }): Vacancy | undefined {
   // A user's sockets may have tried several addresses.
-  if (Array.isArray(error.errors)) return error.errors.some(isRefusalOrReset);
-  return error.code === "ECONNREFUSED" || error.code === "ECONNRESET" || error.code === "EPIPE";
+  const codes = [error, ...(error.errors ?? [])].map((each) => (each as NodeJS.ErrnoException).code);
+  if (codes.includes("ECONNREFUSED")) return "refused";
+  return codes.includes("ECONNRESET") || codes.includes("EPIPE") ? "hung up" : undefined;
 }

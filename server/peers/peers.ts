@@ -103,7 +103,10 @@ export class Peers {
       clusterIdentity,
       anyNodeId: true,
       onStranger: (id, advertised) => this.#noteStranger(Number(id), advertised),
-      onPeer: (id, advertised) => this.#noteCaller(Number(id), advertised),
+      onPeer: (id, advertised) => {
+        crashes.onConnected(Number(id));
+        this.#noteCaller(Number(id), advertised);
+      },
       onPeerGone: (nodeId) => {
         for (const { id, end } of this.#peers) if (String(id) === nodeId) crashes.onDisconnected(id, end);
       },

@@ -6,7 +6,7 @@ import { connect, createServer } from "node:net";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
-import { isVacancy } from "../../transport/index.js";
+import { vacancyOf } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";
 import { Authority } from "./certificates.js";
 import { until, World } from "./world.js";
@@ -27,14 +27,14 @@ describe.each(["TCP", "TLS"])("over %s", (protocol) => {
   const secure = () => (protocol === "TLS" ? { tls: new Authority("test").issue("n1", "127.0.0.1") } : {});
 
   test.for([
-    ["hangs up", true, (socket) => socket.resume().end()],
-    ["resets", true, (socket) => socket.once("data", () => socket.resetAndDestroy())],
-    ["stays silent", false, (socket) => socket.resume()],
-  ])("a proxy that %s is vacant: %s", async ([, isVacant, onConnection]) => {
+    ["hangs up", "hung up", (socket) => socket.resume().end()],
+    ["resets", "hung up", (socket) => socket.once("data", () => socket.resetAndDestroy())],
+    ["stays silent", undefined, (socket) => socket.resume()],
+  ])("a proxy that %s has the vacancy %s", async ([, vacancy, onConnection]) => {
     await using world = new World();
-    const limits = isVacant ? {} : { handshakeMs: 50 };
+    const limits = vacancy ? {} : { handshakeMs: 50 };
     const end = world.connect(await listening(onConnection), { ...secure(), limits });
-    expect(isVacancy(await errorOf(end))).toBe(isVacant);
+    expect(vacancyOf(await errorOf(end))).toBe(vacancy);
   });
 
   test("a lost connection is no vacancy, and the hang-ups after it get no advice about TLS", async () => {
@@ -53,8 +53,8 @@ describe.each(["TCP", "TLS"])("over %s", (protocol) => {
     fronts[0].end();
     await until(() => errors.length >= 3, "a second attempt has failed");
     const [, lost, hungUp] = errors;
-    expect([isVacancy(lost), isVacancy(hungUp)]).toEqual([false, true]);
-    expect(hungUp.message).not.toMatch(/tls options|its ca/);
+    expect([vacancyOf(lost), vacancyOf(hungUp)]).toEqual([undefined, "hung up"]);
+    expect(hungUp.message).toBe("cannot connect: the other side hung up before the server identified itself");
   });
 });
 
@@ -66,7 +66,8 @@ describe("a name", () => {
       if (!name.endsWith(".test")) return lookup(name, ...rest);
       const done = rest.at(-1);
       const found = answer().map((address) => ({ address, family: 4 }));
-      setImmediate(done, found.length > 0 ? null : Object.assign(new Error("ENOTFOUND"), { code: "ENOTFOUND" }), found);
+      const error = found.length > 0 ? null : Object.assign(new Error("ENOTFOUND"), { code: "ENOTFOUND" });
+      setImmediate(() => done(error, found));
     });
     onTestFinished(() => spy.mockRestore());
   }
@@ -79,7 +80,7 @@ describe("a name", () => {
     resolveTo(() => addresses);
     const port = await listening((socket) => socket.resume());
     const end = world.connect(port, { host: `silent-${addresses[0]}.test`, limits: { handshakeMs: 300 } });
-    expect(isVacancy(await errorOf(end))).toBe(true);
+    expect(vacancyOf(await errorOf(end))).toBe("refused");
   });
 
   test("is not vacant if one address refuses, and the server itself answers at the other", async () => {
@@ -87,7 +88,7 @@ describe("a name", () => {
     resolveTo(() => ["127.0.0.2", "127.0.0.1"]);
     const { port } = (await world.listen({ secret: "0123456789abcdef-secret" })).address;
     const error = await errorOf(world.connect(port, { host: "alive.test" }));
-    expect([error.code, isVacancy(error)]).toEqual(["REFUSED", false]);
+    expect([error.code, vacancyOf(error)]).toEqual(["REFUSED", undefined]);
   });
 
   test("is vacant if it no longer resolves, and its last address refuses", async () => {
@@ -100,6 +101,6 @@ describe("a name", () => {
     addresses.length = 0;
     await server.close();
     await until(() => /last known address/.test(end.state().error?.message ?? ""), "the old address is dialled");
-    expect(isVacancy(end.state().error)).toBe(true);
+    expect(vacancyOf(end.state().error)).toBe("refused");
   });
 });

@@ -5,7 +5,7 @@ import type { TimerHandle } from "../../runtime/index.js";
 import type { Credential } from "../auth/credentials.js";
 import { Dial, type DialOwner, type DialTarget } from "../dial.js";
 import { DisconnectedError, isWrongServer, RefusedError } from "../errors.js";
-import { isVacancy, noteVacancy } from "../vacancy.js";
+import { noteVacancy, vacancyOf, type Vacancy } from "../vacancy.js";
 
 /** How long an address may stay silent before the next one is dialled too. RFC 8305 recommends this delay. */
 const STAGGER_MS = 250;
@@ -25,7 +25,7 @@ export class AddressRace {
   #timer: TimerHandle | undefined;
   /** The most telling failure so far. */
   #error: Error | undefined;
-  #hasFoundVacancy = false;
+  #vacancy: Vacancy | undefined;
   /** Whether the right server has answered at some address, if only to refuse. */
   #isServerAlive = false;
 
@@ -75,11 +75,12 @@ export class AddressRace {
   #onLost(dial: Dial, error: Error): void {
     if (!this.#dials.delete(dial)) return;
     if (this.#error === undefined || weightOf(error) > weightOf(this.#error)) this.#error = error;
-    this.#hasFoundVacancy ||= isVacancy(error);
+    // A hang-up is the weaker sign, and may come from a live server whose other address always refuses.
+    if (this.#vacancy !== "hung up") this.#vacancy = vacancyOf(error) ?? this.#vacancy;
     this.#isServerAlive ||= (dial.hasChallenge || error instanceof RefusedError) && !isWrongServer(error);
     if (this.#untried.length > 0) return this.#dialNext();
     if (this.#dials.size > 0) return;
-    if (this.#hasFoundVacancy && !this.#isServerAlive) noteVacancy(this.#error);
+    noteVacancy(this.#error, this.#isServerAlive ? undefined : this.#vacancy);
     this.#owner.onLost(this.#error);
   }
 

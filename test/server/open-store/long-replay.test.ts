@@ -69,7 +69,7 @@ test.each(["timeoutMs", "signal"])("close waits only within its %s", (limit) =>
 
 test("close warns if the store's default timeout ends its wait", () =>
   story(async ({ open, slow }) => {
-    const warn = vi.fn();
+    const warn = vi.fn<(message: string) => void>();
     await (await open({ timeoutMs: 2000, runtime: { ...slow, warn } })).close();
     expect(warn.mock.calls).toEqual([[expect.stringContaining("close({ timeoutMs: Infinity })")]]);
   }));
