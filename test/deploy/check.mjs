@@ -9,7 +9,9 @@ import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { backsUp } from "./backups.mjs";
+import { upgradesOnCompose } from "./compose-upgrades.mjs";
 import { hangup } from "./hangup.mjs";
+import { OLD_RELEASE } from "./images.mjs";
 import { eventually, freePort, Machines, run } from "./processes.mjs";
 import { restores } from "./restores.mjs";
 import { upgrades } from "./rollouts.mjs";
@@ -190,9 +192,13 @@ async function compose() {
     assert.equal(hostIp, "127.0.0.1");
     const command = [...image.entrypoint, ...image.cmd];
     containers.push({ host, root: join(scratch, host), command, env });
-    nodes.push(await machines.start(containers.at(-1)));
   }
+  const start = async (index, more) => {
+    nodes[index] = await machines.start({ ...containers[index], env: { ...containers[index].env, ...more } });
+  };
+  for (const index of containers.keys()) await start(index, OLD_RELEASE);
   await serves(nodes);
+  await upgradesOnCompose(nodes, start);
   await run(image.healthcheck, nodes[0].env).catch(async () => {
     // An election may have made the node unready for a moment.
     await nodes[0].passes("/readyz");
@@ -200,9 +206,6 @@ async function compose() {
   });
   await assert.rejects(run(["kvraft", "get", "greeting", "--nodes", nodes[0].address]), /REFUSED/);
   await monitoring((await (await nodes[0].get("/metrics")).text()) + (await otherMetrics()) + (await tlsMetrics()));
-  const start = async (index, more) => {
-    nodes[index] = await machines.start({ ...containers[index], env: { ...containers[index].env, ...more } });
-  };
   await restores("On Compose", { nodes, start, machines, scratch });
   await stopAll([nodes.pop()]);
   await printsSampleStatus(nodes[0].env);
@@ -333,7 +336,7 @@ async function kubernetes() {
   const mountOf = (volume) => container.volumeMounts.find(({ name }) => name === volume).mountPath;
   assert.equal(mountOf(spec.volumeClaimTemplates[0].metadata.name), image.env.KVRAFT_DATA_DIR);
   const hostOf = (ordinal) => `${metadata.name}-${ordinal}.${spec.serviceName}`;
-  const start = (ordinal) => {
+  const start = (ordinal, more) => {
     const fields = { "metadata.name": `${metadata.name}-${ordinal}` };
     const own = container.env.map(({ name, value, valueFrom }) => [
       name,
@@ -344,6 +347,7 @@ async function kubernetes() {
       ...serviceLinks(find("Service", "kvraft-client")),
       ...settings,
       ...Object.fromEntries(own),
+      ...more,
     };
     const root = join(scratch, hostOf(ordinal));
     writeSecrets(join(root, mountOf("secret")));
@@ -353,16 +357,18 @@ async function kubernetes() {
     pod.passes(path, container.ports.find(({ name }) => name === port).containerPort);
 
   // A pod without a majority is alive, but not ready.
-  const pods = [await start(0)];
+  const pods = [await start(0, OLD_RELEASE)];
   for (const each of [container.startupProbe, container.livenessProbe]) await probe(pods[0], each);
   assert.equal((await pods[0].get(container.readinessProbe.httpGet.path)).status, 503);
-  while (pods.length < spec.replicas) pods.push(await start(pods.length));
+  while (pods.length < spec.replicas) pods.push(await start(pods.length, OLD_RELEASE));
   await serves(pods);
   const service = await balancer(pods);
   await kvraft(service, "put", "early", "kept");
   await backupJob(objectsIn("kubernetes/backup.yaml"), find("Service", "kvraft-client"), service);
 
-  await upgrades(pods, start);
+  await upgrades(pods, async (ordinal, more) => {
+    pods[ordinal] = await start(ordinal, more);
+  });
 
   const volumeOf = (pod) => join(pod.root, image.env.KVRAFT_DATA_DIR);
   const rejoins = async (ordinal) => {

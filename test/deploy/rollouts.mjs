@@ -2,78 +2,92 @@
 // StatefulSet controller: with `podManagementPolicy: Parallel` it replaces outdated pods from the highest down, and
 // ignores the lower ones.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { readFileSync } from "node:fs";
-import { createInterface } from "node:readline";
 
-import { run } from "./processes.mjs";
+import { Containers, printedUnder, runScript } from "./images.mjs";
 
-const manual = readFileSync(new URL("../../docs/operate/deploy.md", import.meta.url), "utf8");
-const printedUnder = (heading) => new RegExp(`^### ${heading}\n[^]*?\`\`\`bash\n([^]*?)\`\`\``, "m").exec(manual)[1];
-
-/** Runs a script, and returns its exit code. Each of its kubectl commands succeeds if `kubectl` resolves with true. */
-async function runScript(script, kubectl) {
-  const relay = 'kubectl() { echo "$*"; read -r code; return "$code"; }';
-  const shell = spawn("bash", ["-c", `${relay}\n${script}`], { stdio: ["pipe", "pipe", "inherit"], timeout: 300_000 });
-  const exited = once(shell, "exit");
-  try {
-    for await (const line of createInterface(shell.stdout)) shell.stdin.write((await kubectl(line)) ? "0\n" : "1\n");
-    return (await exited)[0];
-  } finally {
-    shell.kill();
-  }
-}
-
-/** `pods` are running, and `start(ordinal)` starts another in place of one. */
+/** `pods` run the old release. `start(ordinal, variables)` starts a node again, and replaces it in `pods`. */
 export async function upgrades(pods, start) {
-  const down = new Set();
+  const containers = new Containers(pods, start);
+  const upgrade = printedUnder("Upgrade");
+  const sickPod = printedUnder("Upgrade with a sick pod");
+  const [checked, removeHold] = upgrade.scripts;
+  const [wayBack] = printedUnder("Back from a bad image").scripts;
+
+  /** What kvraft.yaml says, and what was last applied. */
+  let file;
+  let applied;
   let outdated = new Set();
   let replaced = [];
   let strategy = "RollingUpdate";
+  /** The checks' results while a pod is down. They hold until it is replaced, so a loop runs each check only once. */
+  const results = new Map();
 
-  const replace = async (ordinal) => {
-    const others = [...down].filter((each) => each !== ordinal);
-    assert.deepEqual(others, [], `pod ${ordinal} is stopped while another is down`);
-    await pods[ordinal].stop();
-    pods[ordinal] = await start(ordinal);
-    await pods[ordinal].passes("/readyz");
-    down.delete(ordinal);
-    outdated.delete(ordinal);
-    replaced.push(ordinal);
+  const replace = (ordinals) => {
+    results.clear();
+    replaced.push(...ordinals);
+    for (const ordinal of ordinals) outdated.delete(ordinal);
+    return containers.recreate(ordinals, applied.image, applied.settings);
+  };
+
+  const rollOut = async () => {
+    for (const ordinal of [...pods.keys()].toReversed()) {
+      if (outdated.has(ordinal)) await replace([ordinal]);
+      if (containers.down.has(ordinal)) return;
+    }
+  };
+
+  const exec = async (command) => {
+    const isOk = results.get(command) ?? (await containers.exec(containers.running[0], command));
+    if (containers.down.size > 0) results.set(command, isOk);
+    return isOk;
   };
 
   const kubectl = async (line) => {
     const [, command] = /^exec service\/kvraft-client -- (.*)$/.exec(line) ?? [];
-    if (command !== undefined) {
-      const { env } = pods.find((_, ordinal) => !down.has(ordinal));
-      return run(command.split(" "), env).then(
-        () => true,
-        () => false,
-      );
-    }
-    if (line === "rollout status statefulset/kvraft") return outdated.size === 0;
+    if (command !== undefined) return exec(command);
+    // Without a timeout, this command would wait forever for a bad image.
+    if (/^rollout status statefulset\/kvraft --timeout=\w+$/.test(line))
+      return outdated.size + containers.down.size === 0;
     const [, patch] = /^patch statefulset\/kvraft --type merge -p (.*)$/.exec(line) ?? [];
-    const [, deleted] = /^delete pod kvraft-(\d)$/.exec(line) ?? [];
-    if (line === "apply -f kvraft.yaml") outdated = new Set(pods.keys());
+    if (line === "apply -f kvraft.yaml") {
+      applied = file;
+      outdated = new Set([...pods.keys()].filter((ordinal) => containers.images[ordinal] !== file.image));
+    } else if (line === "rollout restart statefulset/kvraft") outdated = new Set(pods.keys());
     else if (patch !== undefined) strategy = JSON.parse(patch).spec.updateStrategy.type;
-    else if (deleted !== undefined) await replace(Number(deleted));
+    else if (line.startsWith("delete pod ")) await replace(line.match(/\d/g).map(Number));
     else assert.fail(`the model lacks: kubectl ${line}`);
-    if (strategy === "RollingUpdate") for (const ordinal of [...outdated].toReversed()) await replace(ordinal);
+    if (strategy === "RollingUpdate") await rollOut();
     return true;
   };
 
-  const checked = printedUnder("Upgrade");
-  const [functions] = /^[^]*^}\n/m.exec(checked);
-  // An election may still be under way.
-  assert.equal(await runScript(`${functions}until all_can_stop; do sleep 1; done\n${checked}`, kubectl), 0);
-  assert.deepEqual(replaced, [2, 1, 0]);
+  /** Runs a script after an edit of kvraft.yaml. Returns its exit code, and the pods that were replaced, in order. */
+  const paste = async (script, image, settings = upgrade.variables) => {
+    file = { image, settings };
+    replaced = [];
+    // An election may still be under way.
+    const settle = containers.down.size === 0 ? "until all_can_stop; do :; done\n" : "";
+    return [await runScript(upgrade.functions + sickPod.functions + settle + script, "kubectl", kubectl), replaced];
+  };
+  const goBack = (names) => paste(wayBack.replace("kvraft-1", names), "old");
 
-  replaced = [];
-  await pods[0].stop();
-  down.add(0);
-  assert.equal(await runScript(checked, kubectl), 1);
-  assert.deepEqual([replaced, outdated.size], [[], 0]);
-  assert.equal(await runScript(functions + printedUnder("Upgrade with a sick pod"), kubectl), 0);
-  assert.deepEqual([replaced, strategy], [[0, 2, 1], "RollingUpdate"]);
+  // A bad image stalls the rollout at its first pod.
+  assert.deepEqual(await paste(checked, "bad"), [1, [2]]);
+  assert.deepEqual(await goBack("kvraft-2"), [0, [2]]);
+  await containers.serve("old");
+
+  // A release may also fail after all pods have run it. Only the hold then leaves a way back.
+  assert.deepEqual(await paste(checked, "new"), [0, [2, 1, 0]]);
+  await containers.serve("new");
+  for (const ordinal of [0, 1]) await containers.crash(ordinal);
+  assert.deepEqual(await goBack("kvraft-0 kvraft-1"), [0, [0, 1, 2]]);
+  await containers.serve("old");
+
+  await containers.crash(0);
+  assert.deepEqual(await paste(checked, "new"), [1, []]);
+  assert.deepEqual([await paste(sickPod.scripts[0], "bad"), strategy], [[1, [0]], "OnDelete"]);
+  assert.deepEqual([await paste(sickPod.scripts[0], "new"), strategy], [[0, [0, 2, 1]], "RollingUpdate"]);
+
+  assert.deepEqual(await paste(removeHold, "new", {}), [0, [2, 1, 0]]);
+  await containers.versionRises();
+  await containers.serve("new");
 }
