@@ -112,8 +112,8 @@ const ROWS: Readonly<Record<string, (engine: MakeLog) => Promise<string>>> = {
       const { messages } = await cluster.costOf(() => cluster.runtime.clock.sleep(10_000));
       return `${text(messages / 10)} messages`;
     }),
-  "the leader dies: until the next write is answered": (engine) => overSeeds(engine, failover),
-  "the leader dies, and one of the two that are left lags by 1,000 writes": (engine) =>
+  "the leader's machine is lost: until the next write is answered": (engine) => overSeeds(engine, failover),
+  "the same, and one of the two that are left lags by 1,000 writes": (engine) =>
     overSeeds(engine, async (cluster, clerk) => {
       const leader = await cluster.leader();
       const lagging = (leader + 1) % SERVERS;

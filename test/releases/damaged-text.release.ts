@@ -60,7 +60,7 @@ async function upgraded(dataDir: string, use = async (_kv) => {}) {
 test("the safe order of the upgrade page keeps every transaction, and a repaired key keeps its TTL", async () => {
   const dataDir = scratch();
   const { node, run } = await runOldRelease(dataDir);
-  const [section] = /## From 0\.5\.0.*?\*\*Operators/s.exec(readText("docs/operate/upgrades.md"));
+  const [section] = /## From 0\.5\.0.*?\*\*Operators/s.exec(readText("docs/operate/older-upgrades.md"));
   for (const [, command, file] of section.matchAll(/npx kvraft (\w+) ?(.*)/g))
     await run(command, ...(file === "" ? [] : [join(scratch(), file)]));
   await node.close();
