@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 import { CrashHints } from "../../server/peers/crash-hints.js";
 import { simulate } from "../../sim/index.js";
 import { noteVacancy } from "../../transport/vacancy.js";
+import { SEED } from "../harness/runner/depth.js";
 
 test.each([
   ["refused", "stays away", [0]],
@@ -12,7 +13,7 @@ test.each([
   ["hung up", "connects again after 40 ms", []],
   [undefined, "stays away", []],
 ])("if a dial is %s, and the peer %s, the hints come at %j ms", (vacancy, peer, expected) =>
-  simulate({ seed: 1 }, async ({ clock }) => {
+  simulate({ seed: SEED }, async ({ clock }) => {
     const error = new Error("no connection");
     noteVacancy(error, vacancy);
     const beganAt = clock.now();

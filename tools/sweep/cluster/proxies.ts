@@ -1,7 +1,7 @@
 // The proxies of a simulated run, with their reloads and restarts. plan/proxies.ts generates the schedule.
 
 import { TcpProxy } from "../../../sim/internal.js";
-import type { ProxiesPlan } from "../plan/proxies.js";
+import type { ProxiesPlan } from "../plan/proxy-format.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 
 /** Puts a proxy in front of each server, and schedules the faults. None of them outlasts the chaos phase. */

@@ -13,7 +13,7 @@ import { clockPlan } from "./clocks.js";
 import { heapsPlan } from "./memory.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
 import { membersPlan } from "./members.js";
-import { proxiesPlan } from "./proxies.js";
+import { proxiesPlan } from "./proxy-format.js";
 import { hasCoordination, scaleLoads } from "./scale.js";
 import { shardsPlan } from "./shards.js";
 import { watcher, worker } from "./workers.js";

@@ -1,26 +1,12 @@
-// The TCP proxies in front of simulated nodes: their format in a plan, and their generation from a seed.
+// Generates the TCP proxies in front of simulated nodes from a seed.
 
-import { allOf, forkRandom, listOf, oneOf, SeededRandom } from "../../../runtime/index.js";
+import { forkRandom, SeededRandom } from "../../../runtime/index.js";
 import { PROXY_CLOSINGS } from "../../../sim/internal.js";
 import type { Plan } from "./plan.js";
+import { PROXY_FAULTS, type ProxiesPlan } from "./proxy-format.js";
 import { chance, pick } from "./random.js";
-import { ms, serverOrAny, type Of } from "./shape.js";
 
 const SHARE = 0.4;
-const KINDS = ["reload", "restart"] as const;
-
-/**
- * After a reload the old connections stay for `forMs`, and after a restart the port refuses for `forMs`. If `server` is
- * null, the fault strikes the leader's proxy.
- */
-const proxyFault = allOf({ kind: oneOf(KINDS), server: serverOrAny, atMs: ms, forMs: ms });
-
-export const proxiesPlan = allOf({
-  /** How a proxy closes the connections that it accepts while its node is down. */
-  closing: oneOf(PROXY_CLOSINGS),
-  faults: listOf(proxyFault, "faults"),
-});
-export type ProxiesPlan = Of<typeof proxiesPlan>;
 
 /** Gives some plans proxies, drawn from a random stream of their own. Plans that measure latency or load get none. */
 export function withProxies(plan: Plan): Plan {
@@ -28,7 +14,7 @@ export function withProxies(plan: Plan): Plan {
   const { livenessMs: _liveness, eventsPerSecond: _events, firstAnswerMs: _first, ...measured } = plan.limits;
   if (!chance(random, SHARE) || Object.keys(measured).length > 0) return plan;
   const faults = Array.from({ length: random.int(0, 4) }, () => ({
-    kind: pick(random, KINDS),
+    kind: pick(random, PROXY_FAULTS),
     server: chance(random, 0.5) ? null : random.int(0, plan.servers - 1),
     atMs: random.int(0, plan.chaosMs),
     forMs: pick(random, [0, 20, 300, 2000]),
