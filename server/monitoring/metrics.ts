@@ -190,7 +190,11 @@ const ETCD_GAUGES: Gauges<EtcdStatus> = {
 export class NodeMetrics {
   readonly #registry = new Registry();
   readonly #elections = this.#counter("kvraft_elections_total", "elections started by the node");
-  readonly #electionReasons = this.#counter("kvraft_election_reasons_total", "elections started, by reason", "reason");
+  readonly #electionReasons = this.#counter(
+    "kvraft_election_reasons_total",
+    "elections started, by reason: timeout, leader_crashed, transfer, or membership in Paxos",
+    "reason",
+  );
   readonly #leaders = this.#counter("kvraft_leader_changes_total", "leader changes seen by the node");
   readonly #snapshots = this.#counter("kvraft_snapshots_total", "snapshots taken or installed", "origin");
   readonly #errors = this.#counter("kvraft_request_errors_total", "client requests that were not served", "reason");
