@@ -8,7 +8,8 @@ import { Containers, printedUnder, runScript } from "./images.mjs";
 export async function upgradesOnCompose(nodes, start) {
   const containers = new Containers(nodes, start);
   const { scripts, functions, variables: hold } = printedUnder("Upgrade on Compose");
-  const [upgrade, rollback] = scripts;
+  const upgrade = "roll";
+  const rollback = scripts.at(-1);
 
   const paste = (script, tarball, settings) =>
     runScript(functions + script, "docker", (line) => {
@@ -24,18 +25,18 @@ export async function upgradesOnCompose(nodes, start) {
 
   assert.equal(await paste(upgrade, "bad", hold), 1);
   assert.deepEqual(containers.images, ["bad", "old", "old"]);
-  assert.equal(await paste(rollback.replace("kvraft-2", "kvraft-1"), "old", hold), 0);
+  assert.equal(await paste(rollback, "old", hold), 0);
   await containers.serve("old");
 
   // A release may also fail after all nodes have run it. Only the hold then leaves a way back.
   assert.equal(await paste(upgrade, "new", hold), 0);
   await containers.serve("new");
   await containers.crash(1);
-  assert.equal(await paste(rollback, "old", hold), 0);
+  assert.equal(await paste(rollback.replace("kvraft-1", "kvraft-2"), "old", hold), 0);
   await containers.serve("old");
 
   assert.equal(await paste(upgrade, "new", hold), 0);
-  assert.equal(await paste("roll", "new", {}), 0);
+  assert.equal(await paste(upgrade, "new", {}), 0);
   await containers.versionRises();
   await containers.serve("new");
 }

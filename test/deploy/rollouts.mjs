@@ -68,24 +68,23 @@ export async function upgrades(pods, start) {
     const settle = containers.down.size === 0 ? "until all_can_stop; do :; done\n" : "";
     return [await runScript(upgrade.functions + sickPod.functions + settle + script, "kubectl", kubectl), replaced];
   };
-  const goBack = (names) => paste(wayBack.replace("kvraft-1", names), "old");
 
   // A bad image stalls the rollout at its first pod.
   assert.deepEqual(await paste(checked, "bad"), [1, [2]]);
-  assert.deepEqual(await goBack("kvraft-2"), [0, [2]]);
+  assert.deepEqual(await paste(wayBack, "old"), [0, [2]]);
   await containers.serve("old");
 
   // A release may also fail after all pods have run it. Only the hold then leaves a way back.
   assert.deepEqual(await paste(checked, "new"), [0, [2, 1, 0]]);
   await containers.serve("new");
   for (const ordinal of [0, 1]) await containers.crash(ordinal);
-  assert.deepEqual(await goBack("kvraft-0 kvraft-1"), [0, [0, 1, 2]]);
+  assert.deepEqual(await paste("begin_with kvraft-0 kvraft-1", "old"), [0, [0, 1, 2]]);
   await containers.serve("old");
 
   await containers.crash(0);
   assert.deepEqual(await paste(checked, "new"), [1, []]);
-  assert.deepEqual([await paste(sickPod.scripts[0], "bad"), strategy], [[1, [0]], "OnDelete"]);
-  assert.deepEqual([await paste(sickPod.scripts[0], "new"), strategy], [[0, [0, 2, 1]], "RollingUpdate"]);
+  assert.deepEqual([await paste("begin_with kvraft-0", "bad"), strategy], [[1, [0]], "OnDelete"]);
+  assert.deepEqual([await paste("begin_with kvraft-0", "new"), strategy], [[0, [0, 2, 1]], "RollingUpdate"]);
 
   assert.deepEqual(await paste(removeHold, "new", {}), [0, [2, 1, 0]]);
   await containers.versionRises();
