@@ -369,11 +369,13 @@ export class Discovery {
   }
 
   /**
-   * Whether a member's host name has led to another node, which the client must not use. While DNS fails, the name's
-   * last good address may belong to that node, and only a new connection looks the name up again.
+   * Whether a member's host name has led to another node, which the client must not use, or which knows no leader.
+   * While DNS fails, the name's last good address may belong to that node, and only a new connection looks the name up
+   * again.
    */
   #isMisdirected(link: Link): boolean {
-    if (!link.isReady || link.objection === null || link.end.dns === undefined) return false;
+    const isUseful = link.objection === null && link.mayHaveLeader;
+    if (!link.isReady || isUseful || link.end.dns === undefined) return false;
     return this.#listed?.members.some((member) => link.isAt(member) && member.id !== link.nodeId) === true;
   }
 

@@ -150,6 +150,28 @@ test("a client looks a name up again after its old address has led to an empty n
     expect(await clerk.get("key", { timeoutMs: 10_000 })).toBe("value");
   }));
 
+test("a client looks a name up again after its old address has led to a member that is cut off", () =>
+  withNames(3, async (nodes, dns) => {
+    await nodes.startAll();
+    const { clerk } = nodes.connect({ nodes: nodes.addresses.map(({ host, port }) => `${host}:${port}`) });
+    await clerk.put("key", "value");
+    // Only node 1 can now serve the client.
+    nodes.isolate(2);
+    for (const link of nodes.cluster.clientLinks(0, 2)) link.cut();
+
+    dns.outcomeOf = () => ({ ...DEAD, ...QUICK });
+    dns.assign("s1", dns.addressOf("s0"));
+    dns.assign("s0", "10.1.0.1");
+    nodes.crash(1);
+    await nodes.start(1);
+    await nodes.runtime.clock.sleep(3000);
+
+    dns.outcomeOf = () => QUICK;
+    // The client must not rely on a series of failed calls, because its retries may be too far apart for that.
+    await nodes.runtime.clock.sleep(30_000);
+    expect(await clerk.get("key", { timeoutMs: 1500 })).toBe("value");
+  }));
+
 test.each([
   ["10.1.0.2", 1],
   ["127.0.0.2", 0],
