@@ -130,7 +130,5 @@ export {
 export { flagWords, shell, shellVariables, shellWord } from "./shell.js";
 export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./time/fake-timers.js";
 export * as Internal from "./internal-keys.js";
-/** @internal Its types need those of Node, which a user may not have. */
-export * as retrying from "./retrying-fs.js";
 export { ProcessRef } from "./process-ref.js";
 export { crc32, isIP } from "./lazy-builtins.js";

@@ -1,6 +1,8 @@
 // The functions of `node:fs` that fail on Windows while another program, such as a virus scanner, an indexer or a
 // backup, has the file open. On Windows they retry with exponential backoff, and on other systems they are Node's own.
 // A test of the source keeps the product from bypassing them.
+//
+// index.ts does not export this file, because a user's project would then need @types/node to compile.
 
 import type * as Fs from "node:fs";
 import type { FileHandle } from "node:fs/promises";

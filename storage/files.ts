@@ -3,7 +3,8 @@
 
 import { basename } from "node:path";
 
-import { retrying, type Disk, type DiskFile } from "../runtime/index.js";
+import type { Disk, DiskFile } from "../runtime/index.js";
+import * as retrying from "../runtime/retrying-fs.js";
 import { DiskFullError, isDiskFull, isOutOfFiles, type CorruptLogError } from "./errors.js";
 import { parseNames, TEMPORARY } from "./format.js";
 

@@ -4,15 +4,8 @@
 import * as fs from "node:fs";
 import { basename, dirname, resolve as absolute } from "node:path";
 
-import {
-  Internal,
-  retrying,
-  type Disk,
-  type DiskFile,
-  type DiskLock,
-  type FileProbe,
-  type FileStamp,
-} from "../runtime/index.js";
+import { Internal, type Disk, type DiskFile, type DiskLock, type FileProbe, type FileStamp } from "../runtime/index.js";
+import * as retrying from "../runtime/retrying-fs.js";
 import { diagnose } from "./directory/diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js";
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";

@@ -16,9 +16,9 @@ import {
   nonEmpty,
   realRuntime,
   refusal,
-  retrying,
   watchDeadline,
 } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { CorruptLogError, joinPath, openStored, PagedBytes, readStored, withAdvice } from "../../storage/index.js";
 import type { OpenedState, Row, StoredState } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";

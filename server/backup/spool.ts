@@ -7,7 +7,8 @@
 
 import { dirname } from "node:path";
 
-import { concatBytes, KvraftError, retrying, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
+import { concatBytes, KvraftError, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { randomToken } from "../../service/internal.js";
 import { DiskFailedError, DiskFullError, isDiskFull, joinPath, writeAll } from "../../storage/index.js";
 import { PIECE_BYTES } from "./capture.js";

@@ -2,7 +2,7 @@
 
 import { statSync } from "node:fs";
 
-import { retrying } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { ConfigError } from "./error.js";
 import { decodeText, expandHome } from "./typed-files.js";
 

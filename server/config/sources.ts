@@ -6,13 +6,13 @@ import { dirname, resolve } from "node:path";
 import {
   mustBe,
   nearest,
-  retrying,
   sourcesOf,
   readText,
   someOf,
   toCurrentNames,
   withDeprecatedNames,
 } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import type { Settings } from "../../runtime/index.js";
 import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
 import { ConfigError, configured } from "./error.js";

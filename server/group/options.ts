@@ -127,7 +127,7 @@ export interface GroupOptions {
 
 export interface GroupListener {
   /** An engine that a program has written itself gives no reason. */
-  onElection(group: string, term: number, reason: ElectionReason | undefined): void;
+  onElection(group: string, term: number, reason?: ElectionReason): void;
   onLeader(group: string, leader: number | null, term: number): void;
   onSnapshot(group: string, index: number, bytes: number, isInstalled: boolean): void;
   onFailure(group: string, error: Error): void;

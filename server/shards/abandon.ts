@@ -15,14 +15,8 @@
 
 import { tmpdir } from "node:os";
 
-import {
-  InvalidArgumentError,
-  KvraftError,
-  retrying,
-  withDeadline,
-  timeOfDay,
-  type CallOptions,
-} from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, withDeadline, timeOfDay, type CallOptions } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon } from "../../shards/internal.js";
 import { checkApplied, checkNeedsNoBackup, type Intent, type RefillFlags } from "../../shards/internal.js";
 import type { AbandonPlan, Fate, GroupSample, Reports, ShardGroup, ShardMapState } from "../../shards/internal.js";

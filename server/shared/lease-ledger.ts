@@ -11,7 +11,8 @@ import { uptime } from "node:os";
 import { dirname, join } from "node:path";
 
 import { JOBS, LOCKS, type Granted, type RenewalRecord } from "../../kvraft/internal.js";
-import { readOrEmpty, retrying, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { readOrEmpty, timeOfDay, type Runtime } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { discard, inheritOwner, isTakenOver } from "../../storage/index.js";
 
 const FILE = "lock-0-leases.sock.log";

@@ -4,7 +4,8 @@
 import { statSync } from "node:fs";
 import { join } from "node:path";
 
-import { poll, retrying, type DiskFile } from "../../runtime/index.js";
+import { poll, type DiskFile } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { writeAll } from "../../storage/index.js";
 import type { Loading } from "../protocol/loading.js";
 import type { Sharing } from "./link.js";

@@ -4,7 +4,8 @@
 import { accessSync, closeSync, constants, existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 
-import { InvalidArgumentError, retrying } from "../../runtime/index.js";
+import { InvalidArgumentError } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 
 /**
  * Checks that a file is writable without changing it, so that a bad path fails before a long run. `name` labels the

@@ -13,7 +13,8 @@
 import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 
-import { emitWarning, retrying } from "../../runtime/index.js";
+import { emitWarning } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { inheritOwner } from "./file-owner.js";
 import { parseNames } from "../format.js";
 

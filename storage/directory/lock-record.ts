@@ -22,11 +22,11 @@ import {
   getOrMake,
   readOrEmpty,
   realRuntime,
-  retrying,
   timeOfDay,
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { isAbsence } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
 

@@ -7,7 +7,8 @@
 //
 // The start renames such leftovers to `damaged-leftover-*`, and never deletes them.
 
-import { KvraftError, retrying } from "../../runtime/index.js";
+import { KvraftError } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { CorruptLogError, isUnreadable } from "../errors.js";
 import type { Directory } from "../files.js";
 import { parseNames, segmentName, snapshotName, type Names } from "../format.js";

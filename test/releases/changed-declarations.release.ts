@@ -10,6 +10,16 @@ import { changedDeclarations, mismatches, type SafeChange } from "./changed-decl
 /** The changes since the latest release that can break no program. A new release empties this list. */
 const SAFE_CHANGES: readonly SafeChange[] = [
   {
+    name: "Directory",
+    fingerprint: "408878012551",
+    reason: "No entry point exports it, or anything that takes one, so a program can only receive it.",
+  },
+  {
+    name: "GroupListener",
+    fingerprint: "0d85888c2e16",
+    reason: "The added parameter is optional, so implementations and calls both still compile.",
+  },
+  {
     name: "DeprecatedStateNames",
     fingerprint: "a8916377133b",
     reason: "No entry point exports it, and its only subclass, ServerState, already had the added members.",

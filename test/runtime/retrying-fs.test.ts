@@ -4,7 +4,7 @@ import { text } from "node:stream/consumers";
 
 import { afterEach, describe, expect, test, vi } from "vitest";
 
-import { retrying } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { pretendPlatform } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
 

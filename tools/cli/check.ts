@@ -3,16 +3,8 @@
 
 import type { Command } from "commander";
 
-import {
-  boolean,
-  integer,
-  KvraftError,
-  oneOf,
-  positive,
-  retrying,
-  setting,
-  TimeoutError,
-} from "../../runtime/index.js";
+import { boolean, integer, KvraftError, oneOf, positive, setting, TimeoutError } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import type { Resolved } from "../../runtime/index.js";
 import type { CheckResult } from "../../sim/internal.js";
 import { addCommand, readFlags } from "./command.js";

@@ -5,15 +5,8 @@ import { accessSync, constants } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
 
-import {
-  boolean,
-  integer,
-  InvalidArgumentError,
-  KvraftError,
-  listOf,
-  nonEmpty,
-  retrying,
-} from "../../runtime/index.js";
+import { boolean, integer, InvalidArgumentError, KvraftError, listOf, nonEmpty } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { makeFolders } from "../inspector/index.js";
 import { oneOf, setting, type Resolved } from "../../runtime/index.js";
 import { readJsonFile } from "../../server/config/sources.js";

@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { chmodSync, readdirSync } from "node:fs";
 
-import { retrying } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 
 /** The mode of a file that only its owner may read. */
 export const PRIVATE_FILE = 0o600;

@@ -4,7 +4,8 @@
 import { isUtf8 } from "node:buffer";
 
 import type { Value } from "../../kvraft/internal.js";
-import { boolean, InvalidArgumentError, nonEmpty, retrying, setting } from "../../runtime/index.js";
+import { boolean, InvalidArgumentError, nonEmpty, setting } from "../../runtime/index.js";
+import * as retrying from "../../runtime/retrying-fs.js";
 import { decodeText } from "../../server/config/typed-files.js";
 import { readFlags, warn, type Texts } from "./command.js";
 import type { Outside } from "./outside.js";

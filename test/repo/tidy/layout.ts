@@ -186,6 +186,8 @@ function entryPointOf(module: string, importer: string): string {
 function mayBypassEntryPoint(importer: string, module: string, target: string): boolean {
   if (importer === "bench" && module === "test") return target.startsWith("test/harness/");
   if (importer === "test" || importer === "bench") return true;
+  // Its declarations need Node's types, so the entry point leaves it out.
+  if (target === "runtime/retrying-fs.ts") return true;
   // The sweep runs etcd's services without their sockets, which the entry point would load.
   if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);
   // A simulated program gets the published names.

@@ -3,7 +3,8 @@
 import { realpath, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 
-import { InvalidArgumentError, KvraftError, retrying } from "../../../runtime/index.js";
+import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import type { BackupInspection, InspectedGroup } from "../../../server/backup/inspect.js";
 import { diagnosisOf, nodeDisk } from "../../../storage/index.js";
 import type { Outside } from "../outside.js";

@@ -12,7 +12,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 
-import { retrying } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import { MAGIC } from "../../../server/backup/format.js";
 
 const PARTIAL = /\.kvraft-(?<host>[\da-f]{8})-(?<pid>\d+)-[\da-f]{8}\.tmp$/;

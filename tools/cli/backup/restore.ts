@@ -5,7 +5,8 @@ import { addAbortSignal, Readable } from "node:stream";
 
 import type { Command } from "commander";
 
-import { boolean, integer, nonEmpty, retrying, setting } from "../../../runtime/index.js";
+import { boolean, integer, nonEmpty, setting } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";

@@ -4,7 +4,8 @@
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 
-import { formatTimeOfDay, InvalidArgumentError, KvraftError, retrying } from "../../../runtime/index.js";
+import { formatTimeOfDay, InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 
 const NUMBER_DIGITS = 6;
 

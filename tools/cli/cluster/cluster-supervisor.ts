@@ -7,7 +7,8 @@
 
 import { join } from "node:path";
 
-import { KvraftError, poll, realRuntime, retrying } from "../../../runtime/index.js";
+import { KvraftError, poll, realRuntime } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import { addressText, nodeOf } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
 import { connect, type KvClient } from "../../../server/connect.js";

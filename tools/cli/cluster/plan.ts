@@ -11,7 +11,8 @@ import { existsSync } from "node:fs";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { join } from "node:path";
 
-import { DirectoryLockedError, retrying } from "../../../runtime/index.js";
+import { DirectoryLockedError } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import { addressText } from "../../../server/config/address-text.js";
 import { resolveCluster, resolveNode } from "../../../server/config/config.js";
 import { ConfigError } from "../../../server/config/error.js";

@@ -9,7 +9,8 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { retrying, shell } from "../../../runtime/index.js";
+import { shell } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { LAST_COPY } from "../../../server/protocol/status.js";
 import { writePrivately } from "../private-files.js";

@@ -3,7 +3,7 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { closeSync, fchmodSync, fstatSync, readSync } from "node:fs";
 
-import { retrying } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import { PRIVATE_FILE } from "../private-files.js";
 import type { ReadyMessage, WarningMessage } from "./serve.js";
 

@@ -3,7 +3,8 @@
 
 import { join } from "node:path";
 
-import { InvalidArgumentError, KvraftError, retrying } from "../../../runtime/index.js";
+import { InvalidArgumentError, KvraftError } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../../inspector/index.js";

@@ -17,10 +17,10 @@ import {
   KvraftError,
   nonEmpty,
   oneOf,
-  retrying,
   setting,
   shell,
 } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 import type { Resolved } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../../inspector/index.js";

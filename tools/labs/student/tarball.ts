@@ -10,7 +10,8 @@ import { tmpdir } from "node:os";
 import { join, posix } from "node:path";
 import { gzipSync } from "node:zlib";
 
-import { assert, retrying } from "../../../runtime/index.js";
+import { assert } from "../../../runtime/index.js";
+import * as retrying from "../../../runtime/retrying-fs.js";
 
 /** The files and folders that a student needs: the program, the skeletons, the lessons and the manual. */
 const PACKED = [
