@@ -1,8 +1,6 @@
 // The file operations on which the log and the snapshots are built: atomic creation, durable removal, and moving
 // damaged files aside. A shortage, such as a full disk, becomes a DiskFullError, after which the caller can retry.
 
-import { basename } from "node:path";
-
 import type { Disk, DiskFile } from "../runtime/index.js";
 import * as retrying from "../runtime/retrying-fs.js";
 import { DiskFullError, isDiskFull, isOutOfFiles, type CorruptLogError } from "./errors.js";
@@ -204,7 +202,7 @@ export class NewFile {
       await this.#directory.retryable(() => this.#directory.disk.rename(this.#temporary, this.#path));
       this.#hasName = true;
       // If the new file has replaced a held one, its name is no longer obsolete.
-      this.#directory.held.delete(basename(this.#path));
+      this.#directory.held.delete(this.#path.slice(this.#directory.pathOf("").length));
     }
     await this.#directory.syncNames();
     return this.file;
