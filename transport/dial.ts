@@ -48,7 +48,7 @@ export interface DialTarget extends Endpoint {
   readonly isUntimed?: ((method: string) => boolean) | undefined;
   /** See `ConnectOptions.backgroundMethod`. */
   readonly backgroundMethod?: string | undefined;
-  /** What all connections to this server have learned. */
+  /** Whether any connection to this server has completed a handshake. All of them share this object. */
   readonly past?: { hasHandshaken: boolean };
 }
 

@@ -20,7 +20,7 @@ const CERTAIN_FRACTION = 1 / 2;
 const MANY_COMMANDS = 100_000;
 /** A snapshot with this many keys in rows takes about half a second longer to load than one with pages. */
 const MANY_UNPAGED_KEYS = 100_000;
-/** A group whose files are smaller than this has neither so many commands nor so many keys. */
+/** Files below this size cannot hold `MANY_COMMANDS` commands or `MANY_UNPAGED_KEYS` keys. */
 const MIN_FILE_BYTES = 512 << 10;
 const POLL_MS = 10;
 /** A closing store stops waiting if its disk has allowed no progress for this long. */
