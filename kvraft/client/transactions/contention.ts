@@ -220,12 +220,12 @@ export class Contender {
 
   /**
    * Notes that a read or the commit waits for an earlier call of this clerk. That call may be a transaction that needs
-   * this one's locks, or wait for such a transaction, so the locks are released.
+   * this one's locks, or wait for such a transaction, so the locks are released. `keys` are those for which it may
+   * wait, with the likeliest cause last.
    */
   onHeld(keys: readonly string[], commit?: Call): void {
     this.#unlock();
     this.#heldCommit = commit;
-    // The keys that a commit only increments come first, and are the least likely cause.
     const key = keys.findLast((each) => !this.#order.claim.isFirst(each));
     if (key !== undefined) this.#waitFor(key);
   }
@@ -255,6 +255,8 @@ export class Contender {
     isStale: boolean,
   ): boolean {
     if (this.#waiter?.isShed === true) return false;
+    // A commit without conditions cannot conflict, so it is an ordinary write, which joins no wait queue.
+    if (conditions.length === 0) return true;
     this.#written = written.slice(0, MAX_QUEUES);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
