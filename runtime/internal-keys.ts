@@ -49,6 +49,9 @@ export const writers = Symbol.for("kvraft.key.writers");
 export const onRestored = Symbol.for("kvraft.key.onRestored");
 export const onDisconnected = Symbol.for("kvraft.key.onDisconnected");
 
+// Transactions. Copies of different releases call these on each other's objects, so they never change.
+export const bufferIncrement = Symbol.for("kvraft.key.bufferIncrement");
+
 // Exported classes
 export const access = Symbol.for("kvraft.key.access");
 export const processRef = Symbol.for("kvraft.key.processRef");

@@ -1,9 +1,15 @@
 // `incrementOnCommit`, and the checks of its arguments. It is a function, because programs implement `Transaction`.
+//
+// The `tx` may come from another installed copy of the package, of an earlier or a later release. So its method
+// `Internal.bufferIncrement` is a protocol between releases: keep its key, its arguments and its result as they are.
+// It takes `[key, by, atLeast, atMost]`, with null for no bound, and a TTL. It returns false if `this` is only a
+// wrapper of a `tx`. A new kind of step, or a new option, gets a method of its own, which an older `tx` then visibly
+// lacks.
 
-import { InvalidArgumentError, mustBe } from "../../../runtime/index.js";
+import { Internal, InvalidArgumentError, mustBe } from "../../../runtime/index.js";
 import { checkSurplus } from "../../surplus-arguments.js";
 import { checkTtl } from "../leases/lease.js";
-import { Attempt, type Transaction } from "./transaction.js";
+import type { Attempt, Transaction } from "./transaction.js";
 
 /** Options of `incrementOnCommit`. */
 export interface IncrementOnCommitOptions {
@@ -56,7 +62,16 @@ export function incrementOnCommit(
   const bounds = [boundOf("atLeast", atLeast, -Infinity), boundOf("atMost", atMost, Infinity)] as const;
   if (atLeast > atMost)
     throw new InvalidArgumentError(`${NAME}: atLeast (${atLeast}) is above atMost (${atMost}); swap them`);
-  Attempt.increment(tx, [key, by, ...bounds], ttlMs);
+  if (prototypeOf(tx)?.[Internal.bufferIncrement]?.call(tx, [key, by, ...bounds], ttlMs) === true) return;
+  throw new InvalidArgumentError(
+    `${NAME} takes the \`tx\` that a Clerk's transaction passes to its function, not a wrapper or a copy of it. ` +
+      "Pass that object. If the Clerk comes from a copy of kvraft older than 0.11.0, upgrade that copy",
+  );
+}
+
+/** A method is looked up here and not on `tx`, because a program's proxy could answer for it, or bind it. */
+function prototypeOf(tx: unknown): Partial<Attempt> | null {
+  return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;
 }
 
 /** Other calls only warn of most unknown options. Here an ignored `min` would sell what is not in stock. */

@@ -2,7 +2,15 @@
 // at one revision and buffers the writes. It commits them with one command, on the condition that nothing that it has
 // read has changed. Otherwise the function runs again. transactor.ts connects the attempts to the Clerk.
 
-import { InvalidArgumentError, KeyMap, KeySet, onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
+import {
+  Internal,
+  InvalidArgumentError,
+  KeyMap,
+  KeySet,
+  onAbort,
+  realClockOf,
+  type Runtime,
+} from "../../../runtime/index.js";
 import { VersionError } from "../../../service/internal.js";
 import {
   Field,
@@ -390,18 +398,14 @@ export class Attempt implements Transaction {
     this.#write(key, [OpKind.delete, key]);
   }
 
-  /** Buffers an increment. It is static, because `tx` may be any object that a program passes. */
-  static increment(tx: Transaction, increment: Increment, ttlMs: number | undefined): void {
-    if (typeof tx !== "object" || tx === null || !(#writes in tx)) {
-      throw new InvalidArgumentError(
-        "incrementOnCommit takes the `tx` that a Clerk's transaction passes to its function, not a wrapper or a copy " +
-          "of it. Pass that object, and import incrementOnCommit from the copy of kvraft that made the Clerk",
-      );
-    }
+  /** Buffers an increment, also for another copy of the package. increment-on-commit.ts states the protocol. */
+  [Internal.bufferIncrement](increment: Increment, ttlMs: number | undefined): boolean {
+    if (!(#writes in this)) return false;
     const [key] = increment;
-    tx.#check(key);
-    const lifetime: [lease?: number, ttlMs?: number] = ttlMs === undefined ? [] : [tx.#host.newLease(), ttlMs];
-    tx.#write(key, [INCREMENT_STEP, ...increment, ...lifetime]);
+    this.#check(key);
+    const lifetime: [lease?: number, ttlMs?: number] = ttlMs === undefined ? [] : [this.#host.newLease(), ttlMs];
+    this.#write(key, [INCREMENT_STEP, ...increment, ...lifetime]);
+    return true;
   }
 
   #write(key: string, write: Write): void {
