@@ -113,6 +113,7 @@ export const [
   RELEASE_0_7,
   RELEASE_0_8,
   RELEASE_0_9,
+  RELEASE_0_10,
 ] = RELEASES;
 /** The releases that have shards and online backups. */
 export const SINCE_0_2 = RELEASES.slice(RELEASES.indexOf(RELEASE_0_2));

@@ -8,33 +8,7 @@ import { Build, current, latest, RELEASE_0_8, RELEASE_0_9 } from "./build.js";
 import { changedDeclarations, mismatches, type SafeChange } from "./changed-declarations.js";
 
 /** The changes since the latest release that can break no program. A new release empties this list. */
-const SAFE_CHANGES: readonly SafeChange[] = [
-  {
-    name: "Directory",
-    fingerprint: "408878012551",
-    reason: "No entry point exports it, or anything that takes one, so a program can only receive it.",
-  },
-  {
-    name: "GroupListener",
-    fingerprint: "0d85888c2e16",
-    reason: "The added parameter is optional, so implementations and calls both still compile.",
-  },
-  {
-    name: "DeprecatedStateNames",
-    fingerprint: "a8916377133b",
-    reason: "No entry point exports it, and its only subclass, ServerState, already had the added members.",
-  },
-  {
-    name: "MemberState",
-    fingerprint: "c340707998bf",
-    reason: "No entry point exports it, so only ServerState passes the added type argument.",
-  },
-  {
-    name: "ServerState",
-    fingerprint: "36316e918cec",
-    reason: "It inherits replyToHeartbeat and seqBeforeLeading, with the same types.",
-  },
-];
+const SAFE_CHANGES: readonly SafeChange[] = [];
 
 test("every declaration that the latest release reaches is unchanged, or its change is listed as safe", () => {
   expect(mismatches(changedDeclarations(latest.declarations, current.declarations), SAFE_CHANGES)).toEqual([]);

@@ -20,6 +20,7 @@ import {
   RELEASE_0_7,
   RELEASE_0_8,
   RELEASE_0_9,
+  RELEASE_0_10,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -114,6 +115,7 @@ test.each([
   [RELEASE_0_7.name, "raft", RELEASE_0_7],
   [RELEASE_0_8.name, "paxos", RELEASE_0_8],
   [RELEASE_0_9.name, "raft", RELEASE_0_9],
+  [RELEASE_0_10.name, "paxos", RELEASE_0_10],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -128,6 +130,7 @@ test.each([
   [RELEASE_0_7.name, "paxos", RELEASE_0_7],
   [RELEASE_0_8.name, "raft", RELEASE_0_8],
   [RELEASE_0_9.name, "paxos", RELEASE_0_9],
+  [RELEASE_0_10.name, "raft", RELEASE_0_10],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

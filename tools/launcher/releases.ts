@@ -91,6 +91,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 4,
   },
+  {
+    name: "0.10.0",
+    version: "0.10.0",
+    commit: "a07a696692d161a5243ff309d6e0d5d4192cdcab",
+    dataFormat: 2,
+    clusterVersion: 5,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
