@@ -41,7 +41,7 @@ It needs Node 22.13 or newer, for node:sqlite, and installs lmdb into the folder
   --mixes ycsb                  measure YCSB's workloads: any of A to F, A-uniform and A-one-key, or ycsb for all eight
   --adapters                    measure each adapter with one popular key and with spread keys
   --count                       measure countKeys beside a keys-only scan
-  --sale                        measure 64 buyers of one item, with increments and without, beside SQLite
+  --sale                        measure 64 buyers of one item, with increments, gets or neither, beside SQLite or --rival
   --callers 64                  with --mixes or --adapters, the operations in flight
   --seconds 0.5                 with --mixes, --adapters or --sale, the length of a turn
   --shared                      measure a store that several processes share; it needs redis-server
@@ -186,6 +186,11 @@ async function measureAdapters(folder: string): Promise<void> {
   }
 }
 
+async function measureSales(folder: string): Promise<void> {
+  const release = names.includes("release") ? await packageOf("release") : undefined;
+  console.log(markdownTable(await compareSales(folder, rounds, mixedTurns.ms, release)));
+}
+
 async function measureCount(dataDir: string): Promise<void> {
   const { countKeys, openStore } = (await import(KVRAFT)) as typeof Server;
   const kv = await openStore({ dataDir });
@@ -246,7 +251,7 @@ else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0
       markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])),
     );
   else if (options.count) await measureCount(folder);
-  else if (options.sale) console.log(markdownTable(await compareSales(folder, rounds, mixedTurns.ms)));
+  else if (options.sale) await measureSales(folder);
   else if (options.adapters) await measureAdapters(folder);
   else if (options.mixes !== undefined) await measureWorkloads(folder, mixesOf(options.mixes));
   else await main(folder);

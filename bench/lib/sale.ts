@@ -2,7 +2,10 @@
 // order. Every sale changes the same two keys, so ordinary transactions conflict with each other, and increments do
 // not.
 
-import { countKeys, incrementOnCommit, type Clerk, type Transaction } from "kvraft/server";
+import { setImmediate } from "node:timers/promises";
+
+import * as kvraft from "kvraft/server";
+import type { Clerk, Transaction } from "kvraft/server";
 import { grouped, percentile, rateOf } from "./figures.js";
 
 export const BUYERS = 64;
@@ -19,20 +22,24 @@ export interface Totals {
 /** A stock, a revenue and orders of its own, with one way to make a sale. */
 export interface Shop {
   sell(order: number, buyer: number): Promise<void>;
+  stock(): Promise<number>;
   totals(): Promise<Totals>;
 }
+
+/** The functions of the release that has made a shop's Clerks. */
+type Functions = Pick<typeof kvraft, "countKeys" | "incrementOnCommit">;
 
 export const orderOf = (price: number): object => ({ item: "lamp", price });
 
 /** The ways to lower the stock and raise the revenue under `prefix`. Each returns the price. */
 const FORMS = {
-  increments(tx: Transaction, prefix: string, price = PRICE): number {
+  increments(tx: Transaction, prefix: string, { incrementOnCommit }: Functions, price = PRICE): number {
     incrementOnCommit(tx, `${prefix}stock`, -1, { atLeast: 0 });
     incrementOnCommit(tx, `${prefix}revenue`, price);
     return price;
   },
-  async priced(tx: Transaction, prefix: string): Promise<number> {
-    return FORMS.increments(tx, prefix, Number(await tx.get(`${prefix}price`)));
+  async priced(tx: Transaction, prefix: string, functions: Functions): Promise<number> {
+    return FORMS.increments(tx, prefix, functions, Number(await tx.get(`${prefix}price`)));
   },
   async ordinary(tx: Transaction, prefix: string): Promise<number> {
     const [stock, revenue] = await Promise.all([tx.get(`${prefix}stock`), tx.get(`${prefix}revenue`)]);
@@ -43,23 +50,45 @@ const FORMS = {
   },
 };
 
+let shopsOpened = 0;
+
 /** Opens a shop whose buyers share these Clerks. */
-export async function kvraftShop(clerks: readonly Clerk[], form: keyof typeof FORMS): Promise<Shop> {
-  const prefix = `${form}-${clerks.length}/`;
+export async function kvraftShop(
+  clerks: readonly Clerk[],
+  form: keyof typeof FORMS,
+  functions: Functions = kvraft,
+): Promise<Shop> {
+  const prefix = `${form}-${++shopsOpened}/`;
   const first = clerks[0] as Clerk;
+  const stock = async (): Promise<number> => Number(await first.get(`${prefix}stock`));
   await first.put(`${prefix}stock`, String(FIRST_STOCK));
   await first.put(`${prefix}price`, String(PRICE));
   return {
     sell: (order, buyer) =>
       (clerks[buyer % clerks.length] as Clerk).transaction(async (tx) => {
-        const price = await FORMS[form](tx, prefix);
+        const price = await FORMS[form](tx, prefix, functions);
         tx.putJSON(`${prefix}orders/${order}`, orderOf(price));
       }),
+    stock,
     totals: async () => ({
-      stock: Number(await first.get(`${prefix}stock`)),
+      stock: await stock(),
       revenue: Number(await first.get(`${prefix}revenue`)),
-      orders: await countKeys(first, `${prefix}orders/`),
+      orders: await functions.countKeys(first, `${prefix}orders/`),
     }),
+  };
+}
+
+/**
+ * Overlaps each sale with a get of the stock. Like a request to a web server, each sale begins in a task of its own.
+ * Otherwise the buyers move in step: all their gets come before all their commits, and no get has to wait for one.
+ */
+export function showingStock(shop: Shop): Shop {
+  return {
+    ...shop,
+    async sell(order, buyer) {
+      await setImmediate();
+      await Promise.all([shop.stock(), shop.sell(order, buyer)]);
+    },
   };
 }
 

@@ -1,10 +1,20 @@
-// The load of the benchmark `embedded --sale`: the sale of ../sale.ts on `openStore`, beside SQLite.
+// The load of the benchmark `embedded --sale`: the sale of ../sale.ts on `openStore`, beside SQLite or a release.
 
 import { join } from "node:path";
 
-import { openStore } from "kvraft/server";
-import { BUYERS, cellsOfRates, FIRST_STOCK, kvraftShop, measureShops, orderOf, PRICE, type Shop } from "../sale.js";
-import { openSqlite, type Sqlite } from "./embedded.js";
+import * as kvraft from "kvraft/server";
+import {
+  BUYERS,
+  cellsOfRates,
+  FIRST_STOCK,
+  kvraftShop,
+  measureShops,
+  orderOf,
+  PRICE,
+  showingStock,
+  type Shop,
+} from "../sale.js";
+import { openSqlite, serverOfRelease, type Sqlite } from "./embedded.js";
 
 /** Commits each sale. The counters share one page and the orders are appended, so a commit writes only two pages. */
 function sqliteShop(db: Sqlite, readsPrice: boolean): Shop {
@@ -27,6 +37,7 @@ function sqliteShop(db: Sqlite, readsPrice: boolean): Shop {
       addOrder.run(order, JSON.stringify(orderOf(price)));
       commit.run();
     },
+    stock: async () => valueOf(read.get("stock")),
     totals: async () => ({
       stock: valueOf(read.get("stock")),
       revenue: valueOf(read.get("revenue")),
@@ -35,25 +46,68 @@ function sqliteShop(db: Sqlite, readsPrice: boolean): Shop {
   };
 }
 
-/** Returns a table with a row for each form of the sale. */
-export async function compareSales(folder: string, rounds: number, turnMs: number): Promise<string[][]> {
-  await using kv = await openStore({ dataDir: join(folder, "kvraft") });
-  const db = await openSqlite(join(folder, "sqlite"));
-  const pricedDb = await openSqlite(join(folder, "sqlite-priced"));
+/** The forms of the sale, and the titles of their rows. */
+const TITLES = {
+  increments: "increments",
+  shown: "increments, beside a get of the stock",
+  priced: "increments, after reading a price",
+  ordinary: "an ordinary transaction",
+};
+type Form = keyof typeof TITLES;
+
+/** One store's shops. */
+interface Side extends AsyncDisposable {
+  readonly shops: Readonly<Record<Form, Shop>>;
+}
+
+async function kvraftSide(dataDir: string, server: typeof kvraft): Promise<Side> {
+  const kv = await server.openStore({ dataDir });
   const shops = {
-    increments: await kvraftShop([kv], "increments"),
-    sqlite: sqliteShop(db, false),
-    ordinary: await kvraftShop([kv], "ordinary"),
-    priced: await kvraftShop([kv], "priced"),
-    pricedSqlite: sqliteShop(pricedDb, true),
+    increments: await kvraftShop([kv], "increments", server),
+    shown: showingStock(await kvraftShop([kv], "increments", server)),
+    priced: await kvraftShop([kv], "priced", server),
+    ordinary: await kvraftShop([kv], "ordinary", server),
   };
+  return { shops, [Symbol.asyncDispose]: () => kv.close() };
+}
+
+async function releaseSide(dataDir: string, path: string): Promise<Side> {
+  const server = (await import(serverOfRelease(path))) as typeof kvraft;
+  if (server.incrementOnCommit === undefined) throw new Error("--sale needs 0.10.0 or a later release as --rival");
+  return kvraftSide(dataDir, server);
+}
+
+/** SQLite runs one transaction at a time, so its ordinary transaction is the same as its increments. */
+async function sqliteSide(folder: string): Promise<Side> {
+  const databases: Sqlite[] = [];
+  const open = async (form: Form): Promise<Shop> => {
+    const db = await openSqlite(join(folder, `sqlite-${form}`));
+    databases.push(db);
+    return sqliteShop(db, form === "priced");
+  };
+  const shops = {
+    increments: await open("increments"),
+    shown: showingStock(await open("shown")),
+    priced: await open("priced"),
+    ordinary: await open("ordinary"),
+  };
+  return { shops, [Symbol.asyncDispose]: async () => databases.forEach((db) => db.close()) };
+}
+
+/** Returns a table with a row for each form of the sale. The rival is the release built in `path`, or else SQLite. */
+export async function compareSales(folder: string, rounds: number, turnMs: number, path?: string): Promise<string[][]> {
+  await using rival = await (path === undefined ? sqliteSide(folder) : releaseSide(join(folder, "release"), path));
+  await using own = await kvraftSide(join(folder, "kvraft"), kvraft);
+  const forms = Object.keys(TITLES) as Form[];
+  const shops = {} as Record<`${"own" | "rival"} ${Form}`, Shop>;
+  // The two shops of a row take their turns one after the other, so that they meet the same disk.
+  for (const form of forms) {
+    shops[`own ${form}`] = own.shops[form];
+    shops[`rival ${form}`] = rival.shops[form];
+  }
   const rates = await measureShops(shops, rounds, turnMs);
-  db.close();
-  pricedDb.close();
   return [
-    [`sales/s, ${BUYERS} buyers`, "kvraft", "SQLite", "ratio (range)"],
-    ["increments", ...cellsOfRates(rates.increments, rates.sqlite)],
-    ["increments, after reading a price", ...cellsOfRates(rates.priced, rates.pricedSqlite)],
-    ["an ordinary transaction", ...cellsOfRates(rates.ordinary, rates.sqlite)],
+    [`sales/s, ${BUYERS} buyers`, "kvraft", path === undefined ? "SQLite" : "release", "ratio (range)"],
+    ...forms.map((form) => [TITLES[form], ...cellsOfRates(rates[`own ${form}`], rates[`rival ${form}`])]),
   ];
 }

@@ -52,6 +52,11 @@ export async function putAll(store: Pick<Embedded, "put">, keys: readonly string
     await Promise.all(keys.slice(at, at + FILLED_AT_ONCE).map(async (key) => store.put(key, newValue())));
 }
 
+/** Returns the URL of `kvraft/server` in the release that is built in `path`. */
+export function serverOfRelease(path: string): string {
+  return pathToFileURL(join(path, "dist/bundle/esm/server.js")).href;
+}
+
 async function openKvraft(dataDir: string, module: string): Promise<Embedded> {
   const { openStore } = (await import(module)) as typeof Server;
   const kv = await openStore({ dataDir });
@@ -84,7 +89,7 @@ export const OPEN = {
   kvraft: (dataDir: string): Promise<Embedded> => openKvraft(dataDir, KVRAFT),
 
   release(dataDir: string, path: string): Promise<Embedded> {
-    return openKvraft(dataDir, pathToFileURL(join(path, "dist/bundle/esm/server.js")).href);
+    return openKvraft(dataDir, serverOfRelease(path));
   },
 
   /** A table without row ids is faster for small rows, but gives each row of 1 KB an overflow page. */
