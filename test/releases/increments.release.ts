@@ -6,12 +6,12 @@ import { join } from "node:path";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import type { Clerk } from "../../kvraft/index.js";
+import { incrementOnCommit, type Clerk } from "../../kvraft/index.js";
 import type * as Server from "../../server/index.js";
 import { ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/process/nodes.js";
 import { until } from "../harness/waiting.js";
-import { Build, current, RELEASE_0_9 } from "./build.js";
+import { Build, current, RELEASE_0_10, RELEASE_0_9 } from "./build.js";
 import { awaitClusterVersion, LIMIT, makeLeader, MixedCluster, WAIT_MS } from "./cluster.js";
 
 const old = Build.of(RELEASE_0_9);
@@ -196,4 +196,13 @@ test("sales have the same results in a mixed cluster, a held one, after a rollba
   await cluster.restartWith(2, current);
   await awaitClusterVersion(client, 5);
   await expectSales(client.clerk, "risen/");
+});
+
+test("the tx of release 0.10.0 is refused, with the advice to upgrade that copy", async () => {
+  const { openStore } = Build.of(RELEASE_0_10).load("kvraft/server") as typeof Server;
+  await using kv = await openStore({ dataDir: scratch() });
+  await expect(kv.transaction((tx) => incrementOnCommit(tx, "n"))).rejects.toMatchObject({
+    code: "INVALID_ARGUMENT",
+    message: expect.stringContaining("older than 0.11.0, upgrade that copy"),
+  });
 });
