@@ -9,6 +9,7 @@ import { etcdSweepMutants } from "./bugs/etcd-sweep.js";
 import { figure13Mutants } from "./bugs/figure-13.js";
 import { figure2Mutants } from "./bugs/figure-2.js";
 import { fleetMutants } from "./bugs/fleet.js";
+import { loadSheddingMutants } from "./bugs/load-shedding.js";
 import { memoryMutants } from "./bugs/memory.js";
 import { memberChangeMutants } from "./bugs/member-changes.js";
 import { memberSweepMutants } from "./bugs/member-sweep.js";
@@ -64,6 +65,7 @@ const bugs: readonly Mutant[] = [
   ...figure13Mutants,
   ...progressMutants,
   ...outdatedViewMutants,
+  ...loadSheddingMutants,
 ];
 
 export const mutants: readonly Mutant[] = bugs.map((mutant) => ({ ...mutant, lab: LAB_CHECKS.get(mutant.name) }));

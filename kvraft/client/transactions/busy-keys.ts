@@ -1,14 +1,16 @@
 // Deadline-aware load shedding for the transactions of one clerk that wait for a key.
 //
 // Transactions take turns on a key, first in, first out. If they arrive faster than they commit, each one reaches the
-// head of the queue just before its timeout, and wastes its turn. So once a waiter has timed out, the key counts as
-// overloaded, and a waiter with too little time left for a turn is shed: it leaves the queue, sends no further
-// commit, and fails at its timeout. The transactions that do commit keep their order.
+// head of the queue just before its timeout, and wastes its turn. So once a transaction has timed out in its turn, the
+// key counts as overloaded, and a waiter with too little time left for a turn is shed: it leaves the queue, sends no
+// further commit, and fails at its timeout. The transactions that do commit keep their order.
 
 import { KeyMap, type Clock, type TimerHandle } from "../../../runtime/index.js";
 import { show } from "../../errors.js";
 
-/** A key counts as overloaded for at least this long after a waiter's timeout. */
+/**
+ * A key counts as overloaded for at least this long after the timeout of a transaction that had its turn or was shed.
+ */
 const MIN_OVERLOAD_MS = 1000;
 /** The weight of a new sample in the moving averages of a turn's duration. */
 const SAMPLE_WEIGHT = 1 / 4;
@@ -111,20 +113,20 @@ export class KeyWaiter {
   }
 
   onCommitAnswered(): void {
-    const busy = this.#busy;
-    const now = this.#clock.now();
-    busy.addSample(now - Math.max(this.#readyAt, busy.turnBeganAt));
-    busy.turnBeganAt = now;
+    this.#busy.addSample(this.#turnSoFarMs);
+    this.#busy.turnBeganAt = this.#clock.now();
   }
 
-  /** Marks the key as overloaded, and returns the explanation for the timeout's message. */
+  /** Notes what the timeout says about the key's load, and returns the explanation for the timeout's message. */
   onTimeout(what: "the key" | "the keys under"): string {
     const busy = this.#busy;
     const { timeoutMs } = this.#transaction;
-    busy.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
+    const hasTurn = !this.isShed && this.#transaction.turnsNeeded(busy.key) === 0;
+    // A waiter that gives up in the queue has cost the others nothing. One that was shed shows that the overload lasts.
+    if (hasTurn || this.isShed) busy.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
     // A turn that is cut short has no duration. If the estimate did not back off, it could stay too low for any turn.
-    if (!this.isShed && this.#transaction.turnsNeeded(busy.key) === 0)
-      busy.addSample(Math.min(2 * busy.turnMs, timeoutMs));
+    // But if a batch times out, each member has the turn for an instant, which says nothing against the estimate.
+    if (hasTurn && this.#turnSoFarMs > busy.turnMs) busy.addSample(Math.min(2 * busy.turnMs, timeoutMs));
     const count = Math.max(busy.waiters, this.#waitersAtJoin);
     return (
       `It contended for ${what} ${show(busy.key)}, for which ${count} of this Clerk's transactions ` +
@@ -138,6 +140,10 @@ export class KeyWaiter {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
     if (!this.isShed && !this.#transaction.isBehind(this.#busy.key)) this.#busy.turnBeganAt = now;
     this.#keys.leave(this.#busy, now);
+  }
+
+  get #turnSoFarMs(): number {
+    return this.#clock.now() - Math.max(this.#readyAt, this.#busy.turnBeganAt);
   }
 
   #join(key: string): BusyKey {

@@ -359,7 +359,9 @@ export class Contender {
 
   #turnsNeeded(key: string): number {
     if (this.#lockWait !== undefined) return 1;
-    if (!this.#order.claim.followsWrite(key, this.#waitsForRange)) return 0;
+    // A commit also waits for earlier calls that only read the key.
+    const isCommitHeld = this.#heldCommit?.isHeld === true && !this.#heldCommit.isOver;
+    if (!isCommitHeld && !this.#order.claim.followsWrite(key, this.#waitsForRange)) return 0;
     return this.#shared.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 

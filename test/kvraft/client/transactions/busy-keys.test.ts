@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { incrementOnCommit, type Clerk, type Transaction } from "../../../../kvraft/index.js";
+import type { KvraftError } from "../../../../runtime/index.js";
 import type { SimRuntime } from "../../../../sim/index.js";
 import { oneServer } from "../../../harness/sim/distant-clerks.js";
 import { forSeeds } from "../../../harness/sim/seeds.js";
@@ -16,6 +17,11 @@ async function startClerks(runtime: SimRuntime, count: number): Promise<Clerk[]>
   const clerks = Array.from({ length: count }, () => server.clerk({ delayMs: 5 }));
   await Promise.all(clerks.map((clerk) => clerk.put("warm", "")));
   return clerks;
+}
+
+async function errorsOf(calls: Promise<unknown>[]): Promise<Error[]> {
+  const results = await Promise.allSettled(calls);
+  return results.flatMap((result) => (result.status === "rejected" ? [result.reason as Error] : []));
 }
 
 /** Each shape adds 1 to the key "total", and uses the key `item` in its own way. */
@@ -143,12 +149,92 @@ test("transactions whose timeouts barely suffice all commit, in the order of the
     expect(await clerk.get("timed")).toBe(`${ids.join()},`);
   }));
 
-describe("the error of a transaction", () => {
-  async function errorsOf(calls: Promise<unknown>[]): Promise<Error[]> {
-    const results = await Promise.allSettled(calls);
-    return results.flatMap((result) => (result.status === "rejected" ? [result.reason as Error] : []));
+describe("load shedding", () => {
+  interface Log {
+    readonly clerk: Clerk;
+    /** Appends `name` to the key "log", with `workMs` between the read and the write. */
+    append(name: string, workMs: number, timeoutMs?: number): Promise<void>;
   }
 
+  async function startLog(runtime: SimRuntime): Promise<Log> {
+    const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
+    const append: Log["append"] = (name, workMs, timeoutMs = Infinity) =>
+      clerk.transaction(
+        async (tx) => {
+          const log = await tx.get("log");
+          if (workMs > 0) await runtime.clock.sleep(workMs);
+          tx.put("log", log + name);
+        },
+        { timeoutMs },
+      );
+    return { clerk, append };
+  }
+
+  const times = <T>(count: number, call: () => T): T[] => Array.from({ length: count }, call);
+
+  test("does not begin when a caller gives up at the back of the queue", () =>
+    forSeeds(1, async (runtime) => {
+      const { append } = await startLog(runtime);
+      // The slow turns take 360 ms, and raise the estimate far above the 10 ms that each later turn needs.
+      const patient = [...times(4, () => append("s", 80)), ...times(5, () => append("q", 0, 440))];
+      await expect(append("i", 0, 100)).rejects.toMatchObject({ code: "TIMEOUT" });
+      expect(await errorsOf(patient)).toEqual([]);
+    }));
+
+  test("does not begin when a commit gives up behind a transaction that has only read the key", () =>
+    forSeeds(1, async (runtime) => {
+      const { clerk, append } = await startLog(runtime);
+      const reader = clerk.transaction((tx) => tx.get("log").then(() => runtime.clock.sleep(50)));
+      const impatient = clerk.transaction((tx) => tx.put("log", "i"), { timeoutMs: 20 });
+      await expect(impatient).rejects.toMatchObject({ code: "TIMEOUT" });
+      await reader;
+      const patient = [...times(4, () => append("s", 80)), ...times(5, () => append("q", 0, 440))];
+      expect(await errorsOf(patient)).toEqual([]);
+    }));
+
+  test("spares the transactions that have time for a turn after a whole batch has timed out", () =>
+    forSeeds(1, async (runtime) => {
+      const { append } = await startLog(runtime);
+      const batch = errorsOf(times(40, () => append("b", 20, 300)));
+      const later = errorsOf(times(10, () => append("l", 0, 500)));
+      expect((await batch).length).toBeGreaterThan(25);
+      expect(await later).toEqual([]);
+    }));
+
+  test("lasts while transactions are shed, so that no further commit is cut short", () =>
+    forSeeds(1, async (runtime) => {
+      const { append } = await startLog(runtime);
+      const commitsCutShort: number[] = [];
+      for (let burst = 0; burst < 5; burst++) {
+        // The timeout falls into the commit of the third turn.
+        const errors = await errorsOf(times(8, () => append("b", 0, 27)));
+        commitsCutShort.push(errors.filter((error) => (error as KvraftError).maybeApplied).length);
+        await runtime.clock.sleep(600);
+      }
+      expect(commitsCutShort).toEqual([1, 0, 0, 0, 0]);
+    }));
+
+  test.each<[string, Body]>([
+    ["read", async (tx) => tx.put("log", `${await tx.get("log")}shed`)],
+    ["commit", (tx) => tx.put("log", "shed")],
+  ])("is final: a transaction that was shed while its %s waited never commits", (_, body) =>
+    forSeeds(1, async (runtime) => {
+      const { clerk, append } = await startLog(runtime);
+      // This overloads the key, with turns of 90 ms.
+      await errorsOf(times(8, () => append("", 80, 400)));
+      let runs = 0;
+      const first = clerk.transaction((tx) => (tx.put("log", "first"), runtime.clock.sleep(80)));
+      // It is shed before the first turn ends, although the 65 ms that remain then would suffice.
+      const shed = clerk.transaction((tx) => (runs++, body(tx)), { timeoutMs: 150 });
+      await expect(shed).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: false });
+      await first;
+      expect(await clerk.get("log")).toBe("first");
+      expect(runs).toBe(1);
+    }),
+  );
+});
+
+describe("the error of a transaction", () => {
   test("that times out in a queue names the key, the waiters and incrementOnCommit", () =>
     forSeeds(1, async (runtime) => {
       const [clerk] = (await startClerks(runtime, 1)) as [Clerk];

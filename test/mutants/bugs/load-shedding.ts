@@ -1,0 +1,40 @@
+import type { Edit, Mutant } from "../mutant.js";
+
+const CONTENDER = "kvraft/client/transactions/contention.ts";
+const SHEDDING = "kvraft/client/transactions/busy-keys.ts";
+
+const tested = (name: string, bug: string, edit: Edit): Mutant => ({
+  name,
+  bug,
+  edits: [edit],
+  scripts: ["test/kvraft/client/transactions/busy-keys.test.ts"],
+});
+
+/** Bugs in which transactions give up their place on an overloaded key, and in what they do afterwards. */
+export const loadSheddingMutants: readonly Mutant[] = [
+  tested("any-timeout-overloads", "a caller that gives up in the queue makes the key count as overloaded", [
+    SHEDDING,
+    "if (hasTurn || this.isShed) ",
+    "",
+  ]),
+  tested("overload-lapses", "an overload ends although transactions are still shed", [
+    SHEDDING,
+    "hasTurn || this.isShed",
+    "hasTurn",
+  ]),
+  tested("late-batch-inflates-the-turn", "each member of a batch that times out raises the estimate of a turn", [
+    SHEDDING,
+    "hasTurn && this.#turnSoFarMs > ",
+    "hasTurn && Infinity > ",
+  ]),
+  tested("shed-transaction-commits", "a transaction commits after it has given up its place", [
+    CONTENDER,
+    "    if (this.#waiter?.isShed === true) return false;\n",
+    "",
+  ]),
+  tested("shed-transaction-retries", "a transaction runs again after it has given up its place", [
+    CONTENDER,
+    "await untilAborted(options.signal as AbortSignal);",
+    "void untilAborted(options.signal as AbortSignal);",
+  ]),
+];
