@@ -6,7 +6,6 @@
 // further commit, and fails at its timeout. The transactions that do commit keep their order.
 
 import { KeyMap, type Clock, type TimerHandle } from "../../../runtime/index.js";
-import { show } from "../../errors.js";
 
 /**
  * A key counts as overloaded for at least this long after the timeout of a transaction that had its turn or was shed.
@@ -22,6 +21,8 @@ const TIMER_RESOLUTION_MS = 1;
 class BusyKey {
   readonly key: string;
   waiters = 0;
+  /** How many commits of its waiters have been answered. */
+  turns = 0;
   /** When the last turn ended, and so the current one began. */
   turnBeganAt = -Infinity;
   overloadedUntil = -Infinity;
@@ -77,6 +78,17 @@ export interface WaitingTransaction {
   onShed(): void;
 }
 
+/** The state of a transaction's wait at its timeout. */
+export interface WaitReport {
+  readonly key: string;
+  /** How many of the clerk's transactions waited for the key, this one included. */
+  readonly waiters: number;
+  /** Whether the transaction still waited, or had been shed. */
+  readonly isWaiting: boolean;
+  /** Whether other waiters have had turns since it joined them. If not, they may all wait for one stalled call. */
+  readonly hasQueued: boolean;
+}
+
 /** A transaction that has had to wait for a key. If it waits for several keys, the latest one counts. */
 export class KeyWaiter {
   isShed = false;
@@ -86,6 +98,8 @@ export class KeyWaiter {
   readonly #deadline: number;
   #busy: BusyKey;
   #waitersAtJoin = 0;
+  /** The key's turns that this transaction has not waited for: those before it joined, and its own. */
+  #turnsNotAwaited = 0;
   /** The earliest time at which this transaction's turn can have begun. */
   #readyAt = 0;
   #timer: TimerHandle | undefined;
@@ -113,12 +127,17 @@ export class KeyWaiter {
   }
 
   onCommitAnswered(): void {
+    this.#busy.turns++;
+    this.#turnsNotAwaited++;
     this.#busy.addSample(this.#turnSoFarMs);
     this.#busy.turnBeganAt = this.#clock.now();
   }
 
-  /** Notes what the timeout says about the key's load, and returns the explanation for the timeout's message. */
-  onTimeout(what: "the key" | "the keys under"): string {
+  /**
+   * Notes what the timeout says about the key's load. Returns undefined if the wait is not to blame, because the
+   * transaction's own turn took most of its time.
+   */
+  onTimeout(): WaitReport | undefined {
     const busy = this.#busy;
     const { timeoutMs } = this.#transaction;
     const hasTurn = !this.isShed && this.#transaction.turnsNeeded(busy.key) === 0;
@@ -127,12 +146,10 @@ export class KeyWaiter {
     // A turn that is cut short has no duration. If the estimate did not back off, it could stay too low for any turn.
     // But if a batch times out, each member has the turn for an instant, which says nothing against the estimate.
     if (hasTurn && this.#turnSoFarMs > busy.turnMs) busy.addSample(Math.min(2 * busy.turnMs, timeoutMs));
-    const count = Math.max(busy.waiters, this.#waitersAtJoin);
-    return (
-      `It contended for ${what} ${show(busy.key)}, for which ${count} of this Clerk's transactions ` +
-      `${count === 1 ? "was" : "were"} waiting. If they only add to a number there, use incrementOnCommit, ` +
-      "which needs no turn from cluster version 5 on"
-    );
+    if (hasTurn && this.#turnSoFarMs > timeoutMs / 2) return undefined;
+    const waiters = Math.max(busy.waiters, this.#waitersAtJoin);
+    const hasQueued = waiters > 1 && busy.turns > this.#turnsNotAwaited;
+    return { key: busy.key, waiters, isWaiting: !hasTurn, hasQueued };
   }
 
   end(): void {
@@ -149,6 +166,7 @@ export class KeyWaiter {
   #join(key: string): BusyKey {
     const busy = this.#keys.join(key);
     this.#waitersAtJoin = busy.waiters;
+    this.#turnsNotAwaited = busy.turns;
     this.#readyAt = this.#clock.now();
     return busy;
   }

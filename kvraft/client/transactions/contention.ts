@@ -25,6 +25,7 @@ import { LOCK_SUFFIX } from "../calls.js";
 import { BusyKeys, KeyWaiter } from "./busy-keys.js";
 import { HeldCommits } from "./held-commits.js";
 import type { Lock, LockOptions } from "../locks/lock.js";
+import { explainTimeout, type WaitKind } from "./timeout-cause.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
 /** After this many failed attempts, a transaction joins the wait queues of the keys that have changed. */
@@ -180,8 +181,8 @@ export class Contender {
   readonly #timeoutMs: number;
   /** Undefined until the transaction has to wait for a key. */
   #waiter: KeyWaiter | undefined;
-  /** Whether the transaction last waited for the keys under a prefix, instead of one key. */
-  #waitsForRange = false;
+  /** What the transaction last waited for. */
+  #waitKind: WaitKind = "key";
   /** The commit, if it was the last call that had to wait for an earlier one of this clerk. */
   #heldCommit: Call | undefined;
   /** Cancels the wait for a lock. It is set only during that wait. */
@@ -203,6 +204,8 @@ export class Contender {
   #isFarBehind = false;
   #isOver = false;
   #retries = 0;
+  /** Each of these commits has failed, or the transaction would have ended. */
+  #answeredCommits = 0;
   #lossesWithLocks = 0;
   #conditions: readonly (Condition | RangeCondition)[] = [];
   #written: readonly string[] = [];
@@ -226,23 +229,35 @@ export class Contender {
   onHeld(keys: readonly string[], commit?: Call): void {
     this.#unlock();
     this.#heldCommit = commit;
-    const key = keys.findLast((each) => !this.#order.claim.isFirst(each));
-    if (key !== undefined) this.#waitFor(key);
+    const { claim } = this.#order;
+    // Only a read waits for a write that has been sent.
+    const key = keys.findLast((each) => !claim.isFirst(each) || (commit === undefined && claim.followsWrite(each)));
+    if (key !== undefined) this.#waitFor(key, "key");
   }
 
   /** Like `onHeld`, for a list. */
   onRangeHeld(prefix: string): void {
     this.#unlock();
-    this.#waitFor(prefix, true);
+    this.#waitFor(prefix, "range");
   }
 
   onCommitAnswered(): void {
+    this.#answeredCommits++;
     this.#waiter?.onCommitAnswered();
   }
 
   /** Returns an explanation of the timeout if the transaction has contended for a key. */
   onTimeout(): string | undefined {
-    return this.#waiter?.onTimeout(this.#waitsForRange ? "the keys under" : "the key");
+    const wait = this.#waiter?.onTimeout();
+    return explainTimeout({
+      wait,
+      waitKind: this.#waitKind,
+      hasRead: this.#heldCommit === undefined || this.#conditions.length > 0,
+      conflicts: this.#answeredCommits,
+      outdated: this.#conditions.length === 1 ? this.#conditions[0] : this.#conflict,
+      losesToTransactions: wait !== undefined && this.#shared.hasQueue(wait.key) && this.#lossesWithLocks === 0,
+      isAttemptSlow: this.#shared.store.runtime.clock.now() - this.#attemptBeganAt > this.#timeoutMs / 2,
+    });
   }
 
   /**
@@ -294,7 +309,7 @@ export class Contender {
   async beforeRetry(options: CallOptions): Promise<void> {
     const { clock, random } = this.#shared.store.runtime;
     if (this.#conflict !== undefined)
-      this.#waitFor(this.#conflict[ConditionAt.key], this.#conflict[ConditionAt.field] === RANGE);
+      this.#waitFor(this.#conflict[ConditionAt.key], this.#conflict[ConditionAt.field] === RANGE ? "range" : "key");
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
     // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
@@ -338,14 +353,14 @@ export class Contender {
     this.#unlock();
   }
 
-  #waitFor(key: string, isPrefix = false): void {
+  #waitFor(key: string, kind: WaitKind): void {
     // A read that the function has left behind may be repeated after the transaction has ended.
     if (this.#isOver) return;
-    if (this.#waiter?.isShed !== true) this.#waitsForRange = isPrefix;
+    if (this.#waiter?.isShed !== true) this.#waitKind = kind;
     this.#waiter ??= new KeyWaiter(this.#shared.store.runtime.clock, this.#shared.busyKeys, key, {
       beganAt: this.#beganAt,
       timeoutMs: this.#timeoutMs,
-      isBehind: (busyKey) => this.#order.claim.followsWrite(busyKey, this.#waitsForRange),
+      isBehind: (busyKey) => this.#order.claim.followsWrite(busyKey, this.#waitKind === "range"),
       turnsNeeded: (busyKey) => this.#turnsNeeded(busyKey),
       onShed: () => {
         this.#lockWait?.abort();
@@ -361,7 +376,7 @@ export class Contender {
     if (this.#lockWait !== undefined) return 1;
     // A commit also waits for earlier calls that only read the key.
     const isCommitHeld = this.#heldCommit?.isHeld === true && !this.#heldCommit.isOver;
-    if (!isCommitHeld && !this.#order.claim.followsWrite(key, this.#waitsForRange)) return 0;
+    if (!isCommitHeld && !this.#order.claim.followsWrite(key, this.#waitKind === "range")) return 0;
     return this.#shared.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 
@@ -412,7 +427,7 @@ export class Contender {
   /** Waits for a lock until the transaction is aborted or shed. */
   async #lock(key: string, options: CallOptions): Promise<Lock | null> {
     const { signal } = options;
-    this.#waitFor(key);
+    this.#waitFor(key, "lock");
     if (signal === undefined || signal.aborted) return await this.#shared.lock(key, options);
     const wait = (this.#lockWait = new AbortController());
     const release = onAbort(signal, () => wait.abort());

@@ -264,6 +264,99 @@ describe("the error of a transaction", () => {
       for (const { message } of errors) expect(message).toContain('"stock"');
     }));
 
+  test("that times out at a lock for which other clerks keep queuing advises incrementOnCommit", () =>
+    forSeeds(1, async (runtime) => {
+      const [clerk, ...others] = (await startClerks(runtime, 9)) as [Clerk, ...Clerk[]];
+      const sell = (tx: Transaction): Promise<void> => add(tx, "stock");
+      let isOpen = true;
+      const selling = others.map(async (other) => {
+        while (isOpen) await other.transaction(sell);
+      });
+      // The first transactions find the wait queue, and a lucky one may commit in time.
+      const errors: Error[] = [];
+      while (errors.length < 4) errors.push(...(await errorsOf([clerk.transaction(sell, { timeoutMs: 50 })])));
+      isOpen = false;
+      await Promise.all(selling);
+      expect(errors.at(-1)?.message).toMatch(/"stock" behind the transactions of other Clerks.*incrementOnCommit/);
+    }));
+
+  const WRITES: Record<string, (clerk: Clerk) => Promise<unknown>> = {
+    puts: (clerk) => clerk.put("till", "1"),
+    increments: (clerk) => clerk.transaction((tx) => incrementOnCommit(tx, "till")),
+  };
+  const READS: Record<string, (tx: Transaction) => Promise<unknown>> = {
+    'the key "till"': (tx) => Promise.all([tx.get("price"), tx.get("till")]),
+    'the keys under "til"': (tx) => tx.list("til"),
+    "a key or range": (tx) => Promise.all([tx.get("price"), tx.get("till")]),
+  };
+
+  // The timeouts fall into the second read, the second commit, the wait for the lock, and later attempts. Until its
+  // second commit, a transaction cannot tell which of its reads was outdated.
+  test.each<[writer: string, writes: string, place: string, timeouts: number[]]>([
+    ["another clerk", "puts", "a key or range", [17]],
+    ["another clerk", "puts", 'the key "till"', [27, 35, 45, 55, 150]],
+    ["another clerk", "increments", 'the key "till"', [150]],
+    ["another clerk", "puts", 'the keys under "til"', [27, 150]],
+    ["its own clerk", "puts", 'the key "till"', [400]],
+    ["its own clerk", "increments", 'the key "till"', [400]],
+  ])("that %s starves with %s blames the writers of %s", (writer, writes, place, timeouts) =>
+    forSeeds(1, async (runtime) => {
+      const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
+      const copy = async (tx: Transaction): Promise<void> => {
+        await READS[place]!(tx);
+        // The clerk's own write passes a transaction whose function stays idle.
+        await WRITES[writes]!(writer === "its own clerk" ? clerk : other);
+        tx.put("copy", "");
+      };
+      for (const timeoutMs of timeouts) {
+        const [error] = await errorsOf([clerk.transaction(copy, { timeoutMs })]);
+        expect(error?.message).toContain(`within ${timeoutMs} ms. Other writers kept changing ${place}`);
+        expect(error?.message).not.toContain("incrementOnCommit");
+      }
+    }),
+  );
+
+  test("that times out behind a plain write blames that call, however many transactions wait", () =>
+    forSeeds(1, async (runtime) => {
+      const clerk = oneServer(runtime).clerk({ delayMs: 100 });
+      const put = clerk.put("stock", "1");
+      const buy = (): Promise<void> => clerk.transaction((tx) => add(tx, "stock"), { timeoutMs: 50 });
+      const errors = await errorsOf([buy(), buy(), buy()]);
+      expect(errors).toHaveLength(3);
+      for (const { message } of errors) {
+        expect(message).toContain('It waited for earlier calls of this Clerk on the key "stock"');
+        expect(message).not.toContain("incrementOnCommit");
+      }
+      await put;
+    }));
+
+  test.each<[string, Body]>([
+    ["puts", (tx) => tx.put("stock", "0")],
+    ["increments", (tx) => incrementOnCommit(tx, "stock")],
+  ])("that only %s, and times out in a queue, does not advise incrementOnCommit", (_, body) =>
+    forSeeds(1, async (runtime) => {
+      const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
+      const readers = Array.from({ length: 10 }, () => clerk.transaction((tx) => add(tx, "stock")));
+      const [error] = await errorsOf([clerk.transaction(body, { timeoutMs: 50 }), ...readers]);
+      expect(error?.message).toMatch(/"stock", for which \d+ of this Clerk's transactions were waiting/);
+      expect(error?.message).not.toContain("incrementOnCommit");
+    }),
+  );
+
+  test.each(["a short wait", "one conflict"])("whose function hangs after %s blames no key", (setback) =>
+    forSeeds(1, async (runtime) => {
+      const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
+      const put = setback === "a short wait" ? clerk.put("stock", "1") : undefined;
+      const hang = async (tx: Transaction): Promise<void> => {
+        if ((await tx.get("stock")) === "1") await runtime.clock.sleep(1000);
+        await other.put("stock", "1");
+        tx.put("stock", "2");
+      };
+      const [error] = await errorsOf([clerk.transaction(hang, { timeoutMs: 200 }), Promise.resolve(put)]);
+      expect(error).toMatchObject({ code: "TIMEOUT", message: expect.not.stringContaining("stock") });
+    }),
+  );
+
   test("that is aborted in a queue, or times out alone, blames no key", () =>
     forSeeds(1, async (runtime) => {
       const [clerk] = (await startClerks(runtime, 1)) as [Clerk];
@@ -273,6 +366,6 @@ describe("the error of a transaction", () => {
       const aborted = Array.from({ length: 6 }, () => clerk.transaction((tx) => add(tx, "stock"), options));
       expect((await errorsOf(aborted)).at(-1)).toMatchObject({ code: "ABORTED", message: "transaction was aborted" });
       const [alone] = await errorsOf([clerk.transaction((tx) => add(tx, "other"), { timeoutMs: 1 })]);
-      expect(alone).toMatchObject({ code: "TIMEOUT", message: expect.not.stringContaining("contended") });
+      expect(alone).toMatchObject({ code: "TIMEOUT", message: expect.not.stringContaining("other") });
     }));
 });
