@@ -58,7 +58,7 @@ test.each<[string, (tx: Transaction) => object]>([
 );
 
 test("a program's own tx is refused without being asked for any member", () => {
-  const get = vi.fn(() => () => true);
+  const get = vi.fn<() => unknown>(() => () => true);
   const mock = new Proxy({}, { get }) as Transaction;
   expect(() => library.incrementOnCommit(mock, "n")).toThrow("not a wrapper");
   expect(get).not.toHaveBeenCalled();
