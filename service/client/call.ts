@@ -3,7 +3,7 @@
 // A batcher has other names too: it is a call's `carrier`, it implements `CallQueue`, and it is one of the `lanes`, as
 // `Client` calls its pool of batchers. In a sharded service, a `CallRouter` takes the batcher's place.
 
-import type { CallOptions, Internal, LastReply } from "../../runtime/index.js";
+import type { CallOptions, Internal, KeySet, LastReply } from "../../runtime/index.js";
 
 /** A queue that sends calls of one kind to the servers. */
 export interface CallQueue {
@@ -78,10 +78,8 @@ export interface Span {
   readonly keys: readonly string[];
   /** The call also touches every key that begins with one of these prefixes. */
   readonly prefixes?: readonly string[];
-  /**
-   * @internal A command only increments this many of the first keys, so it need not follow other increments of them.
-   */
-  readonly [Internal.commuting]?: number;
+  /** @internal Those of `keys` that a command only increments, so that it need not follow other increments of them. */
+  readonly [Internal.commuting]?: KeySet;
 }
 
 /**

@@ -266,18 +266,11 @@ export class KeyOrder {
     );
   }
 
-  #barrierIn(
-    { keys, prefixes = NO_KEYS, [Internal.commuting]: commuting = 0 }: Span,
-    ticket: Ticket,
-  ): Barrier | undefined {
+  #barrierIn({ keys, prefixes = NO_KEYS, [Internal.commuting]: commuting }: Span, ticket: Ticket): Barrier | undefined {
     for (; ticket.passed < keys.length + prefixes.length; ticket.passed++) {
-      const name = (keys[ticket.passed] ?? prefixes[ticket.passed - keys.length]) as string;
-      const barrier = this.#barrierAt(
-        name,
-        ticket.passed >= keys.length,
-        ticket.call as Call,
-        ticket.passed < commuting,
-      );
+      const isPrefix = ticket.passed >= keys.length;
+      const name = (isPrefix ? prefixes[ticket.passed - keys.length] : keys[ticket.passed]) as string;
+      const barrier = this.#barrierAt(name, isPrefix, ticket.call as Call, !isPrefix && commuting?.has(name));
       if (barrier !== undefined) return barrier;
     }
     return undefined;
@@ -307,8 +300,9 @@ export class KeyOrder {
 function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers, increments = barriers): Link | undefined {
   if (span === undefined) return barriers.hold(ticket, key as string, false, undefined);
   let links: Link | undefined;
-  let commuting = span[Internal.commuting] ?? 0;
-  for (const each of span.keys) links = (commuting-- > 0 ? increments : barriers).hold(ticket, each, false, links);
+  const commuting = span[Internal.commuting];
+  for (const each of span.keys)
+    links = (commuting?.has(each) === true ? increments : barriers).hold(ticket, each, false, links);
   for (const prefix of span.prefixes ?? NO_KEYS) links = barriers.hold(ticket, prefix, true, links);
   return links;
 }

@@ -113,7 +113,9 @@ export function runTransaction<T>(
         checkBytes(op);
         lastKey = ops[0]?.[OpAt.key] ?? lastKey;
         const span = spanOfCommit(conditions, writes);
-        if (!contender.mayCommit(conditions, span.keys.slice(span[Internal.commuting]), reads.isStale)) return false;
+        const commuting = span[Internal.commuting];
+        const ordered = commuting === undefined ? span.keys : span.keys.filter((key) => !commuting.has(key));
+        if (!contender.mayCommit(conditions, ordered, reads.isStale)) return false;
         const sent = submit(client, op, trackedCall(undefined, span));
         const call = lastCall;
         if (call?.isHeld === true) contender.onHeld(span.keys, call);
@@ -155,7 +157,11 @@ function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], write
   const keys = writes.filter((write) => !isIncrement(write)).map(([, key]) => key);
   if (keys.length === writes.length) return { keys };
   const ordered = new KeySet([...keys, ...conditions.map(([key]) => key)]);
-  const commuting: string[] = [];
-  for (const [, key] of writes.filter(isIncrement)) (ordered.has(key) ? keys : commuting).push(key);
-  return { keys: [...commuting, ...keys], [Internal.commuting]: commuting.length };
+  const commuting = new KeySet();
+  for (const [, key] of writes.filter(isIncrement)) {
+    if (ordered.has(key)) keys.push(key);
+    else commuting.add(key);
+  }
+  // A timeout names the last key that is blocked, and one that is only incremented is the least likely cause.
+  return { keys: [...commuting.values(), ...keys], [Internal.commuting]: commuting };
 }
