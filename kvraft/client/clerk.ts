@@ -45,6 +45,7 @@ import { accepted, callOf, query, readOf, remainingOf, submit, textOf, type Stor
 import { ClientStreams } from "./watches/client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./transactions/compare.js";
 import { Contention } from "./transactions/contention.js";
+import { FinalCommits } from "./transactions/final-commits.js";
 import type { Clerk } from "./contract.js";
 import { exactSource, follow, isExact, type Followed, type FollowOptions } from "./watches/follow.js";
 import { revisionIn, type KeyWrite } from "./forwarding/key-state.js";
@@ -245,6 +246,7 @@ export class PlainClerk implements Clerk {
     this.#transactor ??= {
       client: this.client,
       newLease: this.#newLease,
+      finalCommits: new FinalCommits(this.client),
       contention: new Contention({
         runtime: this.runtime,
         lock: (lockName, passed) => this.#queue(LOCKS, lockName).acquire("", passed, true, false),

@@ -41,6 +41,8 @@ export interface RoutingOptions extends CallOptions {
   /** The name of the call in error messages. It selects no behaviour. */
   readonly name?: string;
   readonly reads?: Reads | undefined;
+  /** The position of the multi-call operation that makes the call. */
+  readonly claim?: Claim | undefined;
   /**
    * The number of the call's shard, or a key whose folder (the prefix that decides its shard) the call must stay
    * within. Default: the call's first key.
@@ -68,6 +70,11 @@ export interface CallOwner {
    */
   onRouted(): void;
   /**
+   * @internal Called before a command fails because its group's cluster version is too low. `takeBack` removes the
+   * client's other unsent commands for that shard from the router, and returns them in order.
+   */
+  onTooNew(call: Call, takeBack: () => Call[]): void;
+  /**
    * Offers the client another batcher for `count` unsent commands. Returns false if moving could reorder its commands.
    */
   moveTo(carrier: CallQueue, count: number): boolean;
@@ -78,7 +85,10 @@ export interface Span {
   readonly keys: readonly string[];
   /** The call also touches every key that begins with one of these prefixes. */
   readonly prefixes?: readonly string[];
-  /** @internal Those of `keys` that a command only increments, so that it need not follow other increments of them. */
+  /**
+   * @internal Set if a command has increments: those of `keys` that it only increments, so that it need not follow
+   * other increments of them.
+   */
   readonly [Internal.commuting]?: KeySet;
 }
 
@@ -104,6 +114,11 @@ export interface Claim {
   addPrefix(prefix: string): void;
   /** @internal Like `add` for a write, but later commands that only increment the key do not wait. */
   addIncrement(key: string): void;
+  /**
+   * @internal Lets later commands go before the operation ends, because its last command has taken over its keys. The
+   * operation keeps its position.
+   */
+  handOver(): void;
   /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */
   isFirst(key: string): boolean;
   /** Returns whether an earlier operation of the client is about to write this key, or with `isPrefix` one under it. */

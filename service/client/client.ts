@@ -464,6 +464,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #orderControl(): OrderControl {
     return {
       commandsOn: (key) => this.#order.commandsOn(key),
+      hasCommandOn: (key) => this.#commands > 0 && this.#order.mayFollowCommand({ key }),
       followsRange: (query) => this.#order.followsRange(query),
       followsClaim: (query) => this.#order.followsClaim(query),
       query: (what, onEnd) =>
@@ -509,6 +510,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       call.carrier.add(call);
     },
     onRouted: () => this.#openBarrier(),
+    onTooNew: (call, takeBack) => {
+      if (this.#order.hasTakenOver(call)) this.#sendAll(this.#order.reclaim(call, takeBack()));
+    },
     moveTo: (batcher: CommandBatcher, count) => {
       if (count < this.#commands || this.#newestInDoubt > 0) return false;
       this.#commandBatcher = batcher;

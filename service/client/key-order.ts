@@ -36,6 +36,8 @@ export interface QueryForwarder {
 export interface OrderControl {
   /** Returns the pending commands that name a key, oldest first. */
   commandsOn(key: string): Call[];
+  /** Whether a pending command names a key, or a prefix of it. */
+  readonly hasCommandOn: (key: string) => boolean;
   /** Whether a query waits for a command on a prefix of its key. */
   followsRange(query: Call): boolean;
   /** Whether a command at the place of a query would wait for a multi-call operation. */
@@ -60,6 +62,10 @@ class Ticket implements Holder {
   waiting: Link | undefined;
   /** How many keys and prefixes of a multi-key call are known not to be blocked by earlier calls. */
   passed = 0;
+  /** The number of `reclaim` calls when `passed` was counted. Each may block those keys again. */
+  reclaims = 0;
+  /** Whether a multi-call operation has handed its keys over to its last command, and so holds no barrier. */
+  hasHandedOver = false;
   readonly sequence: number;
   readonly call: Call | undefined;
   readonly onBlocking: (() => void) | undefined;
@@ -89,19 +95,19 @@ export class KeyOrder {
    * operations wait for these keys, because their results would otherwise be stale.
    */
   readonly #claimedWrites = new Barriers();
-  /**
-   * All keys and prefixes of the multi-call operations, read or written. No call waits here: only `followsClaim` asks.
-   */
+  /** The keys and prefixes that multi-call operations read or write. Commands wait here. */
   readonly #claimed = new Barriers();
   /**
-   * The keys that multi-call operations are going to increment. Whatever waits for a claimed write waits here too,
-   * except a command that only increments the key, because increments commute.
+   * The keys that multi-call operations are going to increment, and those that held commands increment. Commands wait
+   * here too, unless they only increment the key, because increments commute.
    */
-  readonly #increments = new Barriers();
-  /** The sequence numbers of the multi-call operations (claims) in progress. */
-  readonly #claims = new Set<number>();
+  readonly #claimedIncrements = new Barriers();
+  readonly #heldIncrements = new Barriers();
+  /** The multi-call operations (claims) in progress, by their sequence numbers. */
+  readonly #claims = new Map<number, Ticket>();
   /** The number of calls and multi-call operations whose per-key order is being tracked. */
   #tickets = 0;
+  #reclaims = 0;
   /**
    * The oldest call for which per-key order tracking is deferred. Tracking is deferred while the pending calls are all
    * commands or all queries, because none of them has to wait. The oldest has its own field so that a client that makes
@@ -119,11 +125,28 @@ export class KeyOrder {
     if (call.key === undefined && call.span === undefined) return true;
     if (this.#defer(call)) return true;
     this.#issueDeferred();
-    const ticket = this.#issue(call);
-    if (!this.#park(ticket, call)) return true;
-    call.isHeld = true;
-    if (call.isCommand) ticket.untilSent = holdAll(ticket, call, this.#commands, this.#increments);
-    return false;
+    return this.#admit(this.#issue(call), call);
+  }
+
+  /** Whether this is the last command of a multi-call operation that has handed its keys over to it. */
+  hasTakenOver(command: Call): boolean {
+    return this.#claims.get(command.sequence)?.hasHandedOver === true;
+  }
+
+  /**
+   * Undoes `handOver` for a command that is about to fail, so that its operation can make further calls in its place.
+   * `unsent` are the commands that were let go, and have been taken back. Returns those that may be sent again now.
+   */
+  reclaim(failed: Call, unsent: readonly Call[]): Call[] {
+    this.#reclaims++;
+    // The commands that have taken over from other operations are likely to fail too.
+    for (const command of [failed, ...unsent].filter((each) => this.hasTakenOver(each))) {
+      const claim = this.#claims.get(command.sequence) as Ticket;
+      claim.hasHandedOver = false;
+      claim.untilOver = holdAll(claim, command, this.#claimed, this.#claimedIncrements, claim.untilOver);
+      claim.untilOver = holdAll(claim, command, this.#claimedWrites, this.#claimedIncrements, claim.untilOver);
+    }
+    return unsent.filter((command) => command.ticket === undefined || this.#admit(command.ticket as Ticket, command));
   }
 
   /** Whether a new query may have to wait for a pending command. Any may, unless it names a single key. */
@@ -144,10 +167,7 @@ export class KeyOrder {
   }
 
   followsClaim({ key, sequence }: Call): boolean {
-    return (
-      (this.#claimed.find(key as string, false, sequence) ?? this.#increments.find(key as string, false, sequence)) !==
-      undefined
-    );
+    return this.#claimAt(key as string, false, sequence) !== undefined;
   }
 
   /** Removes a call that has ended or needs no ordering any more. Returns the calls that this unblocks, in order. */
@@ -168,13 +188,12 @@ export class KeyOrder {
   claim(sequence: number, onBlocking: () => void, send: (calls: readonly Call[]) => void): Claim {
     this.#issueDeferred();
     this.#tickets++;
-    this.#claims.add(sequence);
     const ticket = new Ticket(sequence, undefined, onBlocking);
+    this.#claims.set(sequence, ticket);
     /** For each claimed key, whether it is claimed for writing. */
     const keys = new KeyMap<boolean>();
     let prefixes: KeySet | undefined;
     const hold = (name: string, isPrefix: boolean): void => {
-      ticket.untilOver = this.#commands.hold(ticket, name, isPrefix, ticket.untilOver);
       ticket.untilOver = this.#claimed.hold(ticket, name, isPrefix, ticket.untilOver);
     };
     const claim = {
@@ -193,7 +212,11 @@ export class KeyOrder {
       },
       addIncrement: (key: string): void => {
         if (claim.sequence !== undefined)
-          ticket.untilOver = this.#increments.hold(ticket, key, false, ticket.untilOver);
+          ticket.untilOver = this.#claimedIncrements.hold(ticket, key, false, ticket.untilOver);
+      },
+      handOver: (): void => {
+        ticket.hasHandedOver = true;
+        send(this.#unhold(ticket));
       },
       isFirst: (key: string): boolean => this.#commandAt(key, false, claim.sequence ?? Infinity) === undefined,
       followsWrite: (key: string, isPrefix = false): boolean =>
@@ -235,6 +258,14 @@ export class KeyOrder {
     return ticket;
   }
 
+  /** Returns whether a call may be sent now, and otherwise holds it back. */
+  #admit(ticket: Ticket, call: Call): boolean {
+    if (!this.#park(ticket, call)) return true;
+    call.isHeld = true;
+    if (call.isCommand) ticket.untilSent = holdAll(ticket, call, this.#commands, this.#heldIncrements);
+    return false;
+  }
+
   /**
    * Makes a call wait behind an earlier operation of the client that conflicts with it. Returns false if there is none.
    */
@@ -252,8 +283,17 @@ export class KeyOrder {
 
   /** Returns the barrier at which a command at position `sequence` must wait, if there is one. */
   #commandAt(name: string, isPrefix: boolean, sequence: number, commutes = false): Barrier | undefined {
-    const barrier = this.#commands.find(name, isPrefix, sequence);
-    return barrier ?? (commutes ? undefined : this.#increments.find(name, isPrefix, sequence));
+    return (
+      this.#claimAt(name, isPrefix, sequence, commutes) ??
+      this.#commands.find(name, isPrefix, sequence) ??
+      (commutes ? undefined : this.#heldIncrements.find(name, isPrefix, sequence))
+    );
+  }
+
+  /** Like `#commandAt`, but only for the barriers of multi-call operations. */
+  #claimAt(name: string, isPrefix: boolean, sequence: number, commutes = false): Barrier | undefined {
+    const barrier = this.#claimed.find(name, isPrefix, sequence);
+    return barrier ?? (commutes ? undefined : this.#claimedIncrements.find(name, isPrefix, sequence));
   }
 
   /** Returns the barrier of an earlier write that a query at position `sequence` must wait for, if there is one. */
@@ -261,12 +301,13 @@ export class KeyOrder {
     return (
       this.#queries.find(name, isPrefix, sequence) ??
       (this.#claims.has(sequence)
-        ? (this.#claimedWrites.find(name, isPrefix, sequence) ?? this.#increments.find(name, isPrefix, sequence))
+        ? (this.#claimedWrites.find(name, isPrefix, sequence) ?? this.#claimedIncrements.find(name, isPrefix, sequence))
         : undefined)
     );
   }
 
   #barrierIn({ keys, prefixes = NO_KEYS, [Internal.commuting]: commuting }: Span, ticket: Ticket): Barrier | undefined {
+    if (ticket.reclaims !== this.#reclaims) [ticket.passed, ticket.reclaims] = [0, this.#reclaims];
     for (; ticket.passed < keys.length + prefixes.length; ticket.passed++) {
       const isPrefix = ticket.passed >= keys.length;
       const name = (isPrefix ? prefixes[ticket.passed - keys.length] : keys[ticket.passed]) as string;
@@ -276,11 +317,17 @@ export class KeyOrder {
     return undefined;
   }
 
-  /** Releases the barriers that a ticket holds, and returns the calls that may be sent as a result. */
+  /** Removes a ticket, and returns the calls that may be sent as a result. */
   #end(ticket: Ticket): readonly Call[] {
     this.#tickets--;
     ticket.waiting?.barrier.waiters?.remove(ticket.waiting);
+    return this.#unhold(ticket);
+  }
+
+  /** Releases the barriers that a ticket holds, and returns the calls that may be sent as a result. */
+  #unhold(ticket: Ticket): readonly Call[] {
     const woken = unhold(ticket.untilOver, unhold<Ticket>(ticket.untilSent, undefined));
+    ticket.untilOver = undefined;
     if (woken === undefined) return NONE;
     const released: Call[] = [];
     // `woken` grows during this loop: each command that is released may unblock the next one on its key.
@@ -296,10 +343,19 @@ export class KeyOrder {
   }
 }
 
-/** Holds a call's keys in `barriers`, and those that it only increments in `increments`. */
-function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers, increments = barriers): Link | undefined {
-  if (span === undefined) return barriers.hold(ticket, key as string, false, undefined);
-  let links: Link | undefined;
+/**
+ * Holds a call's keys in `barriers`, and those that it only increments in `increments`. Returns the list of the links,
+ * which continues with `others`.
+ */
+function holdAll(
+  ticket: Ticket,
+  { key, span }: Call,
+  barriers: Barriers,
+  increments = barriers,
+  others?: Link,
+): Link | undefined {
+  if (span === undefined) return barriers.hold(ticket, key as string, false, others);
+  let links = others;
   const commuting = span[Internal.commuting];
   for (const each of span.keys)
     links = (commuting?.has(each) === true ? increments : barriers).hold(ticket, each, false, links);

@@ -13,7 +13,7 @@
 import { GroupLeftError } from "../../kvraft/internal.js";
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
 import type { KvraftError, LastReply, TimerHandle } from "../../runtime/index.js";
-import { ClosedError, endEarly, fail, settle, WAITING_MS } from "../../service/internal.js";
+import { ClosedError, endEarly, fail, settle, VersionError, WAITING_MS } from "../../service/internal.js";
 import type { Call, CallOwner, CallRouter } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
 import { NotShardedError } from "../errors.js";
@@ -46,6 +46,8 @@ const REFUSED_MS = 100;
 
 /** The error that cancels the inner call of a relay that must be sent again. It never reaches a caller. */
 const RECALLED = new Error("the shard has another owner");
+/** The error that cancels the inner call of a relay whose client takes its call back. It never reaches a caller. */
+const TAKEN_BACK = new Error("the client orders this call again");
 
 export class Router implements CallRouter {
   readonly #options: RouterOptions;
@@ -250,8 +252,20 @@ export class Router implements CallRouter {
     // Close a refused link, so that the next call connects anew. Another cluster may have joined under the group's
     // name, which the map shows only if it records the clusters' identities.
     if ((error as Partial<KvraftError>).code === "REFUSED" && target.relays.size === 0) this.#closeTarget(target);
-    if (error === RECALLED) this.#resend(relay);
-    else this.#end(relay, error);
+    if (error === RECALLED) return this.#resend(relay);
+    if (error === TAKEN_BACK) return;
+    if (error instanceof VersionError) relay.call.owner.onTooNew(relay.call, () => this.#takeBackUnsent(relay));
+    this.#end(relay, error);
+  }
+
+  /** Forgets the other unsent commands in the queue of a failed one, and returns them in order. */
+  #takeBackUnsent(failed: Relay): Call[] {
+    const { relays } = failed.queue as ShardQueue;
+    const unsent = [...relays].filter((relay) => relay !== failed && relay.call.isCommand && !relay.hasSent());
+    // The failed command goes too, or a held queue would send it again when the others return.
+    for (const relay of [failed, ...unsent]) relays.delete(relay);
+    for (const { inner } of unsent) if (inner !== undefined) endEarly(inner, () => TAKEN_BACK);
+    return unsent.map(({ call }) => call).filter((call) => !call.isOver);
   }
 
   #leaveTarget(relay: Relay): Target {

@@ -11,7 +11,7 @@ import { isRefusal, KeyValueAt, QueryKind, type Compacted, type EntryResult, typ
 import { CompactedError } from "../../errors.js";
 import { remainingOf } from "../calls.js";
 import { ownOf } from "../values.js";
-import { newerOf, stateAfter, stateOfRow, type KeyState, type KeyWrite } from "./key-state.js";
+import { newerOf, stateAfter, stateOfRow, type KeyState, type Write } from "./key-state.js";
 import { isError, isInFlight, type Forwarded, type Host, type Step } from "./step.js";
 
 /**
@@ -91,10 +91,11 @@ export class Answerer {
     this.#isAdvancing = false;
   }
 
-  #noteWrite(op: KeyWrite, { result, error }: Ending): void {
+  #noteWrite(op: Write, { result, error }: Ending): void {
     if (error !== undefined) this.#isStateInDoubt ||= error instanceof SessionExpiredError;
     else if (!isRefusal(result)) {
-      this.#state = stateAfter(op, result as ResultOf<KeyWrite>);
+      // A commit that only increments the key may have overtaken an earlier one.
+      this.#state = newerOf(this.#state, stateAfter(op, result as ResultOf<Write>));
       this.#isStateInDoubt = false;
     }
   }

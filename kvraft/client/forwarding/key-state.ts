@@ -1,11 +1,31 @@
 // Derives a key's value and version from the result of one call. With that, a Clerk can answer a read that follows its
 // own write without sending the read (read-forwarding.ts).
 
-import { KeyValueAt, OpKind, PutAt } from "../../commands.js";
-import type { ResultOf, TimedKeyValue, Value, WriteOp } from "../../commands.js";
+import { getOrMake, KeyMap } from "../../../runtime/index.js";
+import { stepsIn } from "../../command-table.js";
+import { KeyValueAt, OpAt, OpKind, PutAt } from "../../commands.js";
+import type { ResultOf, TimedKeyValue, TransactionOp, Value, WriteOp } from "../../commands.js";
 
 /** A write that begins with its key. Its result is a revision, which may be negated, or begins with one. */
 export type KeyWrite = Extract<WriteOp, { readonly 1: string }>;
+
+/** The command of a `compare`, or of a transaction's commit. */
+type Commit = Extract<WriteOp, { readonly 0: typeof OpKind.transaction }>;
+export type Write = KeyWrite | Commit;
+
+/** The steps of each pending commit by their keys. A large commit may have as many busy keys as steps. */
+const stepsByKey = new WeakMap<Commit, KeyMap<TransactionOp[]>>();
+
+/** Returns the parts of a write that concern one of its keys: the write itself, or some steps of a commit. */
+export function partsOn(key: string, op: Write): readonly (KeyWrite | TransactionOp)[] {
+  if (op[0] !== OpKind.transaction) return [op];
+  let byKey = stepsByKey.get(op);
+  if (byKey === undefined) {
+    stepsByKey.set(op, (byKey = new KeyMap()));
+    for (const step of stepsIn(op)) getOrMake(byKey, step[OpAt.key], () => []).push(step);
+  }
+  return byKey.get(key) ?? [];
+}
 
 export const revisionIn = (result: ResultOf<KeyWrite>): number =>
   typeof result === "number" ? Math.abs(result) : result[0];
@@ -27,12 +47,16 @@ export function newerOf(first: KeyState, second: KeyState | undefined): KeyState
 }
 
 /** Whether `stateAfter` knows the value. After other writes it depends on what other clients have written. */
-export function revealsValue([kind]: KeyWrite): boolean {
+export function revealsValue([kind]: Write): boolean {
   return kind === OpKind.put || kind === OpKind.putFor || kind === OpKind.increment || kind === OpKind.delete;
 }
 
-export function stateAfter(op: KeyWrite, result: ResultOf<KeyWrite>): KeyState {
-  const revision = revisionIn(result);
+export function stateAfter(op: Write, result: ResultOf<Write>): KeyState {
+  if (op[0] === OpKind.transaction) {
+    const [, committedAt] = result as ResultOf<Commit>;
+    return { revision: committedAt };
+  }
+  const revision = revisionIn(result as ResultOf<KeyWrite>);
   if (op[0] === OpKind.put || op[0] === OpKind.putFor) return { revision, value: op[PutAt.value] };
   if (op[0] === OpKind.delete) return stateOfRow(revision, null);
   if (op[0] !== OpKind.increment) return { revision };

@@ -12,7 +12,7 @@ import type { Call } from "../../../service/internal.js";
 import { AppendAt, isRefusal, KeyValueAt, OpKind, ReadResultAt } from "../../commands.js";
 import type { EntryResult, KeyValue, ReadResult, TransactionResult, Value } from "../../commands.js";
 import { sizeOf } from "../arguments.js";
-import { revealsValue, stateOfRow, type KeyState } from "./key-state.js";
+import { partsOn, revealsValue, stateOfRow, type KeyState } from "./key-state.js";
 import { isError, type Host, type LoggedGet, type Step } from "./step.js";
 
 /**
@@ -58,8 +58,11 @@ export class LoggedGets {
   noteWrite({ call, op }: Step): void {
     this.#lastWrite = call.sequence;
     if (!revealsValue(op)) this.#lastHidingWrite = call.sequence;
-    if (op[0] === OpKind.append) this.#valueBytes += sizeOf(op[AppendAt.text]);
-    else this.#valueBytes = Math.max(call.bytes, revealsValue(op) ? 0 : this.#valueBytes);
+    else this.#valueBytes = 0;
+    for (const part of partsOn(this.#key, op)) {
+      if (part[0] === OpKind.append) this.#valueBytes += sizeOf(part[AppendAt.text]);
+      else this.#valueBytes = Math.max(this.#valueBytes, part === op ? call.bytes : sizeOf(part));
+    }
   }
 
   /** Starts afresh once all covered writes have ended, because the next probe will see what they have left. */
@@ -92,18 +95,19 @@ export class LoggedGets {
     return { after, bytes: this.#valueBytes };
   }
 
-  /** Whether a read needs a new logged get, but the value is too large for one. */
-  isTooLarge(need: Need): boolean {
-    return !this.#meets(need) && (need.bytes > MAX_LOGGED_GET_BYTES || this.#host.largeKeys.has(this.#key));
+  /** Whether a read needs a new logged get, but cannot have one now. */
+  cannotProvide({ call }: Step, need: Need): boolean {
+    if (this.#meets(need)) return false;
+    const { largeKeys, control } = this.#host;
+    // A claim is a running transaction's place in the order of calls. A logged get behind it would wait for the
+    // transaction's function, and a read must not wait for that.
+    return need.bytes > MAX_LOGGED_GET_BYTES || largeKeys.has(this.#key) || control.followsClaim(call);
   }
 
   /** Submits a logged get at the place of a read that needs one. Returns false if the read must be sent instead. */
-  provide({ call }: Step, need: Need): boolean {
-    if (this.#meets(need)) return true;
-    // A claim is a running transaction's place in the order of calls. A logged get behind it would wait for the
-    // transaction's function, and a read must not wait for that.
-    if (this.isTooLarge(need) || this.#host.control.followsClaim(call)) return false;
-    this.#latest = this.#submit(call, need.bytes);
+  provide(read: Step, need: Need): boolean {
+    if (this.cannotProvide(read, need)) return false;
+    if (!this.#meets(need)) this.#latest = this.#submit(read.call, need.bytes);
     return true;
   }
 

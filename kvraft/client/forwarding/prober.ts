@@ -1,13 +1,13 @@
 // Step 1 of read forwarding (read-forwarding.ts). When writes of a key are queued behind reads that wait for earlier
 // writes, the Clerk sends one query, the *probe*, for all those reads. Once it has its result, the queued writes can be
-// sent. A *fence* is a call on the key that is neither a plain read nor a plain write, such as a transaction's commit.
-// No probe passes a pending fence.
+// sent. A *fence* is a call on the key that is neither a plain read nor a write, such as an `entry`. No probe passes a
+// pending fence.
 
 import { SequenceQueue, type Call } from "../../../service/internal.js";
 import { setsTtl } from "../../command-table.js";
 import { QueryKind, type EntryResult } from "../../commands.js";
 import type { Answerer } from "./answerer.js";
-import { stateOfRow } from "./key-state.js";
+import { partsOn, stateOfRow } from "./key-state.js";
 import type { LoggedGets, Need } from "./logged-gets.js";
 import { abandon, isError, isInFlight, type Host, type Step, type TtlWrite } from "./step.js";
 
@@ -30,6 +30,8 @@ export class Prober {
   /** The pending calls that no probe has covered, and the number of writes among them. */
   readonly #uncovered = new SequenceQueue<Step>();
   #uncoveredWrites = 0;
+  /** The sequence number of the last call that a probe has covered. */
+  #lastCovered = 0;
   /** The pending writes that set the key's TTL, whether they are covered or not. */
   readonly #ttlWrites = new SequenceQueue<TtlWrite>();
   #probe: Probe | undefined;
@@ -42,10 +44,12 @@ export class Prober {
   }
 
   add(step: Step): void {
+    // A commit has its transaction's position. The reads after that which are already covered know nothing of it.
+    if (step.kind === "write" && step.sequence <= this.#lastCovered) step.kind = "fence";
     this.#uncovered.add(step);
     if (step.kind === "read") step.mayBeOverdue = this.#isTtlRunning;
     if (step.kind !== "write") return;
-    if (setsTtl(step.op)) {
+    if (partsOn(this.#key, step.op).some(setsTtl)) {
       const { call, sequence } = step;
       this.#ttlWrites.add((step.ttlWrite = { call, sequence, previous: undefined, next: undefined, heapIndex: -1 }));
     }
@@ -104,9 +108,10 @@ export class Prober {
       if (step.kind === "write") this.#loggedGets.noteWrite(step);
       else if (step.call.isHeld) {
         const need = this.#loggedGets.needOf(step);
-        if (this.#mustWait(step) || this.#loggedGets.isTooLarge(need)) return;
+        if (this.#mustWait(step) || this.#loggedGets.cannotProvide(step, need)) return;
         reads.set(step, need);
       }
+      this.#lastCovered = step.sequence;
       this.#dequeue(step);
       this.#answerer.add(step);
     }

@@ -6,8 +6,8 @@
 //
 // 1. One query, the *probe*, reads the key for all such reads. It waits for no sync, and cannot see their later writes.
 //    When it has its result, the later writes are sent. If it fails, each read is sent in its turn (prober.ts).
-// 2. A write's result reveals neither a version nor the value after an append. A read that needs one of them puts a
-//    *logged get* between the writes (logged-gets.ts).
+// 2. A write's result reveals neither a version nor the value after an append or a commit. A read that needs one of
+//    them puts a *logged get* between the writes (logged-gets.ts).
 // 3. When a read's earlier writes have ended, it returns what the last successful one has left, unless the probe is
 //    newer. The callers get their results in the order of their calls (answerer.ts).
 //
@@ -19,9 +19,9 @@
 // This file finds the *busy* keys, on which a read waits, and passes each call and each call's end on to them
 // (busy-key.ts).
 //
-// A read still costs a sync of its own if it is an `entry`, or if it follows a pending transaction, `compare` or range
-// delete of its key. If a write that sets the key's TTL is in flight, the read and the later writes wait for that sync.
-// A value over 4 KiB also costs a sync if the call is a `read`, or follows a pending `append`, `touch` or `putIf`.
+// A read still costs a sync of its own if it is an `entry`, or if it follows a pending range delete of its key, or the
+// commit of a transaction that may run again. If a write that sets the key's TTL is in flight, the read and the later
+// writes wait for that sync. A value over 4 KiB also costs a sync if the read needs a logged get.
 
 import { afterMicrotasks, getOrMake, KeyMap, KeySet, MICROTASK, type Runtime } from "../../../runtime/index.js";
 import type { Call, Ending, OrderControl, QueryForwarder } from "../../../service/internal.js";
@@ -75,7 +75,8 @@ export class ReadForwarder implements QueryForwarder {
   }
 
   readonly #onEnd = (call: Call, ending: Ending): void => {
-    if (this.#busyKeys.size === 0 && this.#waitingTurns === 0) return ending.deliver();
+    const needsOwnTurn = this.#mayBeOvertaken(call);
+    if (this.#busyKeys.size === 0 && this.#waitingTurns === 0 && !needsOwnTurn) return ending.deliver();
     const busyKeys = this.#busyKeysOf(call).filter((busyKey) => busyKey.has(call));
     if (isCancelled(ending)) {
       ending.deliver();
@@ -91,9 +92,18 @@ export class ReadForwarder implements QueryForwarder {
     } else if (busyKeys.length > 0) {
       const shared = busyKeys.length === 1 ? ending : deliveredOnce(ending);
       for (const busyKey of busyKeys) busyKey.end(call, shared);
-    } else if (this.#waitingTurns > 0) this.#deliverAfterTurns(ending);
+    } else if (needsOwnTurn) this.#inTurn(ending.deliver);
+    else if (this.#waitingTurns > 0) this.#deliverAfterTurns(ending);
     else ending.deliver();
   };
+
+  /**
+   * Whether a later write of its keys could resolve before a transaction, whose result takes more microtasks to reach
+   * the caller than that of any other call.
+   */
+  #mayBeOvertaken({ options, isCommand, span }: Call): boolean {
+    return options.claim !== undefined && isCommand && span?.keys.some(this.#host.control.hasCommandOn) === true;
+  }
 
   /** Returns the queues with an earlier call that a command overlaps through a prefix: its own, or a range delete's. */
   #overlappingBefore(call: Call): BusyKey[] {

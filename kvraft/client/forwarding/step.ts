@@ -4,7 +4,7 @@
 import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runtime/index.js";
 import { endEarly, type Call, type Ending, type OrderControl, type Sequenced } from "../../../service/internal.js";
 import type { JointTurn } from "./joint-turn.js";
-import type { KeyState, KeyWrite } from "./key-state.js";
+import type { KeyState, Write } from "./key-state.js";
 
 /** The parts that all busy keys of one Clerk share. */
 export interface Host {
@@ -27,10 +27,13 @@ export class Step implements Sequenced {
   heapIndex = -1;
   readonly sequence: number;
   readonly call: Call;
-  /** A fence is any other call on the key, such as a commit or an `entry`. No probe passes a pending fence. */
-  readonly kind: "write" | "read" | "fence";
+  /**
+   * A write is a command without prefixes, so a commit is one too. A fence is any other call on the key, such as an
+   * `entry`. No probe passes a pending fence.
+   */
+  kind: "write" | "read" | "fence";
   /** The command of a write. The step keeps it, because `call` drops its reference when it ends. */
-  readonly op: KeyWrite;
+  readonly op: Write;
   /** When the call began, if it has a timeout. */
   readonly beganAt: number;
   /** Whether the step has moved on to the `Answerer`. */
@@ -50,9 +53,9 @@ export class Step implements Sequenced {
   constructor(call: Call, clock: Clock) {
     this.sequence = call.sequence;
     this.call = call;
-    if (call.isCommand) this.kind = call.span === undefined && !call.isOver ? "write" : "fence";
+    if (call.isCommand) this.kind = !call.span?.prefixes?.length && !call.isOver ? "write" : "fence";
     else this.kind = call.options.reads === undefined ? "fence" : "read";
-    this.op = call.what as KeyWrite;
+    this.op = call.what as Write;
     this.beganAt = call.options.timeoutMs === undefined ? 0 : clock.now();
   }
 }

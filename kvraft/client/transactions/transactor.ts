@@ -3,8 +3,8 @@
 //
 // An attempt reads at one revision, and commits with one command that checks those reads. The rest only avoids wasted
 // attempts and keeps the order of calls: `TransactionOrder` holds the transaction's place among its own clerk's calls,
-// `Contender` queues it behind other clients after repeated conflicts, and `StaleReads` and `HeldCommits` skip a
-// commit that would fail.
+// `FinalCommits` gives that place up early, `Contender` queues it behind other clients after repeated conflicts, and
+// `StaleReads` and `HeldCommits` skip a commit that would fail.
 
 import { Internal, KeySet, within, type CallOptions, type Stall } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
@@ -21,6 +21,7 @@ import { checkBytes } from "../arguments.js";
 import type { TransactionOptions } from "../call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
 import { Contender, type Contention } from "./contention.js";
+import type { FinalCommits } from "./final-commits.js";
 import { listQueryOf } from "../ranges/ranges.js";
 import { StaleReads } from "./stale-reads.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
@@ -32,6 +33,7 @@ import { warnOnce } from "../warn-once.js";
 export interface Transactor {
   readonly client: StoreClient;
   readonly contention: Contention;
+  readonly finalCommits: FinalCommits;
   readonly newLease: () => number;
 }
 
@@ -52,7 +54,7 @@ export function runTransaction<T>(
   body: (tx: Transaction) => T | Promise<T>,
   options: TransactionOptions,
 ): Promise<T> {
-  const { client, contention, newLease } = transactor;
+  const { client, contention, finalCommits, newLease } = transactor;
   const { runtime } = contention.store;
   const { clock } = runtime;
   /** The key of the latest request, which tells a timeout in a sharded store which shard to describe. */
@@ -120,7 +122,9 @@ export function runTransaction<T>(
         const call = lastCall;
         if (call?.isHeld === true) contender.onHeld(span.keys, call);
         contender.onCommitSent();
-        const result = await (call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent);
+        const answer = call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent;
+        if (conditions.length === 0) finalCommits.add(order.claim, span, answer);
+        const result = await answer;
         if (result === null) return false;
         contender.onCommitAnswered();
         if (isIncrementRefusal(result)) throw errorOfIncrement(writes, result);
