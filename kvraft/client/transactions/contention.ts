@@ -7,7 +7,7 @@
 //
 // A transaction's conditions say that the keys which it has read are unchanged; the `operand` of each is the revision
 // that it saw. Its `claim` is its place among the other calls of its own clerk (transaction-order.ts). Under
-// overload, a transaction that cannot commit in time gives up both places (busy-keys.ts).
+// overload, a transaction that cannot commit in time gives up both places (load-shedding.ts).
 
 import {
   KeyMap,
@@ -22,7 +22,7 @@ import type { Call } from "../../../service/internal.js";
 import { ConditionAt, LOCKS, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
 import { LOCK_SUFFIX } from "../calls.js";
-import { BusyKeys, KeyWaiter } from "./busy-keys.js";
+import { ContendedKeys, KeyWaiter } from "./load-shedding.js";
 import { HeldCommits } from "./held-commits.js";
 import type { Lock, LockOptions } from "../locks/lock.js";
 import { explainTimeout, type WaitKind } from "./timeout-cause.js";
@@ -87,7 +87,7 @@ interface Handover {
 export class Contention {
   readonly store: ContentionStore;
   readonly heldCommits: HeldCommits = new HeldCommits();
-  readonly busyKeys: BusyKeys = new BusyKeys();
+  readonly contendedKeys: ContendedKeys = new ContendedKeys();
   readonly #recent = new KeyMap<RecentKey>();
   readonly #handovers = new KeyMap<Handover>();
   readonly #warnedOf = new KeySet();
@@ -357,11 +357,11 @@ export class Contender {
     // A read that the function has left behind may be repeated after the transaction has ended.
     if (this.#isOver) return;
     if (this.#waiter?.isShed !== true) this.#waitKind = kind;
-    this.#waiter ??= new KeyWaiter(this.#shared.store.runtime.clock, this.#shared.busyKeys, key, {
+    this.#waiter ??= new KeyWaiter(this.#shared.store.runtime.clock, this.#shared.contendedKeys, key, {
       beganAt: this.#beganAt,
       timeoutMs: this.#timeoutMs,
-      isBehind: (busyKey) => this.#order.claim.followsWrite(busyKey, this.#waitKind === "range"),
-      turnsNeeded: (busyKey) => this.#turnsNeeded(busyKey),
+      isBehind: (contendedKey) => this.#order.claim.followsWrite(contendedKey, this.#waitKind === "range"),
+      turnsNeeded: (contendedKey) => this.#turnsNeeded(contendedKey),
       onShed: () => {
         this.#lockWait?.abort();
         if (this.#heldCommit !== undefined) this.#shared.heldCommits.cancel(this.#heldCommit);

@@ -3,7 +3,7 @@
 
 import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
-import type { WaitReport } from "./busy-keys.js";
+import type { WaitReport } from "./load-shedding.js";
 
 /** A transaction waits for its clerk's earlier calls on a key or a range, or for the lock of a key. */
 export type WaitKind = "key" | "range" | "lock";

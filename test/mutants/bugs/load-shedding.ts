@@ -1,13 +1,13 @@
 import type { Edit, Mutant } from "../mutant.js";
 
 const CONTENDER = "kvraft/client/transactions/contention.ts";
-const SHEDDING = "kvraft/client/transactions/busy-keys.ts";
+const SHEDDING = "kvraft/client/transactions/load-shedding.ts";
 
 const tested = (name: string, bug: string, edit: Edit): Mutant => ({
   name,
   bug,
   edits: [edit],
-  scripts: ["test/kvraft/client/transactions/busy-keys.test.ts"],
+  scripts: ["test/kvraft/client/transactions/load-shedding.test.ts"],
 });
 
 /** Bugs in which transactions give up their place on an overloaded key, and in what they do afterwards. */

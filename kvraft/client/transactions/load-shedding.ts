@@ -18,7 +18,7 @@ const MAX_RESERVE_SHARE = 3 / 4;
 const TIMER_RESOLUTION_MS = 1;
 
 /** A key for which transactions wait. A turn lasts from reaching the head of its queue to the reply to the commit. */
-class BusyKey {
+class ContendedKey {
   readonly key: string;
   waiters = 0;
   /** How many commits of its waiters have been answered. */
@@ -48,21 +48,22 @@ class BusyKey {
 }
 
 /** The keys for which the transactions of one clerk wait. */
-export class BusyKeys {
-  readonly #byKey = new KeyMap<BusyKey>();
+export class ContendedKeys {
+  readonly #byKey = new KeyMap<ContendedKey>();
   /** The overloaded key that last lost all its waiters. If many clerks share a load, each has waiters only at times. */
-  #lastOverloaded: BusyKey | undefined;
+  #lastOverloaded: ContendedKey | undefined;
 
-  join(key: string): BusyKey {
-    const busy = this.#byKey.get(key) ?? (this.#lastOverloaded?.key === key ? this.#lastOverloaded : new BusyKey(key));
-    if (busy.waiters++ === 0) this.#byKey.set(key, busy);
-    return busy;
+  join(key: string): ContendedKey {
+    const contended =
+      this.#byKey.get(key) ?? (this.#lastOverloaded?.key === key ? this.#lastOverloaded : new ContendedKey(key));
+    if (contended.waiters++ === 0) this.#byKey.set(key, contended);
+    return contended;
   }
 
-  leave(busy: BusyKey, now: number): void {
-    if (--busy.waiters > 0) return;
-    this.#byKey.delete(busy.key);
-    if (now < busy.overloadedUntil) this.#lastOverloaded = busy;
+  leave(contended: ContendedKey, now: number): void {
+    if (--contended.waiters > 0) return;
+    this.#byKey.delete(contended.key);
+    if (now < contended.overloadedUntil) this.#lastOverloaded = contended;
   }
 }
 
@@ -93,10 +94,10 @@ export interface WaitReport {
 export class KeyWaiter {
   isShed = false;
   readonly #clock: Clock;
-  readonly #keys: BusyKeys;
+  readonly #keys: ContendedKeys;
   readonly #transaction: WaitingTransaction;
   readonly #deadline: number;
-  #busy: BusyKey;
+  #contended: ContendedKey;
   #waitersAtJoin = 0;
   /** The key's turns that this transaction has not waited for: those before it joined, and its own. */
   #turnsNotAwaited = 0;
@@ -104,20 +105,20 @@ export class KeyWaiter {
   #readyAt = 0;
   #timer: TimerHandle | undefined;
 
-  constructor(clock: Clock, keys: BusyKeys, key: string, transaction: WaitingTransaction) {
+  constructor(clock: Clock, keys: ContendedKeys, key: string, transaction: WaitingTransaction) {
     this.#clock = clock;
     this.#keys = keys;
     this.#transaction = transaction;
     this.#deadline = transaction.beganAt + transaction.timeoutMs;
-    this.#busy = this.#join(key);
+    this.#contended = this.#join(key);
   }
 
   /** Notes that the transaction waits for `key` now, and sheds it if or when too little time is left. */
   waitFor(key: string): void {
     if (this.isShed) return;
-    if (key !== this.#busy.key) {
-      this.#keys.leave(this.#busy, this.#clock.now());
-      this.#busy = this.#join(key);
+    if (key !== this.#contended.key) {
+      this.#keys.leave(this.#contended, this.#clock.now());
+      this.#contended = this.#join(key);
     }
     if (this.#deadline !== Infinity) this.#checkIn(0);
   }
@@ -127,10 +128,10 @@ export class KeyWaiter {
   }
 
   onCommitAnswered(): void {
-    this.#busy.turns++;
+    this.#contended.turns++;
     this.#turnsNotAwaited++;
-    this.#busy.addSample(this.#turnSoFarMs);
-    this.#busy.turnBeganAt = this.#clock.now();
+    this.#contended.addSample(this.#turnSoFarMs);
+    this.#contended.turnBeganAt = this.#clock.now();
   }
 
   /**
@@ -138,37 +139,37 @@ export class KeyWaiter {
    * transaction's own turn took most of its time.
    */
   onTimeout(): WaitReport | undefined {
-    const busy = this.#busy;
+    const contended = this.#contended;
     const { timeoutMs } = this.#transaction;
-    const hasTurn = !this.isShed && this.#transaction.turnsNeeded(busy.key) === 0;
+    const hasTurn = !this.isShed && this.#transaction.turnsNeeded(contended.key) === 0;
     // A waiter that gives up in the queue has cost the others nothing. One that was shed shows that the overload lasts.
-    if (hasTurn || this.isShed) busy.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
+    if (hasTurn || this.isShed) contended.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
     // A turn that is cut short has no duration. If the estimate did not back off, it could stay too low for any turn.
     // But if a batch times out, each member has the turn for an instant, which says nothing against the estimate.
-    if (hasTurn && this.#turnSoFarMs > busy.turnMs) busy.addSample(Math.min(2 * busy.turnMs, timeoutMs));
+    if (hasTurn && this.#turnSoFarMs > contended.turnMs) contended.addSample(Math.min(2 * contended.turnMs, timeoutMs));
     if (hasTurn && this.#turnSoFarMs > timeoutMs / 2) return undefined;
-    const waiters = Math.max(busy.waiters, this.#waitersAtJoin);
-    const hasQueued = waiters > 1 && busy.turns > this.#turnsNotAwaited;
-    return { key: busy.key, waiters, isWaiting: !hasTurn, hasQueued };
+    const waiters = Math.max(contended.waiters, this.#waitersAtJoin);
+    const hasQueued = waiters > 1 && contended.turns > this.#turnsNotAwaited;
+    return { key: contended.key, waiters, isWaiting: !hasTurn, hasQueued };
   }
 
   end(): void {
     const now = this.#clock.now();
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
-    if (!this.isShed && !this.#transaction.isBehind(this.#busy.key)) this.#busy.turnBeganAt = now;
-    this.#keys.leave(this.#busy, now);
+    if (!this.isShed && !this.#transaction.isBehind(this.#contended.key)) this.#contended.turnBeganAt = now;
+    this.#keys.leave(this.#contended, now);
   }
 
   get #turnSoFarMs(): number {
-    return this.#clock.now() - Math.max(this.#readyAt, this.#busy.turnBeganAt);
+    return this.#clock.now() - Math.max(this.#readyAt, this.#contended.turnBeganAt);
   }
 
-  #join(key: string): BusyKey {
-    const busy = this.#keys.join(key);
-    this.#waitersAtJoin = busy.waiters;
-    this.#turnsNotAwaited = busy.turns;
+  #join(key: string): ContendedKey {
+    const contended = this.#keys.join(key);
+    this.#waitersAtJoin = contended.waiters;
+    this.#turnsNotAwaited = contended.turns;
     this.#readyAt = this.#clock.now();
-    return busy;
+    return contended;
   }
 
   #checkIn(ms: number): void {
@@ -177,16 +178,16 @@ export class KeyWaiter {
   }
 
   #check(): void {
-    const busy = this.#busy;
+    const contended = this.#contended;
     const now = this.#clock.now();
     const leftMs = this.#deadline - now;
-    const turns = this.#transaction.turnsNeeded(busy.key);
+    const turns = this.#transaction.turnsNeeded(contended.key);
     if (turns === 0) return;
-    const reserveMs = Math.min(turns * busy.turnMs, MAX_RESERVE_SHARE * this.#transaction.timeoutMs);
+    const reserveMs = Math.min(turns * contended.turnMs, MAX_RESERVE_SHARE * this.#transaction.timeoutMs);
     if (leftMs > reserveMs + TIMER_RESOLUTION_MS) {
       // The estimate changes during the wait, so a long wait is checked again halfway.
       this.#checkIn(Math.max(TIMER_RESOLUTION_MS, Math.min(leftMs - reserveMs, leftMs / 2)));
-    } else if (now < busy.overloadedUntil) {
+    } else if (now < contended.overloadedUntil) {
       this.isShed = true;
       this.#transaction.onShed();
     }
