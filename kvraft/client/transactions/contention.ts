@@ -5,38 +5,23 @@
 // too. The lock is advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused,
 // the transaction just retries.
 //
-// A transaction's conditions say that the keys which it has read are unchanged; the `operand` of each is the revision
-// that it saw. Its `claim` is its place among the other calls of its own clerk (transaction-order.ts). Under
-// overload, a transaction that cannot commit in time gives up both places (load-shedding.ts).
+// conflicts.ts finds the keys on which a transaction loses, locking.ts takes their locks, and wait-queues.ts knows
+// which queues are in use. A transaction's `claim` is its place among the other calls of its own clerk
+// (transaction-order.ts). Under overload, a transaction that cannot commit in time gives up both places
+// (load-shedding.ts).
 
-import {
-  KeyMap,
-  KeySet,
-  KvraftError,
-  onAbort,
-  type CallOptions,
-  type Runtime,
-  type TimerHandle,
-} from "../../../runtime/index.js";
+import { KeySet, onAbort, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { Call } from "../../../service/internal.js";
-import { ConditionAt, LOCKS, RANGE, type Condition, type RangeCondition } from "../../commands.js";
+import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
-import { LOCK_SUFFIX } from "../calls.js";
-import { ContendedKeys, KeyWaiter } from "./load-shedding.js";
+import { Conflicts } from "./conflicts.js";
 import { HeldCommits } from "./held-commits.js";
-import type { Lock, LockOptions } from "../locks/lock.js";
+import { ContendedKeys, KeyWaiter } from "./load-shedding.js";
+import { Locking, MAX_QUEUES } from "./locking.js";
 import { explainTimeout, type WaitKind } from "./timeout-cause.js";
 import type { TransactionOrder } from "./transaction-order.js";
+import { WaitQueues, type ContentionStore } from "./wait-queues.js";
 
-/** After this many failed attempts, a transaction joins the wait queues of the keys that have changed. */
-const MAX_OPTIMISTIC_ATTEMPTS = 3;
-/**
- * A transaction joins the wait queue one attempt earlier if a key has advanced by this many revisions between two
- * attempts.
- */
-const FAR_BEHIND = 8;
-/** A clerk whose transactions never conflict checks for a wait queue on every fourth commit to a key. */
-const CHECK_INTERVAL = 4;
 /**
  * A transaction that conflicts this often at the head of the queue is losing to plain writes. It backs off to spare the
  * servers.
@@ -46,75 +31,20 @@ const HOPELESS_BACKOFF_MS = 50;
 /** A transaction that has run this often causes a warning. A clerk gives one for each key, up to a maximum. */
 const WARN_AFTER_ATTEMPTS = 20;
 const MAX_WARNINGS = 10;
-const MAX_RECENT_KEYS = 256;
-/** A transaction checks this many of its keys for wait queues, and joins at most this many queues. */
-const MAX_QUEUES = 16;
-/** The TTL of the lock. A contender that dies blocks the queue for this long. */
-const TTL_MS = 3000;
-/** A transaction releases its locks after this time. The time doubles if it was too short for one attempt. */
-const INITIAL_HOLD_MS = 1000;
 /** An attempt that finds a wait queue, and joining that queue, take about as long as this many turns on the key. */
 const TURNS_TO_LOCK = 2;
-
-export interface ContentionStore {
-  readonly runtime: Runtime;
-  /**
-   * Returns null if the lease is lost during the wait. It does not try again, because on a very slow disk each further
-   * lease would be lost too.
-   */
-  lock(name: string, options: LockOptions): Promise<Lock | null>;
-  /** Returns the number of keys with this prefix, up to `limit`. */
-  count(prefix: string, limit: number, options: CallOptions): Promise<number>;
-}
-
-/** The contention state of a key that this clerk's transactions have written recently. */
-interface RecentKey {
-  commits: number;
-  hasQueue: boolean;
-  isChecking: boolean;
-  /** Whether this clerk lacks the permission to use the key's lock. */
-  isDenied: boolean;
-}
-
-/** A key's contention lock, which a finished transaction has left for the next transaction of the same clerk. */
-interface Handover {
-  readonly lock: Lock;
-  readonly acquiredAt: number;
-  readonly timer: TimerHandle;
-}
 
 /** The state that the transactions of one clerk share. */
 export class Contention {
   readonly store: ContentionStore;
   readonly heldCommits: HeldCommits = new HeldCommits();
   readonly contendedKeys: ContendedKeys = new ContendedKeys();
-  readonly #recent = new KeyMap<RecentKey>();
-  readonly #handovers = new KeyMap<Handover>();
+  readonly queues: WaitQueues;
   readonly #warnedOf = new KeySet();
 
   constructor(store: ContentionStore) {
     this.store = store;
-  }
-
-  hasQueue(key: string): boolean {
-    return this.#recent.get(key)?.hasQueue === true || this.#handovers.has(key);
-  }
-
-  /**
-   * Counts a commit to `key`, and periodically checks in the background whether other transactions are queuing for that
-   * key. `ownLocks` is 1 if the caller is in that wait queue itself.
-   */
-  onCommit(key: string, isRetry: boolean, ownLocks: number): void {
-    const recent = this.#recentOf(key);
-    if ((++recent.commits % CHECK_INTERVAL !== 0 && !isRetry) || recent.isChecking || recent.isDenied) return;
-    recent.isChecking = true;
-    void this.store
-      .count(`${LOCKS}${key}${LOCK_SUFFIX}/`, ownLocks + 1, { timeoutMs: TTL_MS })
-      .then(
-        (count) => (recent.hasQueue = count > ownLocks),
-        (error: unknown) => this.#onError(key, error),
-      )
-      .finally(() => (recent.isChecking = false));
+    this.queues = new WaitQueues(store);
   }
 
   warnOfConflicts([key, field]: Condition | RangeCondition): void {
@@ -126,99 +56,34 @@ export class Contention {
         "If its function writes there through a Clerk, it conflicts with itself; write through tx instead",
     );
   }
-
-  /**
-   * Waits for the lock of a key. Returns null if the lock is refused or lost, or if the wait times out or is aborted.
-   */
-  async lock(key: string, options: CallOptions): Promise<Lock | null> {
-    if (this.#recent.get(key)?.isDenied === true) return null;
-    try {
-      return await this.store.lock(key + LOCK_SUFFIX, { ...options, ttlMs: TTL_MS });
-    } catch (error) {
-      this.#onError(key, error);
-      return null;
-    }
-  }
-
-  /** Keeps a finished transaction's lock for up to `waitMs`, so that the clerk's next transaction can take it over. */
-  handOver(key: string, lock: Lock, acquiredAt: number, waitMs: number): void {
-    void this.takeOver(key)?.lock.release();
-    const timer = this.store.runtime.clock.setTimeout(() => void this.takeOver(key)?.lock.release(), waitMs);
-    this.#handovers.set(key, { lock, acquiredAt, timer });
-  }
-
-  takeOver(key: string): Handover | undefined {
-    const handover = this.#handovers.get(key);
-    if (handover !== undefined) this.store.runtime.clock.clearTimeout(handover.timer);
-    this.#handovers.delete(key);
-    return handover;
-  }
-
-  #onError(key: string, error: unknown): void {
-    const recent = this.#recentOf(key);
-    recent.hasQueue = false;
-    recent.isDenied ||= error instanceof KvraftError && error.code === "NOT_PERMITTED";
-  }
-
-  #recentOf(key: string): RecentKey {
-    let recent = this.#recent.get(key);
-    if (recent !== undefined) return recent;
-    // Forgetting all recent keys is harmless: a contended key's wait queue is found again within a few commits.
-    if (this.#recent.size === MAX_RECENT_KEYS) this.#recent.clear();
-    this.#recent.set(key, (recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false }));
-    return recent;
-  }
 }
 
-/**
- * One transaction's state under contention: the keys that it conflicts on, and the advisory locks that it wants or
- * holds.
- */
+/** Decides when one transaction commits, queues and retries under contention. */
 export class Contender {
   readonly #shared: Contention;
   readonly #order: TransactionOrder;
   readonly #beganAt: number;
   readonly #timeoutMs: number;
+  readonly #conflicts = new Conflicts();
+  readonly #locking: Locking;
   /** Undefined until the transaction has to wait for a key. */
   #waiter: KeyWaiter | undefined;
   /** What the transaction last waited for. */
   #waitKind: WaitKind = "key";
   /** The commit, if it was the last call that had to wait for an earlier one of this clerk. */
   #heldCommit: Call | undefined;
-  /** Cancels the wait for a lock. It is set only during that wait. */
-  #lockWait: AbortController | undefined;
-  /** The keys whose locks this transaction wants. */
-  #wanted: string[] = [];
-  /** The locks that this transaction holds, in the same order as their keys in `#locked`. */
-  #locks: Lock[] = [];
-  #locked: string[] = [];
-  #acquiredAt = 0;
-  #attemptBeganAt = 0;
-  #holdMs = INITIAL_HOLD_MS;
-  #holdTimer: TimerHandle | undefined;
-  #hasRetriedWithLocks = false;
-  #hasReleasedEarly = false;
-  #hasWarned = false;
-  /** Whether a wait for a lock has failed. The transaction then joins no further wait queue. */
-  #isRefused = false;
-  #isFarBehind = false;
-  #isOver = false;
-  #retries = 0;
-  /** Each of these commits has failed, or the transaction would have ended. */
-  #answeredCommits = 0;
-  #lossesWithLocks = 0;
-  #conditions: readonly (Condition | RangeCondition)[] = [];
+  /** The keys that the last attempt wrote, as far as they are checked for wait queues. */
   #written: readonly string[] = [];
-  /** The keys that this transaction read and that other writers changed between two of its attempts. */
-  #changed: KeySet | undefined;
-  /** The condition of the last read that was found to be outdated. A warning names its key. */
-  #conflict: Condition | RangeCondition | undefined;
+  #attemptBeganAt = 0;
+  #hasWarned = false;
+  #isOver = false;
 
   constructor(shared: Contention, order: TransactionOrder, timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
     this.#shared = shared;
     this.#order = order;
-    this.#beganAt = shared.store.runtime.clock.now();
+    this.#beganAt = this.#clock.now();
+    this.#locking = new Locking(shared.queues, this.#clock);
   }
 
   /**
@@ -227,7 +92,7 @@ export class Contender {
    * wait, with the likeliest cause last.
    */
   onHeld(keys: readonly string[], commit?: Call): void {
-    this.#unlock();
+    this.#locking.release();
     this.#heldCommit = commit;
     const { claim } = this.#order;
     // Only a read waits for a write that has been sent.
@@ -237,12 +102,12 @@ export class Contender {
 
   /** Like `onHeld`, for a list. */
   onRangeHeld(prefix: string): void {
-    this.#unlock();
+    this.#locking.release();
     this.#waitFor(prefix, "range");
   }
 
   onCommitAnswered(): void {
-    this.#answeredCommits++;
+    this.#conflicts.answeredCommits++;
     this.#waiter?.onCommitAnswered();
   }
 
@@ -252,11 +117,11 @@ export class Contender {
     return explainTimeout({
       wait,
       waitKind: this.#waitKind,
-      hasRead: this.#heldCommit === undefined || this.#conditions.length > 0,
-      conflicts: this.#answeredCommits,
-      outdated: this.#conditions.length === 1 ? this.#conditions[0] : this.#conflict,
-      losesToTransactions: wait !== undefined && this.#shared.hasQueue(wait.key) && this.#lossesWithLocks === 0,
-      isAttemptSlow: this.#shared.store.runtime.clock.now() - this.#attemptBeganAt > this.#timeoutMs / 2,
+      hasRead: this.#heldCommit === undefined || this.#conflicts.hasConditions,
+      conflicts: this.#conflicts.answeredCommits,
+      outdated: this.#conflicts.suspect,
+      losesToTransactions: wait !== undefined && this.#shared.queues.hasQueue(wait.key) && this.#locking.losses === 0,
+      isAttemptSlow: this.#attemptMs > this.#timeoutMs / 2,
     });
   }
 
@@ -269,66 +134,42 @@ export class Contender {
     written: readonly string[],
     isStale: boolean,
   ): boolean {
-    if (this.#waiter?.isShed === true) return false;
+    if (this.#isShed) return false;
     // A commit without conditions cannot conflict, so it is an ordinary write, which joins no wait queue.
     if (conditions.length === 0) return true;
     this.#written = written.slice(0, MAX_QUEUES);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
-    this.#conflict = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
-    if (isStale || this.#conflict !== undefined) return false;
-    if (this.#conditions.length > 0) {
-      const before = new KeyMap(this.#conditions.map(([key, , , operand]) => [key, operand]));
-      // A range can seem changed after any write. Ranges come last among the conditions, so the conflict is blamed on a
-      // range only if no single key has changed.
-      this.#conflict = conditions.find(([key, , , operand]) => operand !== before.get(key) && before.has(key));
-      for (const [key, , , operand] of conditions) {
-        const advance = Number(operand) - Number(before.get(key) ?? operand);
-        if (advance !== 0) (this.#changed ??= new KeySet()).add(key);
-        this.#isFarBehind ||= advance >= FAR_BEHIND;
-      }
-    }
-    this.#conditions = conditions;
+    this.#conflicts.latest = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
+    if (isStale || this.#conflicts.latest !== undefined) return false;
+    this.#conflicts.compare(conditions);
     if (this.#want(this.#queued())) return false;
-    for (const key of this.#written) this.#shared.onCommit(key, this.#retries > 0, Number(this.#locked.includes(key)));
+    const isRetry = this.#conflicts.failedAttempts > 0;
+    for (const key of this.#written) this.#shared.queues.onCommit(key, isRetry, Number(this.#locking.holds(key)));
     return true;
   }
 
-  /**
-   * Releases the locks without waiting for the commit's reply, which saves the next waiter a round trip. If the commit
-   * fails, the transaction has lost its place in the wait queue, so it releases early only once.
-   */
+  /** Lets the next waiter of another clerk go on, unless a transaction of this clerk may take the locks over. */
   onCommitSent(): void {
-    if (this.#hasReleasedEarly || this.#locked.length === 0 || this.#order.isBlocking || this.#queued().length === 0)
-      return;
-    this.#hasReleasedEarly = true;
-    this.#unlock();
+    if (this.#locking.state === "holding" && !this.#order.isBlocking && this.#queued().length > 0)
+      this.#locking.releaseEarly();
   }
 
   /** Waits until the next attempt may begin. Rejects if the wait times out or is aborted. */
-  async beforeRetry(options: CallOptions): Promise<void> {
-    const { clock, random } = this.#shared.store.runtime;
-    if (this.#conflict !== undefined)
-      this.#waitFor(this.#conflict[ConditionAt.key], this.#conflict[ConditionAt.field] === RANGE ? "range" : "key");
-    this.#hasRetriedWithLocks = true;
-    if (this.#locked.length > 0) this.#lossesWithLocks++;
-    // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
-    // locks.
-    if (this.#order.onFailedAttempt()) this.#unlock();
+  async beforeRetry({ signal }: CallOptions): Promise<void> {
+    this.#onFailedAttempt();
     this.#want(this.#queued());
-    if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind)
-      this.#want([...(this.#changed?.values() ?? [])]);
-    if (this.#retries >= WARN_AFTER_ATTEMPTS && this.#conflict !== undefined && !this.#hasWarned) {
-      this.#hasWarned = true;
-      this.#shared.warnOfConflicts(this.#conflict);
+    this.#want(this.#conflicts.keysToQueueFor());
+    const mustLock = this.#locking.lacksLocks && this.#mayQueue;
+    if (mustLock) {
+      await this.#locking.acquire(this.#beganAt, signal, (key) => this.#waitFor(key, "lock"));
+      if (this.#locking.state === "holding") this.#waiter?.onLocked();
     }
-    const mustLock = this.#wanted.length > this.#locked.length && this.#mayQueue;
-    if (mustLock) await this.#lockAll(options);
-    if (this.#waiter?.isShed === true) await untilAborted(options.signal as AbortSignal);
+    if (this.#isShed) await untilAborted(signal as AbortSignal);
     // A backoff that grew with each loss would favour the transactions that have waited least.
-    const maxBackoffMs = this.#lossesWithLocks < HOPELESS_LOSSES ? 1 : HOPELESS_BACKOFF_MS;
-    await clock.sleep(mustLock ? 0 : random.next() * maxBackoffMs, options.signal);
-    this.#attemptBeganAt = clock.now();
+    const maxBackoffMs = this.#locking.losses < HOPELESS_LOSSES ? 1 : HOPELESS_BACKOFF_MS;
+    await this.#clock.sleep(mustLock ? 0 : this.#shared.store.runtime.random.next() * maxBackoffMs, signal);
+    this.#attemptBeganAt = this.#clock.now();
   }
 
   end(): void {
@@ -337,33 +178,52 @@ export class Contender {
     this.#passOnLocks();
   }
 
-  #passOnLocks(): void {
-    const [key] = this.#locked;
-    if (key !== undefined && this.#locked.length === 1 && this.#order.isBlocking) {
-      // A clerk's transactions on a key run in order, and only the oldest queues for the lock, so it hands the lock to
-      // the next.
-      const attemptMs = this.#shared.store.runtime.clock.now() - this.#attemptBeganAt;
-      this.#shared.handOver(
-        key,
-        this.#locks.pop() as Lock,
-        this.#acquiredAt,
-        Math.min(2 * attemptMs + 1, INITIAL_HOLD_MS),
-      );
+  get #clock(): Clock {
+    return this.#shared.store.runtime.clock;
+  }
+
+  get #isShed(): boolean {
+    return this.#waiter?.isShed === true;
+  }
+
+  get #attemptMs(): number {
+    return this.#clock.now() - this.#attemptBeganAt;
+  }
+
+  #onFailedAttempt(): void {
+    const conflict = this.#conflicts.latest;
+    if (conflict !== undefined)
+      this.#waitFor(conflict[ConditionAt.key], conflict[ConditionAt.field] === RANGE ? "range" : "key");
+    this.#locking.onFailedAttempt();
+    // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
+    // locks.
+    if (this.#order.onFailedAttempt()) this.#locking.release();
+    if (++this.#conflicts.failedAttempts >= WARN_AFTER_ATTEMPTS && conflict !== undefined && !this.#hasWarned) {
+      this.#hasWarned = true;
+      this.#shared.warnOfConflicts(conflict);
     }
-    this.#unlock();
+  }
+
+  /**
+   * A clerk's transactions on a key run in order, and only the oldest queues for the lock, so it hands the lock to the
+   * next.
+   */
+  #passOnLocks(): void {
+    if (this.#order.isBlocking) this.#locking.handOver(2 * this.#attemptMs + 1);
+    else this.#locking.release();
   }
 
   #waitFor(key: string, kind: WaitKind): void {
     // A read that the function has left behind may be repeated after the transaction has ended.
     if (this.#isOver) return;
-    if (this.#waiter?.isShed !== true) this.#waitKind = kind;
-    this.#waiter ??= new KeyWaiter(this.#shared.store.runtime.clock, this.#shared.contendedKeys, key, {
+    if (!this.#isShed) this.#waitKind = kind;
+    this.#waiter ??= new KeyWaiter(this.#clock, this.#shared.contendedKeys, key, {
       beganAt: this.#beganAt,
       timeoutMs: this.#timeoutMs,
       isBehind: (contendedKey) => this.#order.claim.followsWrite(contendedKey, this.#waitKind === "range"),
       turnsNeeded: (contendedKey) => this.#turnsNeeded(contendedKey),
       onShed: () => {
-        this.#lockWait?.abort();
+        this.#locking.cancelWait();
         if (this.#heldCommit !== undefined) this.#shared.heldCommits.cancel(this.#heldCommit);
         this.#passOnLocks();
         this.#order.claim.release();
@@ -373,77 +233,27 @@ export class Contender {
   }
 
   #turnsNeeded(key: string): number {
-    if (this.#lockWait !== undefined) return 1;
+    if (this.#locking.state === "queuing") return 1;
     // A commit also waits for earlier calls that only read the key.
     const isCommitHeld = this.#heldCommit?.isHeld === true && !this.#heldCommit.isOver;
     if (!isCommitHeld && !this.#order.claim.followsWrite(key, this.#waitKind === "range")) return 0;
-    return this.#shared.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
+    return this.#shared.queues.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 
   /** Returns the written keys for which other transactions are known to queue. */
   #queued(): string[] {
-    return this.#written.filter((key) => this.#shared.hasQueue(key));
+    return this.#written.filter((key) => this.#shared.queues.hasQueue(key));
   }
 
   /** A transaction joins no wait queue while its commit would be held, because `onHeld` would release the lock. */
   get #mayQueue(): boolean {
-    if (this.#isRefused || this.#waiter?.isShed === true) return false;
+    if (this.#locking.state === "refused" || this.#isShed) return false;
     return this.#written.every((key) => this.#order.claim.isFirst(key));
   }
 
-  /** Adds keys to those whose locks this transaction wants. Returns whether one of them is new. */
+  /** Returns whether the transaction now wants the lock of a further key. */
   #want(keys: readonly string[]): boolean {
-    if (keys.length === 0 || !this.#mayQueue) return false;
-    const { length } = this.#wanted;
-    this.#wanted = [...new KeySet([...this.#wanted, ...keys]).values()].slice(0, MAX_QUEUES);
-    return this.#wanted.length > length;
-  }
-
-  /** Takes the locks in the order of their keys, which rules out a deadlock. */
-  async #lockAll(options: CallOptions): Promise<void> {
-    const { clock } = this.#shared.store.runtime;
-    this.#unlock();
-    for (const key of this.#wanted.toSorted()) {
-      const handover = this.#shared.takeOver(key);
-      const isInherited = handover !== undefined && this.#wanted.length === 1 && this.#beganAt < handover.acquiredAt;
-      if (!isInherited) void handover?.lock.release();
-      const lock = isInherited ? handover.lock : await this.#lock(key, options);
-      if (lock === null) {
-        this.#isRefused = true;
-        return this.#unlock();
-      }
-      this.#acquiredAt = isInherited ? handover.acquiredAt : clock.now();
-      this.#locks.push(lock);
-      this.#locked.push(key);
-    }
-    this.#waiter?.onLocked();
-    this.#hasRetriedWithLocks = false;
-    this.#holdTimer = clock.setTimeout(() => {
-      if (!this.#hasRetriedWithLocks) this.#holdMs *= 2;
-      this.#unlock();
-    }, this.#holdMs);
-  }
-
-  /** Waits for a lock until the transaction is aborted or shed. */
-  async #lock(key: string, options: CallOptions): Promise<Lock | null> {
-    const { signal } = options;
-    this.#waitFor(key, "lock");
-    if (signal === undefined || signal.aborted) return await this.#shared.lock(key, options);
-    const wait = (this.#lockWait = new AbortController());
-    const release = onAbort(signal, () => wait.abort());
-    const lock = await this.#shared.lock(key, { signal: wait.signal });
-    release();
-    this.#lockWait = undefined;
-    return lock;
-  }
-
-  #unlock(): void {
-    if (this.#locked.length === 0) return;
-    if (this.#holdTimer !== undefined) this.#shared.store.runtime.clock.clearTimeout(this.#holdTimer);
-    for (const lock of this.#locks) void lock.release();
-    this.#holdTimer = undefined;
-    this.#locks = [];
-    this.#locked = [];
+    return keys.length > 0 && this.#mayQueue && this.#locking.want(keys);
   }
 }
 

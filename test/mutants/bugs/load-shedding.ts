@@ -29,12 +29,12 @@ export const loadSheddingMutants: readonly Mutant[] = [
   ]),
   tested("shed-transaction-commits", "a transaction commits after it has given up its place", [
     CONTENDER,
-    "    if (this.#waiter?.isShed === true) return false;\n",
+    "    if (this.#isShed) return false;\n",
     "",
   ]),
   tested("shed-transaction-retries", "a transaction runs again after it has given up its place", [
     CONTENDER,
-    "await untilAborted(options.signal as AbortSignal);",
-    "void untilAborted(options.signal as AbortSignal);",
+    "await untilAborted(signal as AbortSignal);",
+    "void untilAborted(signal as AbortSignal);",
   ]),
 ];

@@ -1,0 +1,185 @@
+// The advisory locks of one transaction, by which it takes its turn in the wait queues of keys (wait-queues.ts).
+//
+//   optimistic -> queuing    It wants a lock that it does not hold.
+//   queuing    -> holding    It has got the last of its locks.
+//   queuing    -> refused    A lock was denied or lost, or the wait was cancelled. This state is final.
+//   holding    -> optimistic It has released its locks, or handed them over. It still wants them for its next attempt.
+
+import { assert, KeySet, onAbort, type Clock, type TimerHandle } from "../../../runtime/index.js";
+import type { HeldLock, WaitQueues } from "./wait-queues.js";
+
+/** A transaction checks this many of its keys for wait queues, and joins at most this many queues. */
+export const MAX_QUEUES = 16;
+/** A transaction releases its locks after this time. The time doubles if it was too short for one attempt. */
+const INITIAL_HOLD_MS = 1000;
+
+interface Queuing {
+  readonly name: "queuing";
+  /** Cancels the wait. */
+  readonly wait: AbortController;
+  /** The locks that the transaction has got so far. */
+  readonly locks: HeldLock[];
+}
+
+interface Holding {
+  readonly name: "holding";
+  readonly locks: HeldLock[];
+  /** Releases the locks, in case the transaction's function hangs. */
+  readonly timer: TimerHandle;
+  /** Whether an attempt has failed with these locks, which shows that the time suffices for one. */
+  hasRetried: boolean;
+}
+
+type State = { readonly name: "optimistic" } | Queuing | Holding | { readonly name: "refused" };
+
+const NEXT_STATES: Readonly<Record<State["name"], readonly State["name"][]>> = {
+  optimistic: ["queuing"],
+  queuing: ["holding", "refused"],
+  holding: ["optimistic"],
+  refused: [],
+};
+
+const OPTIMISTIC: State = { name: "optimistic" };
+const REFUSED: State = { name: "refused" };
+const NONE: readonly never[] = [];
+
+export class Locking {
+  readonly #queues: WaitQueues;
+  readonly #clock: Clock;
+  #state: State = OPTIMISTIC;
+  /** The keys whose locks the transaction wants. */
+  #wanted: readonly string[] = NONE;
+  #holdMs = INITIAL_HOLD_MS;
+  #losses = 0;
+  #hasReleasedEarly = false;
+
+  constructor(queues: WaitQueues, clock: Clock) {
+    this.#queues = queues;
+    this.#clock = clock;
+  }
+
+  get state(): State["name"] {
+    return this.#state.name;
+  }
+
+  /** How many attempts have failed although the transaction held its locks. */
+  get losses(): number {
+    return this.#losses;
+  }
+
+  get lacksLocks(): boolean {
+    return this.#wanted.length > this.#locks.length;
+  }
+
+  holds(key: string): boolean {
+    return this.#locks.some((held) => held.key === key);
+  }
+
+  /** Adds keys to those whose locks the transaction wants. Returns whether one of them is new. */
+  want(keys: readonly string[]): boolean {
+    const { length } = this.#wanted;
+    this.#wanted = [...new KeySet([...this.#wanted, ...keys]).values()].slice(0, MAX_QUEUES);
+    return this.#wanted.length > length;
+  }
+
+  /**
+   * Takes all wanted locks anew, in the order of their keys, which rules out a deadlock. Calls `onWait` before each
+   * wait, and ends in the state `holding` or `refused`. `beganAt` is the time at which the transaction began.
+   */
+  async acquire(beganAt: number, signal: AbortSignal | undefined, onWait: (key: string) => void): Promise<void> {
+    this.release();
+    const queuing: Queuing = { name: "queuing", wait: new AbortController(), locks: [] };
+    this.#become(queuing);
+    if (signal?.aborted === true) this.cancelWait();
+    const stopListening = signal && onAbort(signal, () => this.cancelWait());
+    try {
+      for (const key of this.#wanted.toSorted()) {
+        let held = this.#inherit(key, beganAt);
+        if (held === null) {
+          onWait(key);
+          held = await this.#queues.lock(key, queuing.wait.signal);
+        }
+        if (held === null) {
+          this.release();
+          return this.#become(REFUSED);
+        }
+        queuing.locks.push(held);
+      }
+    } finally {
+      stopListening?.();
+    }
+    const timer = this.#clock.setTimeout(() => this.#onHoldTimeout(), this.#holdMs);
+    this.#become({ name: "holding", locks: queuing.locks, timer, hasRetried: false });
+  }
+
+  /** Makes a pending `acquire` end in the state `refused`. */
+  cancelWait(): void {
+    if (this.#state.name === "queuing") this.#state.wait.abort();
+  }
+
+  onFailedAttempt(): void {
+    if (this.#state.name !== "holding") return;
+    this.#state.hasRetried = true;
+    this.#losses++;
+  }
+
+  /**
+   * Releases the locks that the transaction has. If it is queuing, it stays in the queue: a read that its function has
+   * left behind can cause a release at any time.
+   */
+  release(): void {
+    const state = this.#state;
+    if (state.name !== "queuing" && state.name !== "holding") return;
+    if (state.name === "holding") {
+      this.#clock.clearTimeout(state.timer);
+      this.#become(OPTIMISTIC);
+    }
+    for (const { lock } of state.locks.splice(0)) void lock.release();
+  }
+
+  /**
+   * Releases the locks without waiting for the commit's reply, which saves the next waiter a round trip. If the commit
+   * fails, the transaction has lost its place in the wait queue, so it releases early only once.
+   */
+  releaseEarly(): void {
+    if (this.#hasReleasedEarly) return;
+    this.#hasReleasedEarly = true;
+    this.release();
+  }
+
+  /** Like `release`, but a single lock is kept for up to `waitMs`, for the clerk's next transaction. */
+  handOver(waitMs: number): void {
+    const state = this.#state;
+    if ("locks" in state && state.locks.length === 1)
+      this.#queues.handOver(state.locks.pop() as HeldLock, Math.min(waitMs, INITIAL_HOLD_MS));
+    this.release();
+  }
+
+  get #locks(): readonly HeldLock[] {
+    return "locks" in this.#state ? this.#state.locks : NONE;
+  }
+
+  #become(next: State): void {
+    const { name } = this.#state;
+    assert(NEXT_STATES[name].includes(next.name), () => `a transaction's locking went from ${name} to ${next.name}`);
+    this.#state = next;
+  }
+
+  /**
+   * Returns the lock that an earlier transaction has handed over, if this one may use it. A transaction that began
+   * after the lock was acquired must queue, or one busy clerk could keep the lock forever.
+   */
+  #inherit(key: string, beganAt: number): HeldLock | null {
+    const held = this.#queues.takeOver(key);
+    if (held !== undefined && this.#wanted.length === 1 && beganAt < held.acquiredAt) return held;
+    void held?.lock.release();
+    return null;
+  }
+
+  #onHoldTimeout(): void {
+    const state = this.#state;
+    assert(state.name === "holding", "the timer of a transaction's locks has outlived them");
+    if (!state.hasRetried) this.#holdMs *= 2;
+    this.release();
+  }
+}

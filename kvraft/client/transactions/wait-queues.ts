@@ -1,0 +1,117 @@
+// A clerk's view of the wait queues in which the transactions of all clients take turns on a key. A wait queue is an
+// ordinary lock, whose name is the key plus a suffix.
+
+import { KeyMap, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../../runtime/index.js";
+import { LOCKS } from "../../commands.js";
+import { LOCK_SUFFIX } from "../calls.js";
+import type { Lock, LockOptions } from "../locks/lock.js";
+
+/** A clerk whose transactions never conflict checks for a wait queue on every fourth commit to a key. */
+const CHECK_INTERVAL = 4;
+const MAX_RECENT_KEYS = 256;
+/** The TTL of the lock. A contender that dies blocks the queue for this long. */
+const TTL_MS = 3000;
+
+export interface ContentionStore {
+  readonly runtime: Runtime;
+  /**
+   * Returns null if the lease is lost during the wait. It does not try again, because on a very slow disk each further
+   * lease would be lost too.
+   */
+  lock(name: string, options: LockOptions): Promise<Lock | null>;
+  /** Returns the number of keys with this prefix, up to `limit`. */
+  count(prefix: string, limit: number, options: CallOptions): Promise<number>;
+}
+
+/** The contention state of a key that this clerk's transactions have written recently. */
+interface RecentKey {
+  commits: number;
+  hasQueue: boolean;
+  isChecking: boolean;
+  /** Whether this clerk lacks the permission to use the key's lock. */
+  isDenied: boolean;
+}
+
+export interface HeldLock {
+  readonly key: string;
+  readonly lock: Lock;
+  readonly acquiredAt: number;
+}
+
+/** A lock that a finished transaction has left for the next transaction of the same clerk. */
+interface Handover {
+  readonly held: HeldLock;
+  readonly timer: TimerHandle;
+}
+
+export class WaitQueues {
+  readonly #store: ContentionStore;
+  readonly #recent = new KeyMap<RecentKey>();
+  readonly #handovers = new KeyMap<Handover>();
+
+  constructor(store: ContentionStore) {
+    this.#store = store;
+  }
+
+  hasQueue(key: string): boolean {
+    return this.#recent.get(key)?.hasQueue === true || this.#handovers.has(key);
+  }
+
+  /**
+   * Counts a commit to `key`, and periodically checks in the background whether other transactions are queuing for that
+   * key. `ownLocks` is 1 if the caller is in that wait queue itself.
+   */
+  onCommit(key: string, isRetry: boolean, ownLocks: number): void {
+    const recent = this.#recentOf(key);
+    if ((++recent.commits % CHECK_INTERVAL !== 0 && !isRetry) || recent.isChecking || recent.isDenied) return;
+    recent.isChecking = true;
+    void this.#store
+      .count(`${LOCKS}${key}${LOCK_SUFFIX}/`, ownLocks + 1, { timeoutMs: TTL_MS })
+      .then(
+        (count) => (recent.hasQueue = count > ownLocks),
+        (error: unknown) => this.#onError(key, error),
+      )
+      .finally(() => (recent.isChecking = false));
+  }
+
+  /** Waits for the lock of a key. Returns null if the lock is denied or lost, or if the wait is aborted. */
+  async lock(key: string, signal: AbortSignal): Promise<HeldLock | null> {
+    if (this.#recent.get(key)?.isDenied === true) return null;
+    try {
+      const lock = await this.#store.lock(key + LOCK_SUFFIX, { signal, ttlMs: TTL_MS });
+      return lock === null ? null : { key, lock, acquiredAt: this.#store.runtime.clock.now() };
+    } catch (error) {
+      this.#onError(key, error);
+      return null;
+    }
+  }
+
+  /** Keeps a finished transaction's lock for up to `waitMs`, so that the clerk's next transaction can take it over. */
+  handOver(held: HeldLock, waitMs: number): void {
+    const release = (): void => void this.takeOver(held.key)?.lock.release();
+    release();
+    this.#handovers.set(held.key, { held, timer: this.#store.runtime.clock.setTimeout(release, waitMs) });
+  }
+
+  takeOver(key: string): HeldLock | undefined {
+    const handover = this.#handovers.get(key);
+    if (handover !== undefined) this.#store.runtime.clock.clearTimeout(handover.timer);
+    this.#handovers.delete(key);
+    return handover?.held;
+  }
+
+  #onError(key: string, error: unknown): void {
+    const recent = this.#recentOf(key);
+    recent.hasQueue = false;
+    recent.isDenied ||= error instanceof KvraftError && error.code === "NOT_PERMITTED";
+  }
+
+  #recentOf(key: string): RecentKey {
+    let recent = this.#recent.get(key);
+    if (recent !== undefined) return recent;
+    // Forgetting all recent keys is harmless: a contended key's wait queue is found again within a few commits.
+    if (this.#recent.size === MAX_RECENT_KEYS) this.#recent.clear();
+    this.#recent.set(key, (recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false }));
+    return recent;
+  }
+}
