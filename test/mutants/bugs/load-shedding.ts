@@ -24,8 +24,8 @@ export const loadSheddingMutants: readonly Mutant[] = [
   ]),
   tested("late-batch-inflates-the-turn", "each member of a batch that times out raises the estimate of a turn", [
     SHEDDING,
-    "hasTurn && this.#turnSoFarMs > ",
-    "hasTurn && Infinity > ",
+    "hasTurn && this.#turnSoFarMs > contended.turnMs",
+    "hasTurn",
   ]),
   tested("shed-transaction-commits", "a transaction commits after it has given up its place", [
     CONTENDER,

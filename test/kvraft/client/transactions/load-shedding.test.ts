@@ -268,14 +268,12 @@ describe("the error of a transaction", () => {
     forSeeds(1, async (runtime) => {
       const [clerk, ...others] = (await startClerks(runtime, 9)) as [Clerk, ...Clerk[]];
       const sell = (tx: Transaction): Promise<void> => add(tx, "stock");
-      let isOpen = true;
+      const errors: Error[] = [];
       const selling = others.map(async (other) => {
-        while (isOpen) await other.transaction(sell);
+        while (errors.length < 4) await other.transaction(sell);
       });
       // The first transactions find the wait queue, and a lucky one may commit in time.
-      const errors: Error[] = [];
       while (errors.length < 4) errors.push(...(await errorsOf([clerk.transaction(sell, { timeoutMs: 50 })])));
-      isOpen = false;
       await Promise.all(selling);
       expect(errors.at(-1)?.message).toMatch(/"stock" behind the transactions of other Clerks.*incrementOnCommit/);
     }));
