@@ -307,7 +307,8 @@ export class KeyOrder {
   }
 
   #barrierIn({ keys, prefixes = NO_KEYS, [Internal.commuting]: commuting }: Span, ticket: Ticket): Barrier | undefined {
-    if (ticket.reclaims !== this.#reclaims) [ticket.passed, ticket.reclaims] = [0, this.#reclaims];
+    if (ticket.reclaims !== this.#reclaims) ticket.passed = 0;
+    ticket.reclaims = this.#reclaims;
     for (; ticket.passed < keys.length + prefixes.length; ticket.passed++) {
       const isPrefix = ticket.passed >= keys.length;
       const name = (isPrefix ? prefixes[ticket.passed - keys.length] : keys[ticket.passed]) as string;

@@ -33,7 +33,7 @@ const CALLS = {
 
 /** Overlaps random calls on a key that is "1", and checks that each gives the result that it would give alone. */
 async function burst({ clock, random }, kv, key, count, names = Object.keys(CALLS)): Promise<void> {
-  const calls = [];
+  const calls: Promise<unknown>[] = [];
   const right = [];
   let value = 1;
   for (let i = 0; i < count; i++) {
