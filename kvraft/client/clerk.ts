@@ -376,9 +376,10 @@ export class PlainClerk implements Clerk {
     this.#watches.close();
   }
 
-  /** Aborts the locks and leases, or those of the keys for which `isLost` holds. */
-  loseLeases(isLost?: (key: string) => boolean): void {
+  /** Follows a restore from a backup. It aborts the locks and leases, or those of the keys for which `isLost` holds. */
+  onRestored(isLost?: (key: string) => boolean): void {
     this.#leases.loseAll(isLost);
+    this.#transactor?.finalCommits.onRestored();
   }
 
   /** Marks the leases that this clerk will renew as ones that end with this process, because the store runs in it. */

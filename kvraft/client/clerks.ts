@@ -60,12 +60,12 @@ export class Clerks implements AsyncDisposable {
   onRestored(): void {
     this.#batchers.retireSessions();
     this.#streams.plain.forgetSupport();
-    for (const { plain } of this.#open) plain.loseLeases();
+    for (const { plain } of this.#open) plain.onRestored();
   }
 
   /** @internal Gives up the locks and leases in the shards of a group that was restored from a backup. */
   loseLeases(isLost: (key: string) => boolean): void {
-    for (const { plain } of this.#open) plain.loseLeases(isLost);
+    for (const { plain } of this.#open) plain.onRestored(isLost);
   }
 
   /** Closes all clerks, and then their sessions. */

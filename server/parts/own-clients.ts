@@ -51,7 +51,7 @@ export class OwnClients {
       if (group.kv === null) {
         throw new InvalidArgumentError(`group "${group.name}" is not a key/value group; use rsm("${group.name}")`);
       }
-      const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => facade.plain.loseLeases(isLost));
+      const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => facade.plain.onRestored(isLost));
       const own = { name: KV_SERVICE, servers: this.#ends(group), makeRouter };
       const facade: ClerkFacade = new ClerkFacade({ ...this.#common(group), ...own });
       return facade.clerk;

@@ -122,7 +122,7 @@ export class Barriers {
    * Makes `ticket` block later calls on a key or prefix. Returns the list of its links, which continues with `others`.
    */
   hold(ticket: Holder, name: string, isPrefix: boolean, others: Link | undefined): Link {
-    if (this.#lengths.size > 0 && this.#isEmpty) this.#lengths.clear();
+    if (this.#lengths.size > 0 && this.isEmpty) this.#lengths.clear();
     const link = new Link(ticket, (isPrefix ? this.#prefixes : this.#keys).open(name), others);
     link.barrier.add(link);
     if (this.#lengths.size > 0) for (const length of this.#lengths) this.#holdUnder(link, length);
@@ -132,7 +132,7 @@ export class Barriers {
   /** Returns a barrier at which an earlier operation blocks a call on this key or prefix, if there is one. */
   find(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
     if (!isPrefix) return this.#keys.find(name, sequence) ?? this.#prefixes.find(name, sequence);
-    if (this.#isEmpty) return undefined;
+    if (this.isEmpty) return undefined;
     if (!this.#lengths.has(name.length)) this.#index(name.length);
     return this.#under.find(name, sequence) ?? this.#prefixes.find(name, sequence);
   }
@@ -147,7 +147,7 @@ export class Barriers {
     return this.#prefixes.find(key, sequence) !== undefined;
   }
 
-  get #isEmpty(): boolean {
+  get isEmpty(): boolean {
     return this.#keys.barriers.size + this.#prefixes.barriers.size === 0;
   }
 

@@ -115,10 +115,10 @@ export interface Claim {
   /** @internal Like `add` for a write, but later commands that only increment the key do not wait. */
   addIncrement(key: string): void;
   /**
-   * @internal Lets later commands go before the operation ends, because its last command has taken over its keys. The
-   * operation keeps its position.
+   * @internal Lets later commands go before the operation ends, because its last command holds its keys from now on.
+   * The operation keeps its position.
    */
-  handOver(): void;
+  yieldKeys(): void;
   /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */
   isFirst(key: string): boolean;
   /** Returns whether an earlier operation of the client is about to write this key, or with `isPrefix` one under it. */

@@ -466,7 +466,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       commandsOn: (key) => this.#order.commandsOn(key),
       hasCommandOn: (key) => this.#commands > 0 && this.#order.mayFollowCommand({ key }),
       followsRange: (query) => this.#order.followsRange(query),
-      followsClaim: (query) => this.#order.followsClaim(query),
+      followsClaim: (call) => this.#order.followsClaim(call),
       query: (what, onEnd) =>
         this.#relay(false, what, this.#sizeOf?.(what as never) ?? 0, {}, { resolve: onEnd, reject: onEnd }),
       submitAt: ({ key, sequence }, what, bytes, onEnd) => {
@@ -511,7 +511,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     },
     onRouted: () => this.#openBarrier(),
     onTooNew: (call, takeBack) => {
-      if (this.#order.hasTakenOver(call)) this.#sendAll(this.#order.reclaim(call, takeBack()));
+      if (this.#order.isFinal(call)) this.#sendAll(this.#order.reclaim(call, takeBack()));
     },
     moveTo: (batcher: CommandBatcher, count) => {
       if (count < this.#commands || this.#newestInDoubt > 0) return false;

@@ -2,11 +2,11 @@
 // follows a `put` of its key sees that write, even if the program has not awaited the `put`.
 //
 // Commands that are sent keep their order, but queries are sent separately. So a query waits until earlier commands
-// have ended, and a command until earlier queries have ended and earlier commands were sent. Each key has two barriers
-// (barriers.ts): commands wait at one, and queries at the other. A call *holds* a barrier to make later calls wait
-// there. A call's `sequence` is its position in the client's call order. Every wait is for a lower position, so there
-// is no deadlock. A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it never
-// waits for another group. A Clerk takes reads out of this order if it can answer them otherwise: see
+// have ended, and a command until earlier queries have ended and earlier commands were sent. Each key has barriers
+// (barriers.ts) at which commands wait, and others at which queries wait. A call *holds* a barrier to make later calls
+// wait there. A call's `sequence` is its position in the client's call order. Every wait is for a lower position, so
+// there is no deadlock. A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it
+// never waits for another group. A Clerk takes reads out of this order if it can answer them otherwise: see
 // kvraft/client/forwarding/read-forwarding.ts.
 
 import { Internal, KeyMap, KeySet, Queue } from "../../runtime/index.js";
@@ -40,8 +40,8 @@ export interface OrderControl {
   readonly hasCommandOn: (key: string) => boolean;
   /** Whether a query waits for a command on a prefix of its key. */
   followsRange(query: Call): boolean;
-  /** Whether a command at the place of a query would wait for a multi-call operation. */
-  followsClaim(query: Call): boolean;
+  /** Whether a command, or a command at the place of a query, has to wait for a multi-call operation. */
+  followsClaim(call: Call): boolean;
   /** Sends a query at once. `onEnd` gets its result or its error. */
   query(what: unknown, onEnd: (outcome: unknown) => void): Call;
   /** Submits a command at the place of a held query. */
@@ -62,10 +62,10 @@ class Ticket implements Holder {
   waiting: Link | undefined;
   /** How many keys and prefixes of a multi-key call are known not to be blocked by earlier calls. */
   passed = 0;
-  /** The number of `reclaim` calls when `passed` was counted. Each may block those keys again. */
+  /** `KeyOrder`'s count of reclaims when `passed` was counted. A later reclaim may block a passed key again. */
   reclaims = 0;
-  /** Whether a multi-call operation has handed its keys over to its last command, and so holds no barrier. */
-  hasHandedOver = false;
+  /** Whether a multi-call operation has yielded its keys to its last command, and so holds no barrier. */
+  hasYielded = false;
   readonly sequence: number;
   readonly call: Call | undefined;
   readonly onBlocking: (() => void) | undefined;
@@ -128,21 +128,21 @@ export class KeyOrder {
     return this.#admit(this.#issue(call), call);
   }
 
-  /** Whether this is the last command of a multi-call operation that has handed its keys over to it. */
-  hasTakenOver(command: Call): boolean {
-    return this.#claims.get(command.sequence)?.hasHandedOver === true;
+  /** Whether this is the last command of a multi-call operation that has yielded its keys to it. */
+  isFinal(command: Call): boolean {
+    return this.#claims.get(command.sequence)?.hasYielded === true;
   }
 
   /**
-   * Undoes `handOver` for a command that is about to fail, so that its operation can make further calls in its place.
+   * Undoes `yieldKeys` for a command that is about to fail, so that its operation can make further calls in its place.
    * `unsent` are the commands that were let go, and have been taken back. Returns those that may be sent again now.
    */
   reclaim(failed: Call, unsent: readonly Call[]): Call[] {
     this.#reclaims++;
-    // The commands that have taken over from other operations are likely to fail too.
-    for (const command of [failed, ...unsent].filter((each) => this.hasTakenOver(each))) {
+    // The last commands of other operations go to the same group, whose version may be too low for them too.
+    for (const command of [failed, ...unsent].filter((each) => this.isFinal(each))) {
       const claim = this.#claims.get(command.sequence) as Ticket;
-      claim.hasHandedOver = false;
+      claim.hasYielded = false;
       claim.untilOver = holdAll(claim, command, this.#claimed, this.#claimedIncrements, claim.untilOver);
       claim.untilOver = holdAll(claim, command, this.#claimedWrites, this.#claimedIncrements, claim.untilOver);
     }
@@ -166,8 +166,11 @@ export class KeyOrder {
     return this.#queries.hasPrefixOf(key as string, sequence);
   }
 
-  followsClaim({ key, sequence }: Call): boolean {
-    return this.#claimAt(key as string, false, sequence) !== undefined;
+  followsClaim({ key, span, sequence }: Call): boolean {
+    if (this.#claimed.isEmpty && this.#claimedIncrements.isEmpty) return false;
+    const isClaimed = (each: string): boolean =>
+      this.#claimAt(each, false, sequence, span?.[Internal.commuting]?.has(each)) !== undefined;
+    return span === undefined ? isClaimed(key as string) : span.keys.some(isClaimed);
   }
 
   /** Removes a call that has ended or needs no ordering any more. Returns the calls that this unblocks, in order. */
@@ -214,8 +217,8 @@ export class KeyOrder {
         if (claim.sequence !== undefined)
           ticket.untilOver = this.#claimedIncrements.hold(ticket, key, false, ticket.untilOver);
       },
-      handOver: (): void => {
-        ticket.hasHandedOver = true;
+      yieldKeys: (): void => {
+        ticket.hasYielded = true;
         send(this.#unhold(ticket));
       },
       isFirst: (key: string): boolean => this.#commandAt(key, false, claim.sequence ?? Infinity) === undefined,

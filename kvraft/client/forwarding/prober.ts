@@ -44,7 +44,8 @@ export class Prober {
   }
 
   add(step: Step): void {
-    // A commit has its transaction's position. The reads after that which are already covered know nothing of it.
+    // A commit has the position at which its transaction began, which may lie before covered reads. Their logged gets
+    // would miss it, so the later reads must not share those. As a fence, it keeps them waiting.
     if (step.kind === "write" && step.sequence <= this.#lastCovered) step.kind = "fence";
     this.#uncovered.add(step);
     if (step.kind === "read") step.mayBeOverdue = this.#isTtlRunning;
@@ -104,7 +105,7 @@ export class Prober {
     if (this.#answerer.isEmpty) this.#loggedGets.forgetWrites();
     while (this.#uncoveredWrites > 0) {
       const step = this.#uncovered.first as Step;
-      if (step.kind === "fence") return;
+      if (step.kind === "fence" || this.#waitsElsewhere(step)) return;
       if (step.kind === "write") this.#loggedGets.noteWrite(step);
       else if (step.call.isHeld) {
         const need = this.#loggedGets.needOf(step);
@@ -115,6 +116,14 @@ export class Prober {
       this.#dequeue(step);
       this.#answerer.add(step);
     }
+  }
+
+  /**
+   * Whether a commit waits for a running transaction, maybe on another key. The calls that pass such a commit, such as
+   * increments, would wait for its turn if it were covered.
+   */
+  #waitsElsewhere({ call }: Step): boolean {
+    return call.span !== undefined && call.isHeld && this.#host.control.followsClaim(call);
   }
 
   #mustWait(read: Step): boolean {

@@ -98,8 +98,8 @@ export class ReadForwarder implements QueryForwarder {
   };
 
   /**
-   * Whether a later write of its keys could resolve before a transaction, whose result takes more microtasks to reach
-   * the caller than that of any other call.
+   * Whether this is a transaction's commit (a command with a `claim`) that a later write of its keys could resolve
+   * before. A transaction's result takes more microtasks to reach the caller than that of any other call.
    */
   #mayBeOvertaken({ options, isCommand, span }: Call): boolean {
     return options.claim !== undefined && isCommand && span?.keys.some(this.#host.control.hasCommandOn) === true;

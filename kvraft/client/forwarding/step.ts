@@ -29,7 +29,7 @@ export class Step implements Sequenced {
   readonly call: Call;
   /**
    * A write is a command without prefixes, so a commit is one too. A fence is any other call on the key, such as an
-   * `entry`. No probe passes a pending fence.
+   * `entry`, or a command that joins the key's calls too late to be covered. No probe passes a pending fence.
    */
   kind: "write" | "read" | "fence";
   /** The command of a write. The step keeps it, because `call` drops its reference when it ends. */

@@ -1,10 +1,10 @@
 // Makes a commit that cannot run again an ordinary write.
 //
 // A transaction holds its keys until it ends, because it may have to run again before its Clerk's later writes
-// (transaction-order.ts). One that has read nothing cannot conflict. So it hands its keys over to its commit as soon as
+// (transaction-order.ts). One that has read nothing cannot conflict. So it yields its keys to its commit as soon as
 // that is submitted, and the later writes share that commit's sync.
 //
-// A commit with increments does run again below cluster version 5, to put the sums instead. So it hands its keys over
+// A commit with increments does run again below cluster version 5, to put the sums instead. So it yields its keys
 // only once the store has answered such a commit. In a sharded store that counts for each shard, because the groups may
 // differ in their versions. If a shard then moves to a group with a lower version, the router finds that out before it
 // sends the later writes, and the transaction gets its keys back (`KeyOrder.reclaim`).
@@ -13,11 +13,11 @@ import { Internal } from "../../../runtime/index.js";
 import { VersionError, type Claim, type Span } from "../../../service/internal.js";
 import type { StoreClient } from "../calls.js";
 
-/** Decides when the transactions of one Clerk hand their keys over to their commits. */
+/** Decides when the transactions of one Clerk yield their keys to their commits. */
 export class FinalCommits {
   readonly #client: StoreClient;
   /** The shards that have answered a commit with increments. A store without shards counts as shard `undefined`. */
-  readonly #incrementing = new Set<number | undefined>();
+  readonly #shardsWithIncrements = new Set<number | undefined>();
   /** The pending commits that wait for such an answer, each with a key that tells its shard. */
   readonly #undecided = new Map<Claim, string>();
 
@@ -25,11 +25,13 @@ export class FinalCommits {
     this.#client = client;
   }
 
-  /** Takes the submitted commit of a transaction that has read nothing. `answer` is null if it is cancelled. */
+  /**
+   * Takes the submitted commit of a transaction that has read nothing. `answer` resolves to null if it is cancelled.
+   */
   add(claim: Claim, span: Span, answer: Promise<unknown>): void {
-    if (span[Internal.commuting] === undefined) return claim.handOver();
+    if (span[Internal.commuting] === undefined) return claim.yieldKeys();
     const key = span.keys[0] as string;
-    if (this.#incrementing.has(this.#shardOf(key))) claim.handOver();
+    if (this.#shardsWithIncrements.has(this.#shardOf(key))) claim.yieldKeys();
     else this.#undecided.set(claim, key);
     answer.then(
       (result) => {
@@ -38,18 +40,23 @@ export class FinalCommits {
       },
       (error: unknown) => {
         this.#undecided.delete(claim);
-        if (error instanceof VersionError) this.#incrementing.delete(this.#shardOf(key));
+        if (error instanceof VersionError) this.#shardsWithIncrements.delete(this.#shardOf(key));
       },
     );
   }
 
+  /** Forgets the shards' answers, because a store that was restored from a backup may have a lower version. */
+  onRestored(): void {
+    this.#shardsWithIncrements.clear();
+  }
+
   #onAnswered(shard: number | undefined): void {
-    if (this.#incrementing.has(shard)) return;
-    this.#incrementing.add(shard);
+    if (this.#shardsWithIncrements.has(shard)) return;
+    this.#shardsWithIncrements.add(shard);
     for (const [claim, key] of this.#undecided) {
       if (this.#shardOf(key) !== shard) continue;
       this.#undecided.delete(claim);
-      claim.handOver();
+      claim.yieldKeys();
     }
   }
 

@@ -3,9 +3,11 @@
 
 import { describe, expect, test } from "vitest";
 
-import { incrementOnCommit, makeClerk, OpKind } from "../../../../kvraft/index.js";
+import { incrementOnCommit, makeClerk, OpKind, startKVServer } from "../../../../kvraft/index.js";
+import { facadeOf } from "../../../../kvraft/internal.js";
 import { Status } from "../../../../service/messages.js";
 import { shardOf } from "../../../../shards/index.js";
+import { ServiceCluster } from "../../../../tools/labs/clusters/service-cluster.js";
 import { clerkStory } from "../../../harness/sim/clerk-story.js";
 import { SHARDS, shardStory } from "../../../harness/sim/shard-story.js";
 import { folderIn } from "../../../harness/sim/sharded-nodes.js";
@@ -149,6 +151,24 @@ describe("the order of calls", () => {
       expect(found).toBe("111");
     }));
 
+  test("an increment that overtakes a commit does not wait for the function that holds that commit up", () =>
+    clerkStory(1, {}, async ({ clerk, runtime, tap }) => {
+      const { clock } = runtime;
+      await add(clerk, "k");
+      slowDownWrites({ runtime, tap }, 10);
+      const calls = [
+        clerk.transaction((tx) => (tx.put("cart", ""), clock.sleep(90))),
+        clerk.increment("k"),
+        clerk.get("k"),
+      ];
+      calls.push(clerk.transaction((tx) => (incrementOnCommit(tx, "k"), tx.put("cart", ""))));
+      await clock.sleep(0);
+      const began = clock.now();
+      await add(clerk, "k");
+      expect(clock.now() - began).toBeLessThan(50);
+      await Promise.all(calls);
+    }));
+
   test("a large value that a commit puts stays out of the logged gets", () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {
       await clerk.put("k", "");
@@ -169,6 +189,19 @@ describe("below cluster version 5, increments run again", () => {
       await clerk.put("k", "1");
       slowDownWrites({ runtime, tap }, 20);
       await burst(runtime, clerk, "k", 40, WRITES);
+    }));
+
+  test("also after a restore has lowered the version", () =>
+    clerkStory(1, {}, async ({ clerk, runtime, tap }) => {
+      await add(clerk, "k");
+      const settings = { maxRaftState: -1, runtime, maxClusterVersion: 4 };
+      const restored = new ServiceCluster(runtime, 3, (context) => startKVServer({ ...context, ...settings }));
+      const ends = restored.clientEnds();
+      tap.onCall = ({ end, method, args }) => ends[end].call(method, args);
+      facadeOf(clerk).plain.onRestored();
+      await expect(clerk.put("k", "1")).rejects.toMatchObject({ code: "SESSION_EXPIRED" });
+      await Promise.all([add(clerk, "k", 5), clerk.put("k", "100")]);
+      expect(await clerk.get("k")).toBe("100");
     }));
 
   test(
