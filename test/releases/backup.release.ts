@@ -56,7 +56,7 @@ test.each(SINCE_0_2)(
     const source = await MixedCluster.create({ engine: "paxos" }, 1);
     await source.startWith(released);
     const { clerk } = source.clientOf(released);
-    await writeSample(clerk, "sample/");
+    await writeSample(clerk, "sample/", released);
     const contents = await contentsIn(clerk);
     const restoreInto = (target: MixedCluster, build: Build, file: string): Promise<Outcome> =>
       build.run("restore", file, "--config", target.configOf(1));
@@ -90,7 +90,7 @@ test.each(SINCE_0_2)(
     const old = await source.init(released);
     for (const group of ["east", "west"]) {
       // These two folders are in different shards.
-      await writeSample(old.clerk, `${group}/`);
+      await writeSample(old.clerk, `${group}/`, released);
       await moveFolder(old, `${group}/`, group);
     }
     expect(await old.shards.where("east/", LIMIT)).toMatchObject({ owner: { name: "east" } });

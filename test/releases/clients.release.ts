@@ -83,7 +83,8 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   await client.ready(LIMIT);
   if (nodeBuild === current) await awaitClusterVersion(native);
 
-  const sample = await writeSample(client.clerk, "sample/");
+  const isAtVersion1 = nodeBuild.directory === Build.of(FORMAT_2).directory;
+  const sample = await writeSample(client.clerk, "sample/", isAtVersion1 ? undefined : clientBuild);
   const [older, newer] = clientBuild === current ? [native, client] : [client, native];
   await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
   await useSample(client.clerk, sample);

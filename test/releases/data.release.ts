@@ -39,13 +39,13 @@ async function record(clerk: Clerk, group: string, samples: readonly Sample[]): 
 async function fillGroup(cluster: MixedCluster, build: Build, group: string): Promise<Stored> {
   const client = cluster.clientOf(build, { group });
   const { clerk } = client;
-  const inSnapshot = await writeSample(clerk, "snapshot/");
+  const inSnapshot = await writeSample(clerk, "snapshot/", build);
   await takeSnapshots(client, cluster.ids.slice(0, -1));
   // The rest of the log gets another term, and changes keys that the snapshots hold.
   await makeLeader(client, cluster.others((await statuses(client))[0]!.groups[group]!.leader!)[0]!);
   await clerk.delete("snapshot/many/0", LIMIT);
   await clerk.append("snapshot/many/1", "+", LIMIT);
-  return record(clerk, group, [inSnapshot, await writeSample(clerk, "log/")]);
+  return record(clerk, group, [inSnapshot, await writeSample(clerk, "log/", build)]);
 }
 
 /** Returns the secrets of a restricted user and a removed one, or undefined if the release has no users. */
@@ -108,7 +108,7 @@ async function checkData(written: Awaited<ReturnType<typeof writeAndCrash>>): Pr
     for (const sample of samples) await useSample(client.clerk, sample);
     // The first node keeps the release's snapshot, followed by log entries of both builds.
     await takeSnapshots(client, cluster.ids.slice(1));
-    return record(client.clerk, group, [...samples, await writeSample(client.clerk, "upgraded/")]);
+    return record(client.clerk, group, [...samples, await writeSample(client.clerk, "upgraded/", current)]);
   };
   const used = await Promise.all(groups.map(useGroup));
   await cluster.crash();

@@ -1,12 +1,14 @@
 // Random commands of every kind that a client can put into a store's log, including ones that the store must refuse.
 import { isCommandFor, minClusterVersion } from "../../kvraft/command-table.js";
-import { Field, KEEP_LEASE, OpKind, RANGE } from "../../kvraft/commands.js";
+import { Field, INCREMENT_STEP, KEEP_LEASE, OpKind, RANGE } from "../../kvraft/commands.js";
 import type {
   Condition,
+  IncrementStep,
   RangeCondition,
   SimpleOp,
   Span,
   TransactionOp,
+  TransactionStep,
   Value,
   WriteOp,
 } from "../../kvraft/commands.js";
@@ -48,11 +50,15 @@ export class RandomCommands {
     const by = this.#pick([1, -7, Number.MAX_SAFE_INTEGER]);
     const branch = () =>
       this.#some<TransactionOp>(3, () => (this.#random.next() < 0.2 ? [OpKind.get, key] : this.#write()));
+    const branchWithIncrements = () =>
+      this.#some<TransactionStep>(3, () => (this.#random.next() < 0.7 ? this.#increment(by) : this.#write()));
     if (this.#random.next() < 0.35) return this.#write();
     return this.#oneOf<WriteOp>(
       () => [OpKind.transaction, [], branch(), []],
       () => [OpKind.transaction, this.#some(2, () => this.#condition()), branch(), branch()],
       () => [OpKind.transaction, [this.#condition()], branch(), branch()],
+      () => [OpKind.transaction, [], branchWithIncrements(), []] as WriteOp,
+      () => [OpKind.transaction, [this.#condition()], branchWithIncrements(), branch()] as WriteOp,
       () => [OpKind.grant, this.#lease(), TTL_MS],
       () => [OpKind.revoke, this.#lease()],
       () => [OpKind.putFor, key, this.#value(), ...this.#ttl()],
@@ -78,6 +84,11 @@ export class RandomCommands {
       () => [OpKind.append, key, this.#contents.text()],
       () => (this.#random.next() < 0.5 ? [OpKind.delete, key] : [OpKind.deleteRange, ...this.#span()]),
     );
+  }
+
+  #increment(by: number): IncrementStep {
+    const ttl = this.#pick<[lease?: number, ttlMs?: number]>([[], this.#ttl()]);
+    return [INCREMENT_STEP, this.#pick(this.keys), by, this.#pick([null, -7, 0]), this.#pick([null, 1, 2]), ...ttl];
   }
 
   #condition(): Condition | RangeCondition {

@@ -14,6 +14,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { describe, expect, test } from "vitest";
 
+import { INCREMENT_STEP } from "../../kvraft/commands.js";
 import { RangeFlag, StepKind } from "../../kvraft/etcd-commands.js";
 import { OpKind } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
@@ -151,7 +152,8 @@ test.each(COMPATIBLE_RELEASES)("a random log of $name replays to the same state"
   const released = build.load(join(build.directory, "dist/kvraft/index.js")) as { OpKind: typeof OpKind };
   // Only the first release logs reads.
   const { read: _, ...kinds } = released.OpKind;
-  expect(await missingKinds(written.clusters, kinds)).toEqual([]);
+  const steps = release.clusterVersion >= 5 ? { INCREMENT_STEP } : {};
+  expect(await missingKinds(written.clusters, { ...kinds, ...steps })).toEqual([]);
   await expectReplay(written);
 });
 

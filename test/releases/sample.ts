@@ -6,9 +6,11 @@ import { expect } from "vitest";
 
 import type { Changes, Clerk } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
+import type * as Server from "../../server/index.js";
 import { RELEASES } from "../../tools/launcher/index.js";
 import { SEED } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
+import type { Build } from "./build.js";
 import { codeOf, LIMIT, WAIT_MS } from "./cluster.js";
 import { contentsFor } from "./contents.js";
 
@@ -32,7 +34,11 @@ export interface Sample {
   };
 }
 
-export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample> {
+/**
+ * `build` is that of the clerk. Without it the sample has no increments on commit, which need cluster version 2, and
+ * make an embedded store rise to version 5.
+ */
+export async function writeSample(clerk: Clerk, prefix: string, build?: Build): Promise<Sample> {
   const keys = new Set<string>();
   const key = (name: string): string => {
     keys.add(prefix + name);
@@ -72,6 +78,7 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
   await clerk.put(key("ttl"), "stays", HOUR);
   await writePages(clerk, prefix, key);
   await writeRandomContents(clerk, prefix);
+  if (build !== undefined) await writeIncrements(clerk, build, key);
   const live = await clerk.lease(leaseIn(prefix));
   const released = await clerk.lease(leaseIn(prefix));
   await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
@@ -105,6 +112,24 @@ async function writePages(clerk: Clerk, prefix: string, key: (name: string) => s
     clerk.put(key(`paged/${"k".repeat(513)}`), "long key", HOUR),
     clerk.put(key("paged/bytes"), new Uint8Array(1024).fill(0xfe), HOUR),
   ]);
+}
+
+/**
+ * From cluster version 5 on, a log holds increments within transactions. These change a key, create one with a TTL, and
+ * break each bound, which a replay must refuse again.
+ */
+async function writeIncrements(clerk: Clerk, build: Build, key: (name: string) => string): Promise<void> {
+  const { incrementOnCommit } = build.load("kvraft/server") as Partial<typeof Server>;
+  if (incrementOnCommit === undefined) return;
+  const order = (count: number): Promise<void> =>
+    clerk.transaction((tx) => {
+      tx.put(key(`orders/${count}`), "lamp");
+      incrementOnCommit(tx, key("stock"), -count, { atLeast: 0, atMost: 3 });
+    }, LIMIT);
+  await clerk.put(key("stock"), "3", LIMIT);
+  await order(2);
+  for (const count of [5, -5]) expect(await codeOf(order(count))).toBe("OUT_OF_BOUNDS");
+  await clerk.transaction((tx) => incrementOnCommit(tx, key("revenue"), 1000, { ttlMs: HOUR.ttlMs }), LIMIT);
 }
 
 /**

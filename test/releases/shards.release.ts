@@ -39,11 +39,11 @@ test.each(SINCE_0_2.flatMap((release) => ENGINE_NAMES.map((engine) => [release.n
     const released = Build.of(release);
     const store = await ShardedStore.create(engine);
     const old = await store.init(released);
-    const inSnapshot = await writeSample(old.clerk, "snapshot/");
+    const inSnapshot = await writeSample(old.clerk, "snapshot/", released);
     await moveFolder(old, "snapshot/", "west");
     await takeSnapshots(store.west.clientOf(released), [1]);
     await moveFolder(old, "sample/", "east");
-    const samples = [inSnapshot, await writeSample(old.clerk, "sample/")];
+    const samples = [inSnapshot, await writeSample(old.clerk, "sample/", released)];
     const views = await Promise.all(samples.map((sample) => readSample(old.clerk, sample)));
     const secret = (await old.users.set("reader", { read: ["snapshot/"] }, LIMIT))!;
     await store.crash();
@@ -68,7 +68,7 @@ test.each(toMixWith(SINCE_0_2))(
     const store = await ShardedStore.create("raft", 3);
     const { east, west } = store;
     const old = await store.init(released);
-    const sample = await writeSample(old.clerk, "sample/");
+    const sample = await writeSample(old.clerk, "sample/", released);
     const view = await readSample(old.clerk, sample);
     const workload = await Workload.start(old);
 

@@ -56,16 +56,22 @@ async function startSharer(build: Build, dataDir: string): Promise<Child> {
 
 const SHARING = toMixWith(RELEASES.slice(RELEASES.indexOf(RELEASE_0_6)));
 const PAIRS = SHARING.flatMap((release) => [
-  { roles: `a current guest takes over from ${release.name}`, owner: Build.of(release), guest: current },
-  { roles: `a guest of ${release.name} takes over from a current owner`, owner: current, guest: Build.of(release) },
+  { roles: `a current guest takes over from ${release.name}`, release, owner: Build.of(release), guest: current },
+  {
+    roles: `a guest of ${release.name} takes over from a current owner`,
+    release,
+    owner: current,
+    guest: Build.of(release),
+  },
 ]);
 
-for (const { roles, owner, guest } of PAIRS) {
+for (const { roles, release, owner, guest } of PAIRS) {
   test.each(["SIGKILL", "SIGTERM"] as const)(`${roles}, and keeps its writes, watch and lock (%s)`, async (signal) => {
     const dataDir = scratch();
     const first = await startSharer(owner, dataDir);
     await using store = await open(guest, { dataDir, shared: true });
-    const sample = await writeSample(store, "sample/");
+    // An increment on commit would shut out a release that lacks it.
+    const sample = await writeSample(store, "sample/", release.clusterVersion >= 5 ? guest : undefined);
     const view = await readSample(store, sample);
     const workload = await Workload.start({ clerk: store, makeClerk: () => store });
     await workload.progress();

@@ -75,7 +75,7 @@ test.each(MIXED.map((release) => caseOf(release, enginesOf(release)[0], release 
   "a rolling upgrade from %s goes unnoticed by old clients (%s, %s)",
   async (_, engine, __, release, hasSecret) => {
     const { cluster, admin, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
-    const sample = await writeSample(admin.clerk, "sample/");
+    const sample = await writeSample(admin.clerk, "sample/", Build.of(release));
     const view = await readSample(admin.clerk, sample);
     for (const id of cluster.ids) {
       // One old node is enough to hold the cluster version.
@@ -103,9 +103,10 @@ test.each(MIXED.map((release) => caseOf(release, enginesOf(release)[1], release 
 
     // The release must read both the snapshots and the log entries that the current build and its client write.
     const { clerk } = cluster.clientOf(current);
-    const inSnapshot = await writeSample(clerk, "snapshot/");
+    const writer = clusterVersion >= 2 ? current : undefined;
+    const inSnapshot = await writeSample(clerk, "snapshot/", writer);
     await takeSnapshots(admin, cluster.ids);
-    const samples = [inSnapshot, await writeSample(clerk, "log/")];
+    const samples = [inSnapshot, await writeSample(clerk, "log/", writer)];
     const views = await Promise.all(samples.map((sample) => readSample(admin.clerk, sample)));
     expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ clusterVersion })));
 
