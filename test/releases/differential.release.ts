@@ -6,13 +6,13 @@ import { CALLS } from "../../kvraft/client/call-table.js";
 import { getOrMake } from "../../runtime/index.js";
 import { RELEASES } from "../../tools/launcher/index.js";
 import { FIXED_SEED, SEED, seedsOf } from "../harness/runner/depth.js";
-import { Build, current, latest, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9 } from "./build.js";
+import { Build, current, latest, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9, RELEASE_0_10 } from "./build.js";
 import { differencesOf, observe, type Observed } from "./differential/compare.js";
 import type { Topic } from "./differential/facts.js";
 import { METHODS, namesOf } from "./differential/methods/index.js";
 import { MUTANTS } from "./differential/mutants.js";
 import { listingOf } from "./differential/program.js";
-import { BURSTS, POPULAR_KEYS, SUITES, TOURS, type Suite } from "./differential/suites.js";
+import { BURSTS, BUSY_KEYS, IMPATIENT_TOURS, POPULAR_KEYS, SUITES, TOURS, type Suite } from "./differential/suites.js";
 import { adaptersOf, methodNamesOf, nameOf } from "./differential/targets.js";
 
 function buildOf(version: string): Build {
@@ -77,6 +77,11 @@ describe("generated programs behave as on the releases", () => {
     const topics = ["outcome", "result", "order", "wrapper", "close"] as const;
     expect((await compare(BURSTS, { ...builds, seeds: seedsOf(BURSTS.count), topics })).join("\n")).toBe("");
   });
+
+  test("transactions on busy keys have the outcomes of 0.9.0, which sheds none", async () => {
+    const builds = { reference: Build.of(RELEASE_0_9), candidate: CANDIDATE };
+    expect((await compare(BUSY_KEYS, { ...builds, seeds: seedsOf(BUSY_KEYS.count) })).join("\n")).toBe("");
+  });
 });
 
 describe("the generated programs", () => {
@@ -104,6 +109,14 @@ describe("the generated programs", () => {
     ]);
   });
 
+  test("outlast a short default timeout, which ends only a transaction", async () => {
+    const { facts } = await observed(current, IMPATIENT_TOURS, FIXED_SEED);
+    const timedOut = facts.filter(({ value, calls: [call] }) => value === "TIMEOUT" && call.timeoutMs === undefined);
+    expect(new Set(timedOut.map(({ calls: [call] }) => call.method))).toEqual(
+      new Set(["clerk.transaction that lingers"]),
+    );
+  });
+
   // If a release fails this check too, the comparison with it would not show the failure.
   test("pass the checks of simulateStore", async () => {
     for (const suite of SUITES.filter(({ name }) => name.endsWith("simulateStore"))) {
@@ -114,16 +127,19 @@ describe("the generated programs", () => {
     }
   });
 
-  test.for([TOURS, BURSTS, POPULAR_KEYS])("have facts that other latencies do not change: $name", async (suite) => {
-    for (const seed of seedsOf(Math.ceil(suite.count / 10))) {
-      const again = await observe(current, suite.programOf(seed), SEED + suite.count + seed);
-      expect(differencesOf(again, await observed(current, suite, seed)), `seed ${seed}`).toEqual([]);
-    }
-  });
+  test.for([TOURS, BURSTS, POPULAR_KEYS, BUSY_KEYS])(
+    "have facts that other latencies do not change: $name",
+    async (suite) => {
+      for (const seed of seedsOf(Math.ceil(suite.count / 10))) {
+        const again = await observe(current, suite.programOf(seed), SEED + suite.count + seed);
+        expect(differencesOf(again, await observed(current, suite, seed)), `seed ${seed}`).toEqual([]);
+      }
+    },
+  );
 });
 
 describe("the comparison finds", () => {
-  const [build7, build8, build9] = [RELEASE_0_7, RELEASE_0_8, RELEASE_0_9].map((release) => Build.of(release));
+  const [build7, build8, build9, build10] = [RELEASE_0_7, RELEASE_0_8, RELEASE_0_9, RELEASE_0_10].map(Build.of);
 
   test("the known regressions of 0.8.0", async () => {
     const lines = await compare(BURSTS, { reference: build7, candidate: build8, seeds: seedsOf(80, FIXED_SEED) });
@@ -148,6 +164,12 @@ describe("the comparison finds", () => {
       /order of \d+ clerk.compare.* clerk.put.*: as called in 0.8.0, but reversed/,
     ];
     expect(unmatched(regressions, lines)).toEqual([]);
+  });
+
+  test("the known regression of 0.10.0", async () => {
+    const lines = await compare(BUSY_KEYS, { reference: build9, candidate: build10, seeds: [FIXED_SEED] });
+    const shedding = /outcome of \d+ clerk.transaction that counts.*: resolved in 0.9.0, but TIMEOUT/;
+    expect(unmatched([shedding], lines)).toEqual([]);
   });
 
   test.for(Object.keys(MUTANTS))("that %s", async (name) => {

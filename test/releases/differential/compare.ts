@@ -54,6 +54,12 @@ const ANNOUNCED: readonly Announcement[] = [
   },
   // `simulateStore` accepts a `get` of a popular key, whose result has no version.
   { version: "0.10.0", covers: (fact) => fact.topic === "verdict" && fact.value.includes("value of ok read") },
+  // The timeout of a slow batch does not shed the quick transactions behind it.
+  {
+    version: "0.11.0",
+    undoes: "0.10.0",
+    covers: (fact) => uses(fact, "clerk.transaction that counts") && fact.value.includes("TIMEOUT"),
+  },
 ];
 
 export async function observe(build: Build, program: Program, timingSeed?: number): Promise<Observed> {

@@ -99,7 +99,11 @@ function* orderFacts(program: Program, { outcomes }: Run, index: number): Genera
   }
 }
 
-function* traceFacts(fact: FactMaker, spans: readonly Span[], view: View): Generator<Fact> {
+/** A Clerk looks for a key's wait queue in the background, unless its last look is still pending. */
+const looksForQueue = ({ context }: Span): boolean => context.key?.endsWith("/.transactions/") === true;
+
+function* traceFacts(fact: FactMaker, all: readonly Span[], view: View): Generator<Fact> {
+  const spans = all.filter((span) => !looksForQueue(span));
   const calls = spans.map(({ context, events }) => ({
     ...context,
     result: "result" in context,

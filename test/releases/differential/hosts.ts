@@ -1,4 +1,4 @@
-// The three ways in which a program gets its Clerk. Each uses only one build's own simulator, servers and Clerk.
+// The ways in which a program gets its Clerk. Each uses only one build's own simulator, servers and Clerk.
 
 import { tracingChannel } from "node:diagnostics_channel";
 
@@ -17,6 +17,8 @@ export interface Store {
   readonly clerk: Clerk;
   /** A second client, or `clerk` if the store has only one. */
   readonly other: Clerk;
+  /** The Clerk's default timeout, if a program can outlast it. */
+  readonly shortTimeoutMs?: number;
   /** Begins an outage, and returns the function that ends it. */
   readonly fail: () => () => void;
 }
@@ -36,6 +38,7 @@ type Host = <T>(
 ) => Promise<Hosted<T>>;
 
 const CONDITIONS = { delayMs: [0.2, 0.5] } as const;
+const SHORT_TIMEOUT_MS = 1000;
 
 const withMakeClerk: Host = (build, program, seed, body) =>
   // The adapters read the wall clock, so the globals must be virtual.
@@ -92,21 +95,28 @@ const withSimulateStore: Host = async (build, program, seed, body) => {
   }
 };
 
+function noOutage(): never {
+  throw new Error("a store in memory has no outage");
+}
+
 const withOpenStore: Host = async (build, _program, _seed, body) => {
-  const clerk: Clerk = await build.load("kvraft/server").openStore({ timeoutMs: HOUR_MS });
+  await using clerk: Clerk = await build.load("kvraft/server").openStore({ timeoutMs: HOUR_MS });
   const { clock } = build.load("kvraft").realRuntime();
-  const fail = (): never => {
-    throw new Error("a store in memory has no outage");
-  };
-  try {
-    return { result: await body({ clock, clerk, other: clerk, fail }) };
-  } finally {
-    await clerk.close();
-  }
+  return { result: await body({ clock, clerk, other: clerk, fail: noOutage }) };
+};
+
+const withSimulatedOpenStore: Host = (build, _program, seed, body) => {
+  const { openStore } = build.load("kvraft/server");
+  return build.load("kvraft/sim").simulate({ seed, globals: "virtual" }, async (runtime: SimRuntime) => {
+    await using clerk: Clerk = await openStore({ runtime, timeoutMs: SHORT_TIMEOUT_MS });
+    const store = { clock: runtime.clock, clerk, other: clerk, shortTimeoutMs: SHORT_TIMEOUT_MS, fail: noOutage };
+    return { result: await body(store) };
+  });
 };
 
 export const RUN_WITH: Readonly<Record<Program["host"], Host>> = {
   makeClerk: withMakeClerk,
   simulateStore: withSimulateStore,
   openStore: withOpenStore,
+  "simulated openStore": withSimulatedOpenStore,
 };

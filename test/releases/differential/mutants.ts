@@ -1,7 +1,7 @@
 // Faults that are planted in a copy of the build, to show that the generated programs would find them.
 
 import type { Damage } from "../build.js";
-import { BURSTS, REAL_TOURS, TOURS, type Suite } from "./suites.js";
+import { BURSTS, IMPATIENT_TOURS, REAL_TOURS, TOURS, type Suite } from "./suites.js";
 
 export interface Mutant {
   readonly damage: Damage;
@@ -12,6 +12,9 @@ export interface Mutant {
 function mutant(suite: Suite, from: Damage["from"], to: string): Mutant {
   return { suite, damage: { files: /^bundle.*\.c?js$/, from, to } };
 }
+
+/** The bundler may give `unchanged` a suffix. */
+const RECORDED_READ = /this\.#readSet\.set\(key, unchanged[$\d]*\(key, row\)\)/g;
 
 export const MUTANTS: Readonly<Record<string, Mutant>> = {
   "a cancelled write is never maybeApplied": mutant(
@@ -27,6 +30,13 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
   "an exact watch also reports longer keys": mutant(TOURS, "this.isExact = Boolean(exact)", "this.isExact = false"),
   "a job ignores its offset": mutant(TOURS, "const { ttlMs, offsetMs = 0,", "const offsetMs = 0, { ttlMs,"),
   "a traced call has no key": mutant(TOURS, 'key: typeof key === "string" ? key : void 0', "key: void 0"),
+  "a transaction misses the change of a key that it has read": mutant(TOURS, RECORDED_READ, "(row === null && $&)"),
+  "a transaction misses the creation of a key that it has read": mutant(TOURS, RECORDED_READ, "(row !== null && $&)"),
+  "a default timeout limits the wait for a lock": mutant(
+    IMPATIENT_TOURS,
+    "call.isInternal || waits ||",
+    "call.isInternal || (waits && call.facts.returns) ||",
+  ),
   "a default timeout replaces a call's options": mutant(
     REAL_TOURS,
     /\.\.\.inheritedBy\(options\),\s*\.\.\.options,/g,

@@ -1,6 +1,6 @@
 // A generated program. Two builds never have the same timing, so no outcome that is compared may depend on it.
 
-export const HOSTS = ["makeClerk", "simulateStore", "openStore"] as const;
+export const HOSTS = ["makeClerk", "simulateStore", "openStore", "simulated openStore"] as const;
 
 export interface Call {
   /** The time of the call. If it has none, the program awaits it before the next call. */
@@ -20,7 +20,10 @@ export interface Call {
 
 export interface Program {
   readonly seed: number;
-  /** The function from which the program gets its Clerk. "openStore" runs in real time, and has no outage. */
+  /**
+   * The function from which the program gets its Clerk. "openStore" runs in real time, and "simulated openStore" in
+   * virtual time with a short default timeout. Neither has an outage.
+   */
   readonly host: (typeof HOSTS)[number];
   /** Most programs have one server, because the heartbeats of three take most of the time of a run. */
   readonly servers: number;

@@ -55,7 +55,7 @@ export async function runProgram(build: Build, program: Program, timingSeed = pr
 }
 
 async function runCalls(build: Build, program: Program, store: Store, subscriber: Subscriber): Promise<Run> {
-  const { clock, clerk, other } = store;
+  const { clock, clerk, other, shortTimeoutMs } = store;
   const isReal = program.host === "openStore";
   const beganAt = Date.now();
   const methodNames = methodNamesOf(clerk).sort();
@@ -67,8 +67,13 @@ async function runCalls(build: Build, program: Program, store: Store, subscriber
       if (holds(entries)) return entries;
     }
   };
+  const sleep: Targets["sleep"] = (ms) => clock.sleep(ms);
+  const linger: Targets["linger"] = async () => {
+    if (shortTimeoutMs !== undefined) await sleep(2 * shortTimeoutMs);
+  };
+  const { countKeys } = build.load("kvraft");
   const adapters = adaptersOf(build, wrap(clerk, program.wrapper, missingFields));
-  const targets: Targets = { clerk, other, countKeys: build.load("kvraft").countKeys, until, ...adapters };
+  const targets: Targets = { clerk, other, countKeys, until, sleep, linger, ...adapters };
   if (program.outage !== "none") {
     clock.setTimeout(() => clock.setTimeout(store.fail(), OUTAGE.untilMs - OUTAGE.fromMs), OUTAGE.fromMs);
   }
@@ -93,7 +98,7 @@ async function runCalls(build: Build, program: Program, store: Store, subscriber
     traces.push(subscriber.spans.slice(spansBefore));
     if (index + 1 !== program.closeBefore) continue;
     // A store in memory closes with its Clerk.
-    if (isReal) contents = await Promise.all(pending).then(readStore);
+    if (other === clerk) contents = await Promise.all(pending).then(readStore);
     pending.push(METHODS[program.closeBy].call(targets, undefined!).then(() => (hasClosed = true)));
     if (isSequential(program)) await pending.at(-1);
   }

@@ -2,6 +2,7 @@
 
 import { byDepth } from "../../harness/runner/depth.js";
 import { bursts } from "./generators/bursts.js";
+import { busyKeys } from "./generators/busy-keys.js";
 import { popularKeys } from "./generators/popular-keys.js";
 import { tour } from "./generators/tour.js";
 import type { Program } from "./program.js";
@@ -16,16 +17,20 @@ function suite(generate: typeof tour, host: Program["host"], count: number): Sui
   return { name: `${generate.name} on ${host}`, count, programOf: (seed) => generate(seed, host) };
 }
 
-export const TOURS = suite(tour, "makeClerk", byDepth(25, 125));
+export const TOURS = suite(tour, "makeClerk", byDepth(20, 125));
 export const BURSTS = suite(bursts, "makeClerk", byDepth(200, 500));
 export const POPULAR_KEYS = suite(popularKeys, "makeClerk", byDepth(20, 100));
-export const REAL_TOURS = suite(tour, "openStore", byDepth(10, 50));
+export const BUSY_KEYS = suite(busyKeys, "makeClerk", byDepth(4, 20));
+export const REAL_TOURS = suite(tour, "openStore", byDepth(6, 50));
+export const IMPATIENT_TOURS = suite(tour, "simulated openStore", byDepth(4, 20));
 
 export const SUITES: readonly Suite[] = [
   TOURS,
   BURSTS,
   POPULAR_KEYS,
+  BUSY_KEYS,
   REAL_TOURS,
+  IMPATIENT_TOURS,
   suite(bursts, "openStore", byDepth(30, 150)),
   suite(popularKeys, "openStore", byDepth(5, 25)),
   suite(tour, "simulateStore", byDepth(6, 30)),

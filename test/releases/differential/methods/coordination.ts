@@ -1,12 +1,14 @@
 // The Clerk's leases, locks and jobs. Each call releases what it has acquired. The TTLs are so long that no keep-alive
 // is due, and that a slow machine loses no lock.
 
-import type { Entry, JobRun, Lock } from "../../../../kvraft/index.js";
+import type { Clerk, Entry, HeldLock, JobRun, Lock, LockOptions } from "../../../../kvraft/index.js";
 import { HOUR_MS, job, solo, type Methods, type Targets } from "./method.js";
 import { itemsAround } from "./watches.js";
 
 const LASTING = { ttlMs: HOUR_MS };
 const PERIOD_MS = 50;
+
+type Held = Pick<Lock, "token" | "signal" | "release">;
 
 const claimsIn = (entries: Entry[]): Entry[] => entries.filter(({ key }) => key.startsWith("locks/"));
 
@@ -17,7 +19,7 @@ async function claims({ until }: Targets, count: number): Promise<Entry[]> {
 }
 
 /** Releases a lock, and describes it. */
-async function release(lock: Lock | null): Promise<object | null> {
+async function release(lock: Held | null): Promise<object | null> {
   if (lock === null) return null;
   const wasAborted = lock.signal.aborted;
   await lock.release();
@@ -25,16 +27,39 @@ async function release(lock: Lock | null): Promise<object | null> {
 }
 
 /** Acquires all permits, queues one more caller, and releases them in turn. */
-async function contend(targets: Targets, permits: number, acquire: () => Promise<Lock>): Promise<object> {
-  const holders: Lock[] = [];
+async function contend(targets: Targets, permits: number, acquire: () => Promise<Held>): Promise<object> {
+  const holders: Held[] = [];
   while (holders.length < permits) holders.push(await acquire());
   let isWaiting = true;
   const waiter = acquire().finally(() => (isWaiting = false));
+  // The waiter may fail before it is awaited.
+  waiter.catch(() => {});
   const queue = await claims(targets, permits + 1);
+  await targets.linger();
   const hasWaited = isWaiting;
   const released = [await release(holders[0])];
-  for (const lock of [await waiter, ...holders.slice(1)]) released.push(await release(lock));
+  try {
+    released.push(await release(await waiter));
+  } finally {
+    for (const lock of holders.slice(1)) released.push(await release(lock));
+  }
   return { queue, hasWaited, released };
+}
+
+/** Acquires a lock through `withLock`, whose function runs until the lock is released. */
+function heldByWork(clerk: Clerk, key: string, options: LockOptions): Promise<Held> {
+  return new Promise((resolve, reject) => {
+    const work = ({ token, signal }: HeldLock): Promise<void> =>
+      new Promise((finish) => {
+        const release = (): Promise<void> => {
+          finish();
+          return working;
+        };
+        resolve({ token, signal, release });
+      });
+    const working = clerk.withLock(key, options, work);
+    working.catch(reject);
+  });
 }
 
 export const COORDINATION_METHODS: Methods = {
@@ -70,20 +95,24 @@ export const COORDINATION_METHODS: Methods = {
       queue: await claims(targets, 1),
     })),
   ),
+  "clerk.withLock that waits": solo((targets, { key, options }) =>
+    contend(targets, 1, () => heldByWork(targets.clerk, key, { ...options, ...LASTING })),
+  ),
   "clerk.withLock that throws": solo(({ clerk }, { key }) =>
     clerk.withLock(key, LASTING, () => Promise.reject(new RangeError("the work has failed"))),
   ),
-  "clerk.observe": solo(({ clerk }, { key, value }) => {
+  "clerk.observe": solo(({ clerk, linger }, { key, value }) => {
     let leadership: Lock;
     const elect = async () => (leadership = await clerk.elect(key, value, LASTING));
-    return itemsAround(clerk.observe(key), [elect, () => leadership.release()]);
+    return itemsAround(clerk.observe(key), [elect, () => leadership.release()], linger);
   }),
 
-  "clerk.every": job(async ({ clerk }, { key }) => {
+  "clerk.every": job(async ({ clerk, linger }, { key }) => {
     const runs: JobRun[] = [];
     let finish: (error?: unknown) => void;
     const finished = new Promise((resolve) => (finish = resolve));
-    const run = (each: JobRun): void => {
+    const run = async (each: JobRun): Promise<void> => {
+      if (runs.length === 0) await linger();
       if (runs.push(each) === 2) finish();
     };
     const running = clerk.every(key, PERIOD_MS, run, { ...LASTING, offsetMs: 7, onError: (error) => finish(error) });

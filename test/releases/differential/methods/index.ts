@@ -2,6 +2,7 @@
 // has none.
 
 import { ADAPTER_METHODS } from "./adapters.js";
+import { CONFLICT_METHODS } from "./conflicts.js";
 import { COORDINATION_METHODS } from "./coordination.js";
 import { KEY_METHODS } from "./keys.js";
 import type { Method, Methods } from "./method.js";
@@ -11,6 +12,7 @@ import { WATCH_METHODS } from "./watches.js";
 export const METHODS: Methods = {
   ...KEY_METHODS,
   ...TRANSACTION_METHODS,
+  ...CONFLICT_METHODS,
   ...WATCH_METHODS,
   ...COORDINATION_METHODS,
   ...ADAPTER_METHODS,

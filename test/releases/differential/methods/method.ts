@@ -19,6 +19,9 @@ export interface Targets {
   readonly limiter: RateLimitStore;
   /** Polls the store until `holds` accepts its entries, and returns them. The subscriber does not see these reads. */
   readonly until: (holds: (entries: Entry[]) => boolean) => Promise<Entry[]>;
+  readonly sleep: (ms: number) => Promise<void>;
+  /** Waits longer than the Clerk's default timeout if that is short, and otherwise not at all. */
+  readonly linger: () => Promise<void>;
 }
 
 /** Each adapter keeps its keys in the folder of this name. */
@@ -36,7 +39,7 @@ export interface Arguments {
  * The kind says which calls may overlap, and what timing then decides.
  * - "read" and "write" use one key, and "pair" writes two. They take effect in the order of the calls.
  * - "range" reads do not wait for earlier writes, and "compound" methods both write and read.
- * - "race" is the write of another client, which has no order with the Clerk's calls.
+ * - "race" methods write at a time that the order of the calls does not decide, such as through another client.
  * - "solo" methods have the same outcome in every run only if no other call is pending.
  * - "job" is like "solo", but timing decides the number of its writes, and so all later revisions.
  * - "close" closes the Clerk.

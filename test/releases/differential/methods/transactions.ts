@@ -42,6 +42,12 @@ export const TRANSACTION_METHODS: Methods = {
   "clerk.transaction that only reads": solo(({ clerk }, { key, options }) =>
     clerk.transaction((tx) => tx.get(key), options),
   ),
+  "clerk.transaction that lingers": solo(({ clerk, linger }, { key, value, options }) =>
+    clerk.transaction(async (tx) => {
+      tx.put(key, value);
+      await linger();
+    }, options),
+  ),
   "clerk.transaction that throws": solo(({ clerk }, { key, value, options }) =>
     clerk.transaction((tx) => {
       tx.put(key, value);
