@@ -135,14 +135,13 @@ export class Contender {
     isStale: boolean,
   ): boolean {
     if (this.#isShed) return false;
-    // A commit without conditions cannot conflict, so it is an ordinary write, which joins no wait queue.
-    if (conditions.length === 0) return true;
     this.#written = written.slice(0, MAX_QUEUES);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
     this.#conflicts.latest = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
     if (isStale || this.#conflicts.latest !== undefined) return false;
     this.#conflicts.compare(conditions);
+    // A commit without conditions cannot conflict, but it queues too, or it would starve the transactions that read.
     if (this.#want(this.#queued())) return false;
     const isRetry = this.#conflicts.failedAttempts > 0;
     for (const key of this.#written) this.#shared.queues.onCommit(key, isRetry, Number(this.#locking.holds(key)));

@@ -70,6 +70,23 @@ describe("transactions that contend for a key", () => {
       expect([attempts, await clerk.get("n")]).toEqual([5, ""]);
     }));
 
+  test("take turns with another clerk's transactions that only overwrite it", () =>
+    forSeeds(1, async (runtime) => {
+      const server = oneServer(runtime);
+      const reader = server.clerk();
+      const writer = server.clerk();
+      const stop = new AbortController();
+      const overwrite = async (): Promise<void> => {
+        while (!stop.signal.aborted) await writer.transaction((tx) => tx.put("n", "0"));
+      };
+      const read = async (): Promise<void> => {
+        const slowIncrement = (tx: Transaction): Promise<void> => increment(tx).then(() => runtime.clock.sleep(20));
+        for (let i = 0; i < 3; i++) await reader.transaction(slowIncrement, { timeoutMs: 1000 });
+      };
+      const [, reads] = await Promise.allSettled([overwrite(), read().finally(() => stop.abort())]);
+      expect(reads).toEqual({ status: "fulfilled", value: undefined });
+    }));
+
   test.each([
     ["ten equal clerks", Array<number>(10).fill(2)],
     ["a near and a distant clerk", [2, 10]],
