@@ -74,7 +74,11 @@ export class Contender {
   #heldCommit: Call | undefined;
   /** The keys that the last attempt wrote, as far as they are checked for wait queues. */
   #written: readonly string[] = [];
-  #attemptBeganAt = 0;
+  #attemptBeganAt: number;
+  /** How long the last attempt whose commit was answered took, without its wait for other transactions. */
+  #answeredAttemptMs = 0;
+  /** Whether the current attempt's commit has been answered. A retry then means that it failed. */
+  #isAnswered = false;
   #hasWarned = false;
   #isOver = false;
 
@@ -83,6 +87,7 @@ export class Contender {
     this.#shared = shared;
     this.#order = order;
     this.#beganAt = this.#clock.now();
+    this.#attemptBeganAt = this.#beganAt;
     this.#locking = new Locking(shared.queues, this.#clock);
   }
 
@@ -108,6 +113,8 @@ export class Contender {
 
   onCommitAnswered(): void {
     this.#conflicts.answeredCommits++;
+    this.#isAnswered = true;
+    this.#answeredAttemptMs = Math.min(this.#attemptMs, this.#waiter?.turnSoFarMs ?? Infinity);
     this.#waiter?.onCommitAnswered();
   }
 
@@ -117,11 +124,15 @@ export class Contender {
     return explainTimeout({
       wait,
       waitKind: this.#waitKind,
-      hasRead: this.#heldCommit === undefined || this.#conflicts.hasConditions,
+      // Until the function has reached its commit, it may still read.
+      isWriteOnly: this.#heldCommit !== undefined && !this.#conflicts.hasConditions,
       conflicts: this.#conflicts.answeredCommits,
       outdated: this.#conflicts.suspect,
       losesToTransactions: wait !== undefined && this.#shared.queues.hasQueue(wait.key) && this.#locking.losses === 0,
-      isAttemptSlow: this.#attemptMs > this.#timeoutMs / 2,
+      isStarved: this.#locking.losses >= HOPELESS_LOSSES,
+      attemptMs: this.#attemptMs,
+      failedAttemptMs: this.#answeredAttemptMs,
+      timeoutMs: this.#timeoutMs,
     });
   }
 
@@ -173,6 +184,7 @@ export class Contender {
 
   end(): void {
     this.#isOver = true;
+    if (this.#isAnswered) for (const key of this.#written) this.#shared.contendedKeys.onCommitted(key);
     this.#waiter?.end();
     this.#passOnLocks();
   }
@@ -190,6 +202,9 @@ export class Contender {
   }
 
   #onFailedAttempt(): void {
+    if (this.#isAnswered)
+      for (const key of this.#written) this.#shared.contendedKeys.onLost(key, this.#conflicts.suspect);
+    this.#isAnswered = false;
     const conflict = this.#conflicts.latest;
     if (conflict !== undefined)
       this.#waitFor(conflict[ConditionAt.key], conflict[ConditionAt.field] === RANGE ? "range" : "key");

@@ -6,6 +6,7 @@
 // further commit, and fails at its timeout. The transactions that do commit keep their order.
 
 import { KeyMap, type Clock, type TimerHandle } from "../../../runtime/index.js";
+import type { Condition, RangeCondition } from "../../commands.js";
 
 /**
  * A key counts as overloaded for at least this long after the timeout of a transaction that had its turn or was shed.
@@ -17,6 +18,13 @@ const SAMPLE_WEIGHT = 1 / 4;
 const MAX_RESERVE_SHARE = 3 / 4;
 const TIMER_RESOLUTION_MS = 1;
 
+/** The commits to a key that have failed since the last one succeeded. */
+export interface LosingStreak {
+  readonly commits: number;
+  /** The read that was last found to be outdated, if that is known. It may be of another key. */
+  readonly outdated: Condition | RangeCondition | undefined;
+}
+
 /** A key for which transactions wait. A turn lasts from reaching the head of its queue to the reply to the commit. */
 class ContendedKey {
   readonly key: string;
@@ -26,6 +34,7 @@ class ContendedKey {
   /** When the last turn ended, and so the current one began. */
   turnBeganAt = -Infinity;
   overloadedUntil = -Infinity;
+  losingStreak: LosingStreak | undefined;
   #meanMs = 0;
   #deviationMs = 0;
 
@@ -63,7 +72,21 @@ export class ContendedKeys {
   leave(contended: ContendedKey, now: number): void {
     if (--contended.waiters > 0) return;
     this.#byKey.delete(contended.key);
+    contended.losingStreak = undefined;
     if (now < contended.overloadedUntil) this.#lastOverloaded = contended;
+  }
+
+  /** Tells the waiters for `key` that a commit to it has failed, because the read `outdated` was changed. */
+  onLost(key: string, outdated: Condition | RangeCondition | undefined): void {
+    const contended = this.#byKey.get(key);
+    if (contended === undefined) return;
+    const streak = contended.losingStreak;
+    contended.losingStreak = { commits: (streak?.commits ?? 0) + 1, outdated: outdated ?? streak?.outdated };
+  }
+
+  onCommitted(key: string): void {
+    const contended = this.#byKey.get(key);
+    if (contended !== undefined) contended.losingStreak = undefined;
   }
 }
 
@@ -86,8 +109,12 @@ export interface WaitReport {
   readonly waiters: number;
   /** Whether the transaction still waited, or had been shed. */
   readonly isWaiting: boolean;
-  /** Whether other waiters have had turns since it joined them. If not, they may all wait for one stalled call. */
+  /**
+   * Whether other transactions have had turns on the key while this one waited. If none has, the cause may be a single
+   * slow call ahead of all waiters, and not the length of the queue.
+   */
   readonly hasQueued: boolean;
+  readonly losingStreak: LosingStreak | undefined;
 }
 
 /** A transaction that has had to wait for a key. If it waits for several keys, the latest one counts. */
@@ -99,8 +126,8 @@ export class KeyWaiter {
   readonly #deadline: number;
   #contended: ContendedKey;
   #waitersAtJoin = 0;
-  /** The key's turns that this transaction has not waited for: those before it joined, and its own. */
-  #turnsNotAwaited = 0;
+  #turnsAtJoin = 0;
+  #ownTurns = 0;
   /** The earliest time at which this transaction's turn can have begun. */
   #readyAt = 0;
   #timer: TimerHandle | undefined;
@@ -123,14 +150,18 @@ export class KeyWaiter {
     if (this.#deadline !== Infinity) this.#checkIn(0);
   }
 
+  get turnSoFarMs(): number {
+    return this.#clock.now() - Math.max(this.#readyAt, this.#contended.turnBeganAt);
+  }
+
   onLocked(): void {
     this.#readyAt = this.#clock.now();
   }
 
   onCommitAnswered(): void {
     this.#contended.turns++;
-    this.#turnsNotAwaited++;
-    this.#contended.addSample(this.#turnSoFarMs);
+    this.#ownTurns++;
+    this.#contended.addSample(this.turnSoFarMs);
     this.#contended.turnBeganAt = this.#clock.now();
   }
 
@@ -146,11 +177,12 @@ export class KeyWaiter {
     if (hasTurn || this.isShed) contended.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
     // A turn that is cut short has no duration. If the estimate did not back off, it could stay too low for any turn.
     // But if a batch times out, each member has the turn for an instant, which says nothing against the estimate.
-    if (hasTurn && this.#turnSoFarMs > contended.turnMs) contended.addSample(Math.min(2 * contended.turnMs, timeoutMs));
-    if (hasTurn && this.#turnSoFarMs > timeoutMs / 2) return undefined;
+    if (hasTurn && this.turnSoFarMs > contended.turnMs) contended.addSample(Math.min(2 * contended.turnMs, timeoutMs));
+    if (hasTurn && this.turnSoFarMs > timeoutMs / 2) return undefined;
     const waiters = Math.max(contended.waiters, this.#waitersAtJoin);
-    const hasQueued = waiters > 1 && contended.turns > this.#turnsNotAwaited;
-    return { key: contended.key, waiters, isWaiting: !hasTurn, hasQueued };
+    const turnsOfOthers = contended.turns - this.#turnsAtJoin - this.#ownTurns;
+    const hasQueued = waiters > 1 && turnsOfOthers > 0;
+    return { key: contended.key, waiters, isWaiting: !hasTurn, hasQueued, losingStreak: contended.losingStreak };
   }
 
   end(): void {
@@ -160,14 +192,11 @@ export class KeyWaiter {
     this.#keys.leave(this.#contended, now);
   }
 
-  get #turnSoFarMs(): number {
-    return this.#clock.now() - Math.max(this.#readyAt, this.#contended.turnBeganAt);
-  }
-
   #join(key: string): ContendedKey {
     const contended = this.#keys.join(key);
     this.#waitersAtJoin = contended.waiters;
-    this.#turnsNotAwaited = contended.turns;
+    this.#turnsAtJoin = contended.turns;
+    this.#ownTurns = 0;
     this.#readyAt = this.#clock.now();
     return contended;
   }

@@ -13,48 +13,73 @@ export interface Setbacks {
   /** Its latest wait. Undefined if it has not waited, or if its own turn then took most of the time. */
   readonly wait: WaitReport | undefined;
   readonly waitKind: WaitKind;
-  readonly hasRead: boolean;
+  /** Whether it is known to read nothing. */
+  readonly isWriteOnly: boolean;
   /** How many of its commits have failed, because something that it had read was changed. */
   readonly conflicts: number;
   /** The read that was last found to be outdated, if that is known. */
   readonly outdated: Condition | RangeCondition | undefined;
   /** Whether other transactions queue for the key's lock, and this one has not lost while it held that lock. */
   readonly losesToTransactions: boolean;
-  /** Whether its current attempt took most of the time. */
-  readonly isAttemptSlow: boolean;
+  /** Whether it has kept losing while it held its locks, which shows that the other writers do not queue. */
+  readonly isStarved: boolean;
+  /** How long its current attempt has run. */
+  readonly attemptMs: number;
+  /** How long its last attempt with a failed commit took. */
+  readonly failedAttemptMs: number;
+  readonly timeoutMs: number;
 }
+
+/** Fewer failed commits in a row are normal, because a transaction queues at a lock only after up to three. */
+const MIN_LOSING_STREAK = 4;
 
 const INCREMENT_ADVICE =
   "If they only add to a number there, use incrementOnCommit, which needs no turn from cluster version 5 on";
 const LOAD_ADVICE = "Make fewer or quicker calls there, or raise timeoutMs";
+const WRITES_ADVICE = "Make fewer writes there, or raise timeoutMs";
+const STARVATION_ADVICE = "They do not wait for its turn, so pause them until it has committed";
 
 /** Returns the explanation for the timeout's message, or undefined if no other call is to blame. */
 export function explainTimeout(setbacks: Setbacks): string | undefined {
   const { wait, waitKind, conflicts } = setbacks;
-  if (wait === undefined) return conflicts > 0 && !setbacks.isAttemptSlow ? blameWriters(setbacks) : undefined;
+  if (wait === undefined)
+    return conflicts > 0 && !isSlow(setbacks.attemptMs, setbacks) ? blameConflicts(setbacks) : undefined;
   const place = placeOf(wait.key, waitKind === "range");
   if (waitKind === "lock") {
-    if (conflicts > 0 && !setbacks.losesToTransactions) return blameWriters(setbacks);
+    if (conflicts > 0 && !setbacks.losesToTransactions) return blameConflicts(setbacks);
     return `It queued for ${place} behind the transactions of other Clerks. ${INCREMENT_ADVICE}`;
   }
   // One conflict does not outweigh a wait among the clerk's own calls, because a first attempt often reads too early.
   const toleratedConflicts = wait.isWaiting || wait.hasQueued ? 1 : 0;
-  if (conflicts > toleratedConflicts) return blameWriters(setbacks);
+  if (conflicts > toleratedConflicts) return blameConflicts(setbacks);
+  if (wait.losingStreak !== undefined && wait.losingStreak.commits >= MIN_LOSING_STREAK) {
+    const changed = placeOfRead(wait.losingStreak.outdated);
+    return `It waited for ${place} behind transactions that keep losing to other writers of ${changed}. ${WRITES_ADVICE}`;
+  }
   if (!wait.hasQueued) return `It waited for earlier calls of this Clerk on ${place}. ${LOAD_ADVICE}`;
-  const advice = setbacks.hasRead ? INCREMENT_ADVICE : LOAD_ADVICE;
+  const advice = setbacks.isWriteOnly ? LOAD_ADVICE : INCREMENT_ADVICE;
   return `It contended for ${place}, for which ${wait.waiters} of this Clerk's transactions were waiting. ${advice}`;
 }
 
-function blameWriters({ conflicts, outdated }: Setbacks): string {
-  const place =
-    outdated === undefined
-      ? "a key or range"
-      : placeOf(outdated[ConditionAt.key], outdated[ConditionAt.field] === RANGE);
-  return (
-    `Other writers kept changing ${place} after it had read there, so ${conflicts} of its commits failed. ` +
-    "Transactions that read a key take turns, but plain writes and increments do not. " +
-    "Pause such writes, or raise timeoutMs"
-  );
+function blameConflicts(setbacks: Setbacks): string {
+  const { conflicts, failedAttemptMs } = setbacks;
+  const place = placeOfRead(setbacks.outdated);
+  if (isSlow(failedAttemptMs, setbacks)) {
+    return (
+      `One attempt took ${Math.round(failedAttemptMs)} ms, which left too little time to run again ` +
+      `after another writer changed ${place}. Make the transaction quicker, or raise timeoutMs`
+    );
+  }
+  const advice = setbacks.isStarved ? STARVATION_ADVICE : WRITES_ADVICE;
+  return `Other writers changed ${place} after it had read there, so ${conflicts} of its commits failed. ${advice}`;
+}
+
+function isSlow(attemptMs: number, { timeoutMs }: Setbacks): boolean {
+  return attemptMs > timeoutMs / 2;
+}
+
+function placeOfRead(read: Condition | RangeCondition | undefined): string {
+  return read === undefined ? "a key or range" : placeOf(read[ConditionAt.key], read[ConditionAt.field] === RANGE);
 }
 
 function placeOf(key: string, isPrefix: boolean): string {

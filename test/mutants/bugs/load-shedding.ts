@@ -24,7 +24,7 @@ export const loadSheddingMutants: readonly Mutant[] = [
   ]),
   tested("late-batch-inflates-the-turn", "each member of a batch that times out raises the estimate of a turn", [
     SHEDDING,
-    "hasTurn && this.#turnSoFarMs > contended.turnMs",
+    "hasTurn && this.turnSoFarMs > contended.turnMs",
     "hasTurn",
   ]),
   tested("shed-transaction-commits", "a transaction commits after it has given up its place", [

@@ -308,9 +308,58 @@ describe("the error of a transaction", () => {
       };
       for (const timeoutMs of timeouts) {
         const [error] = await errorsOf([clerk.transaction(copy, { timeoutMs })]);
-        expect(error?.message).toContain(`within ${timeoutMs} ms. Other writers kept changing ${place}`);
+        // An attempt takes 15 to 20 ms, so the shortest timeouts leave no time for a second one.
+        const cause = timeoutMs < 30 ? "One attempt took .* after another writer" : "Other writers";
+        expect(error?.message).toMatch(new RegExp(`within ${timeoutMs} ms. ${cause} changed ${place}`));
         expect(error?.message).not.toContain("incrementOnCommit");
       }
+    }),
+  );
+
+  test("that keeps losing while it holds the lock says that the writers do not wait", () =>
+    forSeeds(1, async (runtime) => {
+      const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
+      const starve: Body = (tx) => add(tx, "stock").then(() => other.put("stock", "0"));
+      const [error] = await errorsOf([clerk.transaction(starve, { timeoutMs: 400 })]);
+      expect(error?.message).toMatch(/Other writers changed the key "stock".*do not wait for its turn, so pause them/);
+    }));
+
+  test.each(["totalOnly", "listsItems"])("that loses to others of the shape %s blames no plain write", (shape) =>
+    forSeeds(1, async (runtime) => {
+      const clerks = await startClerks(runtime, 6);
+      const body: Body = (tx) => SHAPES[shape]!(tx, "");
+      const errors = await errorsOf(clerks.map((clerk) => clerk.transaction(body, { timeoutMs: 45 })));
+      const blames = errors.filter(({ message }) => message.includes("Other writers"));
+      expect(blames).not.toEqual([]);
+      for (const { message } of blames) expect(message).toMatch(/commits failed. Make fewer writes there, or raise/);
+    }),
+  );
+
+  test("that is too slow to run twice blames its own attempt for one conflict", () =>
+    forSeeds(1, async (runtime) => {
+      const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
+      const slow = async (tx: Transaction): Promise<void> => {
+        if ((await tx.get("stock")) === "") await other.put("stock", "1");
+        await runtime.clock.sleep(600);
+        tx.put("stock", "2");
+      };
+      const [error] = await errorsOf([clerk.transaction(slow, { timeoutMs: 1000 })]);
+      expect(error?.message).toMatch(/within 1000 ms. One attempt took 6\d\d ms.*Make the transaction quicker/);
+    }));
+
+  test.each([
+    ["keeps losing", Infinity, /"stock" behind transactions that keep losing to other writers of the key "price"/],
+    ["has committed after its losses", 5, /"stock", for which \d+ of this Clerk's transactions were waiting/],
+  ])("that waits behind one that %s says so", (_, losses, cause) =>
+    forSeeds(1, async (runtime) => {
+      const [clerk, other] = (await startClerks(runtime, 2)) as [Clerk, Clerk];
+      let attempts = 0;
+      const sell = async (tx: Transaction): Promise<void> => {
+        await Promise.all([tx.get("price"), add(tx, "stock")]);
+        if (++attempts <= losses) await other.put("price", "1");
+      };
+      const errors = await errorsOf(Array.from({ length: 30 }, () => clerk.transaction(sell, { timeoutMs: 200 })));
+      expect(errors.at(-1)?.message).toMatch(cause);
     }),
   );
 
