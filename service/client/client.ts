@@ -464,7 +464,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #orderControl(): OrderControl {
     return {
       commandsOn: (key) => this.#order.commandsOn(key),
-      hasCommandOn: (key) => this.#commands > 0 && this.#order.mayFollowCommand({ key }),
+      hasCommandOn: (span) => this.#commands > 0 && this.#order.hasCommandOn(span),
       followsRange: (query) => this.#order.followsRange(query),
       followsClaim: (call) => this.#order.followsClaim(call),
       query: (what, onEnd) =>

@@ -36,8 +36,8 @@ export interface QueryForwarder {
 export interface OrderControl {
   /** Returns the pending commands that name a key, oldest first. */
   commandsOn(key: string): Call[];
-  /** Whether a pending command names a key, or a prefix of it. */
-  readonly hasCommandOn: (key: string) => boolean;
+  /** Whether a pending command must keep its order with one that has these keys. Increments of a key need not. */
+  hasCommandOn(span: Span): boolean;
   /** Whether a query waits for a command on a prefix of its key. */
   followsRange(query: Call): boolean;
   /** Whether a command, or a command at the place of a query, has to wait for a multi-call operation. */
@@ -90,6 +90,8 @@ export class KeyOrder {
   /** The barriers at which commands wait, and those at which queries wait. */
   readonly #commands = new Barriers();
   readonly #queries = new Barriers();
+  /** The keys that pending commands only increment. Queries wait here too. */
+  readonly #incremented = new Barriers();
   /**
    * The keys that multi-call operations, such as transactions, are going to write. Only the queries of later multi-call
    * operations wait for these keys, because their results would otherwise be stale.
@@ -153,12 +155,18 @@ export class KeyOrder {
   mayFollowCommand({ key, span }: Partial<Pick<Call, "key" | "span">>): boolean {
     if (key === undefined || span !== undefined) return true;
     this.#issueDeferred();
-    return this.#queries.find(key, false, Infinity) !== undefined;
+    return this.#pendingAt(key, false, Infinity) !== undefined;
+  }
+
+  hasCommandOn({ keys, [Internal.commuting]: commuting }: Span): boolean {
+    this.#issueDeferred();
+    return keys.some((key) => this.#pendingAt(key, false, Infinity, commuting?.has(key)) !== undefined);
   }
 
   commandsOn(key: string): Call[] {
     // A command that names the key twice holds it twice.
-    const calls = new Set(this.#queries.holdersOf(key).map((ticket) => (ticket as Ticket).call as Call));
+    const tickets = [...this.#queries.holdersOf(key), ...this.#incremented.holdersOf(key)] as Ticket[];
+    const calls = new Set(tickets.map(({ call }) => call as Call));
     return [...calls].sort((a, b) => a.sequence - b.sequence);
   }
 
@@ -257,7 +265,9 @@ export class KeyOrder {
   #issue(call: Call): Ticket {
     const ticket = (call.ticket = new Ticket(call.sequence, call));
     this.#tickets++;
-    ticket.untilOver = holdAll(ticket, call, call.isCommand ? this.#queries : this.#commands);
+    ticket.untilOver = call.isCommand
+      ? holdAll(ticket, call, this.#queries, this.#incremented)
+      : holdAll(ticket, call, this.#commands);
     return ticket;
   }
 
@@ -299,10 +309,16 @@ export class KeyOrder {
     return barrier ?? (commutes ? undefined : this.#claimedIncrements.find(name, isPrefix, sequence));
   }
 
+  /** Returns the barrier of a pending command before position `sequence`, if there is one. */
+  #pendingAt(name: string, isPrefix: boolean, sequence: number, commutes = false): Barrier | undefined {
+    const barrier = this.#queries.find(name, isPrefix, sequence);
+    return barrier ?? (commutes ? undefined : this.#incremented.find(name, isPrefix, sequence));
+  }
+
   /** Returns the barrier of an earlier write that a query at position `sequence` must wait for, if there is one. */
   #writeAt(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
     return (
-      this.#queries.find(name, isPrefix, sequence) ??
+      this.#pendingAt(name, isPrefix, sequence) ??
       (this.#claims.has(sequence)
         ? (this.#claimedWrites.find(name, isPrefix, sequence) ?? this.#claimedIncrements.find(name, isPrefix, sequence))
         : undefined)

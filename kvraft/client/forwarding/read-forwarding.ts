@@ -102,7 +102,7 @@ export class ReadForwarder implements QueryForwarder {
    * before. A transaction's result takes more microtasks to reach the caller than that of any other call.
    */
   #mayBeOvertaken({ options, isCommand, span }: Call): boolean {
-    return options.claim !== undefined && isCommand && span?.keys.some(this.#host.control.hasCommandOn) === true;
+    return options.claim !== undefined && isCommand && span !== undefined && this.#host.control.hasCommandOn(span);
   }
 
   /** Returns the queues with an earlier call that a command overlaps through a prefix: its own, or a range delete's. */

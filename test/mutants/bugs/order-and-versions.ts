@@ -5,7 +5,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "read-overtakes-own-write",
     bug: "a read does not wait for its client's earlier writes of the key",
-    edits: [["service/client/key-order.ts", "this.#queries.find(name, isPrefix, sequence) ??", ""]],
+    edits: [["service/client/key-order.ts", "this.#pendingAt(name, isPrefix, sequence) ??", ""]],
     scenario: "popular",
     sweep: 10,
   },
