@@ -44,7 +44,8 @@ import {
 import { SERVICE_CALL_OPTIONS, type InternalCallOptions, type ServiceCallOptions } from "./call-options.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
-import { OrderBarrier, KeyOrder, type OrderControl, type QueryForwarder } from "./key-order.js";
+import { OrderBarrier } from "./order-barrier.js";
+import { KeyOrder, type OrderControl, type QueryForwarder } from "./key-order.js";
 import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
 import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 

@@ -1,0 +1,53 @@
+import { Queue } from "../../runtime/index.js";
+import type { Call } from "./call.js";
+
+const NONE: readonly Call[] = [];
+
+/**
+ * Holds back a client's calls until its earlier queries that must not see later commands (`goesFirst`) have ended.
+ * Those queries themselves are never held back.
+ */
+export class OrderBarrier {
+  /** The blocking queries and the held calls, oldest first. The first element is always a pending query. */
+  readonly #calls = new Queue<Call>();
+
+  get isOpen(): boolean {
+    return this.#calls.length === 0;
+  }
+
+  close(query: Call): void {
+    this.#calls.push(query);
+  }
+
+  /**
+   * Returns whether a call may be sent now. If it must wait for an earlier query, a later call of `open` returns it.
+   */
+  enter(call: Call): boolean {
+    // A query without a key needs no ordering, and a lease keep-alive must never wait.
+    if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined || call.span !== undefined)) return true;
+    call.isHeld = true;
+    this.#calls.push(call);
+    return false;
+  }
+
+  /** Returns the held calls that may be sent now. Call it whenever a call ends. */
+  open(): readonly Call[] {
+    if (this.#calls.length === 0) return NONE;
+    const released: Call[] = [];
+    for (let next = this.#calls.at(0); next !== undefined && !isBlocking(next); next = this.#calls.at(0)) {
+      this.#calls.shift();
+      if (next.isOver || !next.isHeld) continue;
+      next.isHeld = false;
+      released.push(next);
+    }
+    return released;
+  }
+}
+
+/**
+ * Whether this is a pending `goesFirst` query. A query that the router of a sharded service has taken does not count,
+ * because the router keeps its order from then on.
+ */
+function isBlocking(call: Call): boolean {
+  return !call.isOver && !call.isHeld && call.carrier.isRouted !== true;
+}
