@@ -10,7 +10,7 @@
 // sends the later writes, and the transaction gets its keys back (`KeyOrder.reclaim`).
 
 import { Internal } from "../../../runtime/index.js";
-import { VersionError, type Claim, type Span } from "../../../service/internal.js";
+import type { Claim, Span } from "../../../service/internal.js";
 import type { StoreClient } from "../calls.js";
 
 /** Decides when the transactions of one Clerk yield their keys to their commits. */
@@ -31,18 +31,20 @@ export class FinalCommits {
   add(claim: Claim, span: Span, answer: Promise<unknown>): void {
     if (span[Internal.commuting] === undefined) return claim.yieldKeys();
     const key = span.keys[0] as string;
-    if (this.#shardsWithIncrements.has(this.#shardOf(key))) claim.yieldKeys();
-    else this.#undecided.set(claim, key);
+    if (this.#shardsWithIncrements.has(this.#shardOf(key))) return claim.yieldKeys();
+    this.#undecided.set(claim, key);
     answer.then(
       (result) => {
         this.#undecided.delete(claim);
         if (result !== null) this.#onAnswered(this.#shardOf(key));
       },
-      (error: unknown) => {
-        this.#undecided.delete(claim);
-        if (error instanceof VersionError) this.#shardsWithIncrements.delete(this.#shardOf(key));
-      },
+      () => this.#undecided.delete(claim),
     );
+  }
+
+  /** Notes that the shard of a key has refused increments, because its cluster version is too low. */
+  onRefused(key: string): void {
+    this.#shardsWithIncrements.delete(this.#shardOf(key));
   }
 
   /** Forgets the shards' answers, because a store that was restored from a backup may have a lower version. */

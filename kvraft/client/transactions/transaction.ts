@@ -98,6 +98,7 @@ export interface TransactionHost {
   readonly commit: (conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]) => Promise<boolean>;
   /** Whether a commit has found that the cluster version is too low for an increment. */
   lacksIncrements: boolean;
+  readonly onLackingIncrements: () => void;
   /**
    * Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing.
    */
@@ -453,6 +454,7 @@ export class Attempt implements Transaction {
     } catch (error) {
       if (!(error instanceof VersionError) || error.maybeApplied) throw error;
       host.lacksIncrements = true;
+      host.onLackingIncrements();
     }
     return await this.#commitSums(conditions);
   }

@@ -108,6 +108,7 @@ export function runTransaction<T>(
       onLateReads: () => warnOnce(runtime, "late reads", LATE_READS),
       onLateWrite: (key) => warnOnce(runtime, "a late write", lateWriteOf(key)),
       lacksIncrements: false,
+      onLackingIncrements: () => finalCommits.onRefused(lastKey as string),
       commit: async (conditions, writes) => {
         // The exported type of a transaction does not name the increments.
         const ops = writes as readonly SimpleOp[];
@@ -160,12 +161,11 @@ export function runTransaction<T>(
 function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): Span {
   const keys = writes.filter((write) => !isIncrement(write)).map(([, key]) => key);
   if (keys.length === writes.length) return { keys };
-  const ordered = new KeySet([...keys, ...conditions.map(([key]) => key)]);
-  const commuting = new KeySet();
-  for (const [, key] of writes.filter(isIncrement)) {
-    if (ordered.has(key)) keys.push(key);
-    else commuting.add(key);
-  }
+  const incremented = writes.filter(isIncrement).map(([, key]) => key);
+  const commuting = new KeySet(incremented);
+  for (const key of keys) commuting.delete(key);
+  for (const [key] of conditions) commuting.delete(key);
+  for (const key of incremented) if (!commuting.has(key)) keys.push(key);
   // A timeout names the last key that is blocked, and one that is only incremented is the least likely cause.
   return { keys: [...commuting.values(), ...keys], [Internal.commuting]: commuting };
 }
