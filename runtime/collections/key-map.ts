@@ -5,8 +5,6 @@
 // collections, and cleaning them out of V8's string table is one long pause. So the longest keys, and the short keys of
 // a small map, are boxed: a binary search finds an object that wraps the key, and the Map hashes that object.
 
-import { bisect } from "./bisect.js";
-
 /** The longest string that V8 hashes by its content. */
 export const MAX_HASHED_LENGTH = 16_383;
 /**
@@ -40,11 +38,11 @@ export class KeyMap<V> {
   }
 
   has(key: string): boolean {
-    return this.#map.has(this.#find(key));
+    return this.size > 0 && this.#map.has(this.#find(key));
   }
 
   get(key: string): V | undefined {
-    return this.#map.get(this.#find(key));
+    return this.size === 0 ? undefined : this.#map.get(this.#find(key));
   }
 
   set(key: string, value: V): this {
@@ -58,7 +56,7 @@ export class KeyMap<V> {
     const at = this.#positionOf(key);
     const found = this.#find(key, at);
     if (!this.#map.delete(found)) return false;
-    if (found === this.#sorted[at]) this.#sorted.splice(at, 1);
+    if (found === this.#sorted[at]) removeAt(this.#sorted, at);
     this.#peakSize = Math.max(this.#peakSize, this.size + 1);
     if (this.#peakSize > MIN_PEAK_SIZE && this.size <= Math.min(this.#peakSize / 4, MAX_SMALL_SIZE / 2)) this.#shrink();
     return true;
@@ -94,7 +92,7 @@ export class KeyMap<V> {
     const isCheap = this.size < MAX_SMALL_SIZE && key.length <= MAX_SHORT_LENGTH;
     if (!isCheap && key.length <= MAX_HASHED_LENGTH) return key;
     const box = { text: key };
-    this.#sorted.splice(at, 0, box);
+    insertAt(this.#sorted, at, box);
     return box;
   }
 
@@ -107,8 +105,28 @@ export class KeyMap<V> {
   /** Binary search: returns the index of the first sorted handle whose key is not smaller. */
   #positionOf(key: string): number {
     const sorted = this.#sorted;
-    return bisect(0, sorted.length, (at) => textOf(sorted[at] as Handle) >= key);
+    let low = 0;
+    for (let high = sorted.length; low < high;) {
+      const middle = (low + high) >>> 1;
+      if (textOf(sorted[middle] as Handle) < key) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
+}
+
+// For a short array, these loops are several times as fast as `splice`, which allocates its result.
+
+function insertAt(handles: Handle[], at: number, handle: Handle): void {
+  if (handles.length > MAX_SMALL_SIZE) return void handles.splice(at, 0, handle);
+  for (let i = handles.length; i > at; i--) handles[i] = handles[i - 1] as Handle;
+  handles[at] = handle;
+}
+
+function removeAt(handles: Handle[], at: number): void {
+  if (handles.length > MAX_SMALL_SIZE) return void handles.splice(at, 1);
+  for (let i = at + 1; i < handles.length; i++) handles[i - 1] = handles[i] as Handle;
+  handles.pop();
 }
 
 function textOf(handle: Handle): string {
