@@ -65,6 +65,9 @@ export const SINCE = {
 
   /** A step of a transaction adds to an integer, within bounds. */
   incrementSteps: 5,
+
+  /** Each result in a callback's batch (`submitAll`) is copied before the next item is applied. */
+  copiedBatchResults: 6,
 } as const;
 
 export type Feature = keyof typeof SINCE;

@@ -123,6 +123,11 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
   /** @internal Does the work of the following `onRules` in steps. */
   [Internal.prepareRules]?(rules: number): Steps;
   /**
+   * @internal Called with the log's cluster version after each version entry and each restore. Unlike
+   * `followsClusterVersion`, it leaves the state machine version alone, which snapshots record.
+   */
+  [Internal.onClusterVersion]?(clusterVersion: number): void;
+  /**
    * Answers a query without changing the state. Returns plain data, or a promise of it if the query must wait for later
    * commands (a long poll). A waiting query blocks no other call.
    */

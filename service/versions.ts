@@ -15,8 +15,11 @@ import type { StateLimits } from "./state-machine.js";
 /** The cluster version of a log that has no version entry. */
 export const FIRST_CLUSTER_VERSION = 1;
 /** The newest cluster version that this release supports. features.ts lists what each one adds. */
-export const CLUSTER_VERSION: number = 5;
-/** An embedded store rises above this cluster version only on demand, so that release 0.9.0 can still open it. */
+export const CLUSTER_VERSION: number = 6;
+/**
+ * An embedded store rises above this cluster version only as far as a call needs, so that earlier releases can still
+ * open it.
+ */
 export const RESTING_CLUSTER_VERSION: number = 4;
 /** The first state machine version with client sessions. Version 0 stands for logs in the format of release 0.1. */
 export const FIRST_RULES = 1;

@@ -2,9 +2,18 @@
 // client submits byte strings, called items, and every node passes them to the callback in log order. The end of the
 // file reads the logs and snapshots that version 0.1 wrote.
 
-import { decode, encode, EncodeError, InvalidArgumentError, InvariantError, isBytes } from "../../runtime/index.js";
+import {
+  decode,
+  encode,
+  EncodeError,
+  Internal,
+  InvalidArgumentError,
+  InvariantError,
+  isBytes,
+} from "../../runtime/index.js";
 import {
   EntryKind,
+  supports,
   type ApplyContext,
   type OldFormat,
   type SessionRow,
@@ -57,6 +66,7 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
   readonly #group: number;
   readonly #apply: PaxosCallback;
   readonly #user: PaxosStateMachine | null;
+  #copiesResults = false;
 
   constructor(group: number, user: PaxosCallback | PaxosStateMachine) {
     this.#group = group;
@@ -69,10 +79,19 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
     return this.#user !== null;
   }
 
+  /**
+   * A result may be an object that a later item of its batch changes, so it needs a copy. But the sizes of results
+   * decide how many of an entry's commands are applied (sessions.ts), so all replicas must begin to copy at one index.
+   */
+  [Internal.onClusterVersion](clusterVersion: number): void {
+    this.#copiesResults = supports(clusterVersion, "copiedBatchResults");
+  }
+
   apply(command: Command, { index }: ApplyContext): unknown {
-    if (isBytes(command)) return this.#call(command, `in entry ${index}`);
+    if (isBytes(command)) return this.#call(command, `in entry ${index}`, false);
     return command.map((item, i) => {
-      const result = this.#call(item, `at item ${i + 1} of ${command.length} in entry ${index}`);
+      const where = `at item ${i + 1} of ${command.length} in entry ${index}`;
+      const result = this.#call(item, where, this.#copiesResults);
       return result === undefined ? null : [result];
     });
   }
@@ -101,15 +120,16 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
     this.#guarded("in restore()", () => (this.#user as PaxosStateMachine).restore(state as Uint8Array));
   }
 
-  #call(item: Uint8Array, where: string): unknown {
+  #call(item: Uint8Array, where: string, mustCopy: boolean): unknown {
     const result = this.#guarded(where, () => this.#apply(item));
+    if (typeof result === "number") return result;
     try {
-      if (typeof result !== "number") encode(result, "the result");
+      const encoded = encode(result, "the result");
+      return mustCopy && typeof result === "object" ? decode(encoded) : result;
     } catch (cause) {
       if (!(cause instanceof EncodeError)) throw cause;
       throw this.#error(`returned a value that cannot be encoded ${where}: ${cause.message}`, cause);
     }
-    return result;
   }
 
   /** Runs user code and returns its result. @throws CallbackError if the code throws or returns a promise. */

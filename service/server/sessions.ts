@@ -428,6 +428,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   #setVersions(versions: Versions): void {
     this.#clusterVersion = versions.cluster;
     this.#machineVersion = this.#machineVersionOf(versions);
+    this.#machine[Internal.onClusterVersion]?.(versions.cluster);
     this.#machine.onRules?.(this.#machineVersion);
   }
 

@@ -173,7 +173,7 @@ async function expectSales(clerk: Clerk, prefix: string): Promise<void> {
   expect((await clerk.list(orders, LIMIT)).entries.map(({ key }) => key)).toEqual(sold);
 }
 
-test("sales have the same results in a mixed cluster, a held one, after a rollback, and at version 5", async () => {
+test("sales have the same results in a mixed cluster, a held one, after a rollback, and after the rise", async () => {
   const cluster = await MixedCluster.create({}, 2);
   await cluster.startWith(old);
   await cluster.restartWith(1, current);
@@ -194,7 +194,7 @@ test("sales have the same results in a mixed cluster, a held one, after a rollba
   expect(await client.clerk.get("held/revenue", LIMIT)).toBe("2500");
 
   await cluster.restartWith(2, current);
-  await awaitClusterVersion(client, 5);
+  await awaitClusterVersion(client);
   await expectSales(client.clerk, "risen/");
 });
 
