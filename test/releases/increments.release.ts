@@ -1,5 +1,6 @@
 // `incrementOnCommit` needs cluster version 5, which release 0.9.0 does not support. A store must stay open to that
-// release until its first such commit, and wherever the version cannot rise, the results must be the same.
+// release until its first such commit, and wherever the version cannot rise, the results must be the same. The
+// commit raises the store no further than 5, so 0.10.0 can still open it.
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -15,6 +16,7 @@ import { Build, current, RELEASE_0_10, RELEASE_0_9 } from "./build.js";
 import { awaitClusterVersion, LIMIT, makeLeader, MixedCluster, WAIT_MS } from "./cluster.js";
 
 const old = Build.of(RELEASE_0_9);
+const firstWithIncrements = Build.of(RELEASE_0_10);
 const TOO_NEW = "needs cluster version 5, and this server supports up to 4";
 /** So many writes make `close` replace the log with a snapshot. */
 const VISITS = 20_000;
@@ -85,7 +87,19 @@ describe("a directory of openStore", () => {
     expect(await visit(old, { dataDir })).toEqual({ revenue: "500", stock: "2" });
   });
 
-  test("has backups that 0.9.0 restores before the rise, and the current build after it", async () => {
+  test.each([
+    ["log", 1, false],
+    ["snapshot", VISITS, true],
+  ])("opens in 0.10.0 after increments on commit, restarts and commands (%s)", async (_, visits, shared) => {
+    const store = { dataDir: scratch(), shared };
+    await visit(current, store, ["put", "stock", "3"], ["sell"]);
+    await visit(current, store, ["sell"], ["fill", visits]);
+    expect(await current.run("put", "note", "new", "--data-dir", store.dataDir)).toMatchObject({ exit: 0 });
+    const contents = { note: "new", revenue: "1500", stock: "0", visits: String(visits) };
+    expect(await visit(firstWithIncrements, store, ["sell"])).toEqual(contents);
+  });
+
+  test("has backups that 0.9.0 restores before the rise, and 0.10.0 after it", async () => {
     const dataDir = scratch();
     async function restoreWith(build: Build) {
       const file = join(scratch(), "kv.backup");
@@ -100,7 +114,11 @@ describe("a directory of openStore", () => {
 
     await visit(current, { dataDir }, ["sell"]);
     await expect(restoreWith(old)).rejects.toThrow(TOO_NEW);
-    expect(await visit(current, await restoreWith(current), ["sell"])).toEqual({ revenue: "1000", stock: "1" });
+    for (const build of [firstWithIncrements, current]) {
+      const restored = await restoreWith(build);
+      expect(await visit(current, restored, ["sell"])).toEqual({ revenue: "1000", stock: "1" });
+      expect(await visit(firstWithIncrements, restored)).toEqual({ revenue: "1000", stock: "1" });
+    }
   });
 });
 
@@ -121,7 +139,7 @@ describe("a shared store", () => {
     await expect(guest.call("sell")).rejects.toMatchObject({ code: "OUT_OF_BOUNDS" });
     await guest.close();
     await expect(visit(old, store)).rejects.toThrow(TOO_NEW);
-    expect(await visit(current, store)).toEqual({ revenue: "1500", stock: "0" });
+    expect(await visit(firstWithIncrements, store)).toEqual({ revenue: "1500", stock: "0" });
   });
 
   test.each([
@@ -199,7 +217,7 @@ test("sales have the same results in a mixed cluster, a held one, after a rollba
 });
 
 test("the tx of release 0.10.0 is refused, with the advice to upgrade that copy", async () => {
-  const { openStore } = Build.of(RELEASE_0_10).load("kvraft/server") as typeof Server;
+  const { openStore } = firstWithIncrements.load("kvraft/server") as typeof Server;
   await using kv = await openStore({ dataDir: scratch() });
   await expect(kv.transaction((tx) => incrementOnCommit(tx, "n"))).rejects.toMatchObject({
     code: "INVALID_ARGUMENT",

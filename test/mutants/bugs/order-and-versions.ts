@@ -68,4 +68,16 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...header", "...header"]],
     sweep: 40,
   },
+  {
+    name: "batch-copies-before-its-version",
+    bug: "a callback's batch copies its results while a server of cluster version 5 may apply the same log",
+    edits: [["service/features.ts", "copiedBatchResults: 6", "copiedBatchResults: 5"]],
+    scripts: ["test/server/mypaxos/versions.test.ts"],
+  },
+  {
+    name: "store-rises-to-the-newest",
+    bug: "an embedded store rises further than its call needs",
+    edits: [["service/versions.ts", "Math.max(this.#goal, needed)", "CLUSTER_VERSION"]],
+    scripts: ["test/server/open-store/resting-version.test.ts"],
+  },
 ];

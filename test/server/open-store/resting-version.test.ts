@@ -1,4 +1,4 @@
-// A node without a port rests at cluster version 4 until a client needs more.
+// A node without a port rests at cluster version 4 until a client needs more, and then rises only that far.
 import { afterEach, expect, test, vi } from "vitest";
 
 import { incrementOnCommit, openStore, type Store } from "../../../server/index.js";
@@ -32,6 +32,19 @@ test.each(["raft", "paxos"] as const)("a store rises at its first increment on c
     expect([await kv.get("sold"), version()]).toEqual(["2", 5]);
   }),
 );
+
+test("a store stays at version 5 through later calls, a backup and a restart", () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const version = watchVersion();
+    const disk = new SimDisk(runtime);
+    for (const sold of ["1", "2"]) {
+      await using kv = await openStore({ runtime, dataDir: "/data", disk: disk.mount() });
+      await sell(kv);
+      for await (const piece of kv.backup()) expect(piece.length).toBeGreaterThan(0);
+      await runtime.clock.sleep(60_000);
+      expect([await kv.get("sold"), version()]).toEqual([sold, 5]);
+    }
+  }));
 
 test.each([0, 1, 3, 4])("the first call raises a store that is still starting from version %i", (stored) =>
   simulate({ seed: SEED }, async (runtime) => {
