@@ -18,6 +18,7 @@ import { DisconnectedError, RefusedError } from "./errors.js";
 import type { ClaimedCaller, Welcome } from "./handshake.js";
 import { SentRequest, Connection, type ConnectionStatus } from "./connection.js";
 import { ANY_INSTANCE, type InstanceId } from "./instance.js";
+import { checkValueCount } from "./limits/values.js";
 import { silentLogger } from "./logger.js";
 import { LongPolls } from "./long-polls.js";
 import type { WatchedName } from "./dns/name-cache.js";
@@ -247,6 +248,7 @@ class MultiConnectionEnd implements NodeEnd {
     try {
       route = this.#routes.get(method) ?? this.#addRoute(method);
       payload = encode(args, "args");
+      if (this.#target.role === "client") checkValueCount(args, payload.length);
     } catch (error) {
       return Promise.reject(error);
     }

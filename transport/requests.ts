@@ -8,16 +8,12 @@ import { FrameError } from "./errors.js";
 import { ADDRESS_MARK, type Forwarder } from "./forwarder.js";
 import { FrameKind, HEAD_BYTES } from "./framing/frames.js";
 import { Held, holderOf, Reservation } from "./limits/memory.js";
+import { MAX_CLIENT_VALUES } from "./limits/values.js";
 import type { Endpoint } from "./settings.js";
 import { clip } from "./text.js";
 import type { QueuedRequest, FairQueue, Flow } from "./limits/fair-queue.js";
 
 const MAX_ERROR_LENGTH = 2000;
-/**
- * Maximum decoded values in one client request, keys included. The store's largest request has about 700. A 16 MiB
- * frame could hold 16 million, which would block the node for seconds.
- */
-const MAX_CLIENT_VALUES = 65_536;
 /**
  * Estimates of the heap that a client's request takes until its reply, apart from its arguments, and that a decoded
  * value takes.

@@ -2,9 +2,11 @@
 
 import { randomBytes } from "node:crypto";
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
+import { encode } from "../../runtime/index.js";
 import { connect } from "../../server/index.js";
+import { Connection, SentRequest } from "../../transport/connection.js";
 import { FrameKind } from "../../transport/framing/frames.js";
 import { PROTOCOL_VERSION } from "../../transport/handshake.js";
 import { TestNodes } from "../harness/process/nodes.js";
@@ -92,8 +94,15 @@ test("a client's request holds at most 65,536 values", async () => {
   const peer = world.connect(address.port, { as: { nodeId: "n2" } });
   const zeros = (length: number): number[] => Array.from({ length }, () => 0);
   // The array itself is a value too.
+  using send = vi.spyOn(Connection.prototype, "send");
   expect(await client.call("Test.Echo", zeros(65_535))).toEqual({ args: zeros(65_535) });
-  expect(await client.call("Test.Echo", zeros(65_536))).toBeNull();
+  await expect(client.call("Test.Echo", zeros(65_536))).rejects.toMatchObject({ code: "ENCODE" });
+  // Another client need not check the limit itself.
+  const [[{ route }]] = send.mock.calls;
+  const unchecked = new Promise((resolve, reject) =>
+    send.mock.contexts[0].send(new SentRequest(route, encode(zeros(65_536)), resolve, reject, null)),
+  );
+  expect(await unchecked).toBeNull();
   await until(() => warningsIn(log).length > 0, "the server logs why it hung up");
   expect(warningsIn(log)).toEqual([expect.stringContaining("more values than allowed")]);
   expect(await peer.call("Test.Echo", zeros(65_536))).toEqual({ args: zeros(65_536) });
