@@ -20,6 +20,7 @@ import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError }
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
 import {
   DeniedReplyAt,
+  HANDLER_FAILED,
   LEAVE,
   NotLeaderReplyAt,
   OkReplyAt,
@@ -172,6 +173,9 @@ export class CommandBatcher extends Batcher {
     } catch (error) {
       return this.#recover(error, request, { isPipelined: early !== undefined, isCopy, hasMore });
     }
+    // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a
+    // leader holds every committed entry, and its log could not have taken such an entry from another leader.
+    if (reply?.[0] === Status.refused) return this.#split(new EncodeError(reply[RefusedReplyAt.why]), request, hasMore);
     if (reply?.[0] === Status.ok && early === undefined && !isCopy) window.sample(bytesOf(calls), clock.now() - sentAt);
     const answered = this.#settle(calls, firstSeq, reply, isCopy);
     if (answered === null) return false;
@@ -192,13 +196,21 @@ export class CommandBatcher extends Batcher {
     }
     // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
     if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
-    if (!isReplyTooLarge(error)) throw error;
-    const { calls, firstSeq } = request;
+    if (!(error instanceof EncodeError || isReplyTooLarge(error))) throw error;
+    // A request that the transport cannot take has not left this process.
+    if (!error.maybeApplied) for (const call of request.calls) call.wasSent = false;
+    return this.#split(error, request, hasMore);
+  }
+
+  /**
+   * Sends each half of a request separately, because one command or only their sum may have caused the error. A single
+   * command fails with it. If the reply was too large, the servers have cached the results until the next request.
+   */
+  async #split(error: Error, { calls, firstSeq }: Request, hasMore: boolean): Promise<boolean> {
     if (calls.length <= 1) {
       for (const call of calls) fail(call, error);
       return true;
     }
-    // The reply was too large. The servers cache the results until the next request, so fetch each half separately.
     const half = calls.length >> 1;
     const isDone = await this.#request({ calls: calls.slice(0, half), firstSeq }, true);
     return isDone && this.#request({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
@@ -213,9 +225,6 @@ export class CommandBatcher extends Batcher {
       for (const call of this.#pipeline.clear()) fail(call, new SessionExpiredError());
       throw new SessionExpiredError();
     }
-    // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a
-    // leader holds every committed entry, and its log could not have taken such an entry from another leader.
-    if (reply?.[0] === Status.refused) throw new EncodeError(reply[RefusedReplyAt.why]);
     if (reply?.[0] === Status.denied) {
       deny(calls, reply[DeniedReplyAt.denials], isCopy);
       return 0;
@@ -346,15 +355,18 @@ export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy:
     // call.
     const usual = isVersion === true ? VersionError : NotPermittedError;
     const named = typeof isVersion === "string" ? isVersion : code;
-    const error = named === undefined ? new usual(why) : new KvraftError(named, why);
+    let error: KvraftError;
+    if (named === undefined) error = new usual(why);
+    else error = named === HANDLER_FAILED ? new RemoteError(named, why) : new KvraftError(named, why);
     error.maybeApplied = isCopy && code === undefined;
     fail(calls[index] as Call, error);
   }
 }
 
 /** Returns whether a single call of a batch may have caused this error. */
-export function mayBeCausedByOneCall(error: unknown): error is RemoteError {
-  return isReplyTooLarge(error) || (error instanceof RemoteError && error.code === "HANDLER_FAILED");
+export function mayBeCausedByOneCall(error: unknown): error is KvraftError {
+  if (error instanceof EncodeError) return true;
+  return isReplyTooLarge(error) || (error instanceof RemoteError && error.code === HANDLER_FAILED);
 }
 
 /** Returns whether the error means that the results do not fit into one message. */

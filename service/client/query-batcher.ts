@@ -5,12 +5,24 @@
 // try, and the loop around it is in batcher.ts. The request arrives in service/server/handlers.ts.
 
 import { RemoteError } from "../../labrpc/internal.js";
+import { EncodeError } from "../../runtime/index.js";
 import { decodeResult } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
 import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
 import { DeniedReplyAt, OkReplyAt, Status, type Reply } from "../messages.js";
 import { VersionCheck } from "./version-check.js";
+
+/**
+ * Returns the arguments of a request. `isLongPoll` is null for a plain read, which the server may turn into a long
+ * poll. A list cannot hold undefined on the wire, so such queries are sent as null, and their positions follow.
+ */
+function argsOf(calls: readonly Call[], isLongPoll: true | null): unknown[] {
+  const queries = calls.map(({ what }) => what);
+  if (!queries.includes(undefined)) return [queries, isLongPoll];
+  const absent = [...queries.keys()].filter((position) => queries[position] === undefined);
+  return [queries.map((query) => query ?? null), isLongPoll, absent];
+}
 
 /** Batches queries, which change nothing and need no session. */
 export class QueryBatcher extends Batcher {
@@ -22,11 +34,9 @@ export class QueryBatcher extends Batcher {
     const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
     if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);
     if (request.calls.length === 0) return true;
-    const queries = request.calls.map(({ what }) => what);
     let reply: Reply | null;
     try {
-      // The second argument is true for a long poll. Null means a plain read, which the server may turn into one.
-      reply = await this.send(this.options.methods.ask, [queries, null], request.calls);
+      reply = await this.send(this.options.methods.ask, argsOf(request.calls, null), request.calls);
     } catch (error) {
       const { calls } = request;
       const half = calls.length >> 1;
@@ -61,7 +71,7 @@ export class QueryBatcher extends Batcher {
     try {
       return await this.attempt(request);
     } catch (error) {
-      if (!(error instanceof RemoteError)) throw error;
+      if (!(error instanceof RemoteError || error instanceof EncodeError)) throw error;
       for (const call of request.calls) fail(call, error);
       return true;
     }
@@ -87,7 +97,7 @@ export class LongPoller extends Batcher {
 
   protected attempt({ calls }: Request): Promise<boolean> {
     this.#calls = calls;
-    return this.send(this.options.methods.ask, [[calls[0]?.what], true], calls).then(this.#onPollReply);
+    return this.send(this.options.methods.ask, argsOf(calls, true), calls).then(this.#onPollReply);
   }
 
   readonly #onPollReply = (reply: Reply | null): boolean => {

@@ -20,7 +20,7 @@ import type { HandlerOptions } from "./options.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
 import { Proposer, type ProposerOptions } from "./proposer.js";
 import { QueryHandler, type Leader } from "./queries.js";
-import { authorize, refuseTooNew, replyToError } from "./refusals.js";
+import { authorize, refuseInvalid, refuseTooNew, replyToError } from "./refusals.js";
 import { Registrar } from "./registrar.js";
 import type { Rsm } from "./rsm.js";
 import { Sequencer } from "./sequencer.js";
@@ -75,6 +75,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   serve(node: NodeSteps<C, Q> = {}): Service {
     const write = chain<Write<C>>(
       [
+        this.#checkCommands,
         node.auditLeases,
         node.auditShards,
         node.measure,
@@ -93,7 +94,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     );
     return makeService(this.#options.name, {
       [Method.register]: (args, caller) => this.#register(args, caller),
-      [Method.request]: (args, caller) => write(parseWrite(args, caller, this.#options.isCommand)),
+      [Method.request]: (args, caller) => write(parseWrite(args, caller)),
       [Method.endSession]: (args) => this.#endSession(args),
       [Method.ask]: (args, caller) => read(parseRead(args, caller, this.#options.isQuery)),
       [Method.clock]: (): Reply => [Status.ok, this.id, [this.runtime.timeOfDay ? timeOfDay(this.runtime) : null]],
@@ -102,6 +103,15 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   }
 
   // ---- steps --------------------------------------------------------------------------------------------------------
+
+  /**
+   * Refuses the commands that `isCommand` does not accept, which the later steps must never see. A follower only
+   * redirects the client, because the leader may run newer code.
+   */
+  readonly #checkCommands: Step<Write<C>> = (write, proceed) => {
+    const refusal = refuseInvalid(this.id, this.#options.isCommand, write.calls);
+    return refusal === null ? proceed(write) : (this.proposer.refuseUnlessLeader() ?? refusal);
+  };
 
   /** A follower only redirects the client, because it may not have applied the caller's latest permissions. */
   readonly #checkAccess: SharedStep<C, Q> = (request, proceed) => {

@@ -1,14 +1,41 @@
 // The replies with which a server turns a request down.
 
-import { EncodeError, HeapTooSmallError } from "../../runtime/index.js";
+import { EncodeError, HeapTooSmallError, isWellFormed } from "../../runtime/index.js";
 import { NotLeaderError, type ReplicatedLog } from "../../consensus/index.js";
-import type { Slot } from "../entries.js";
+import type { Check, Slot } from "../entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
-import { Status, type Denial, type Reply } from "../messages.js";
+import { HANDLER_FAILED, Status, type Denial, type Reply } from "../messages.js";
 import type { Guard } from "./options.js";
 import type { StateMachine } from "../state-machine.js";
 import type { Read, Write } from "./steps.js";
 import { CLUSTER_VERSION, FIRST_RULES, versionTooLow } from "../versions.js";
+
+/** An error's text is cut at this length, because a reply may repeat it for each command of its request. */
+const MAX_CAUSE_LENGTH = 200;
+
+const INVALID =
+  "malformed request: the service's isCommand has refused this command. Correct the command, or upgrade the nodes " +
+  "if it is of a new kind";
+
+/** Denies a call because a function of the program has thrown for it. */
+function denialOfThrow(index: number, name: string, cause: unknown): Denial {
+  const what = cause instanceof Error ? `${cause.name}: ${cause.message}` : `a ${typeof cause}`;
+  const text = [...what.slice(0, MAX_CAUSE_LENGTH)].filter(isWellFormed).join("");
+  return [index, `the service's ${name} threw for this call (${text}); correct the call or ${name}`, HANDLER_FAILED];
+}
+
+/** Returns the reply that refuses the commands which `isCommand` does not accept, or null if there are none. */
+export function refuseInvalid(id: number, isCommand: Check, slots: readonly unknown[]): Reply | null {
+  const denials: Denial[] = [];
+  for (let index = 0; index < slots.length; index++) {
+    try {
+      if (slots[index] !== null && !isCommand(slots[index])) denials.push([index, INVALID, HANDLER_FAILED]);
+    } catch (cause) {
+      denials.push(denialOfThrow(index, "isCommand", cause));
+    }
+  }
+  return denials.length === 0 ? null : [Status.denied, id, denials];
+}
 
 /** Returns null if the caller may send all of these commands or queries, and otherwise the reply that refuses them. */
 export function authorize<C, Q>(id: number, guard: Guard<C, Q> | undefined, request: Write<C> | Read<Q>): Reply | null {
@@ -20,8 +47,12 @@ export function authorize<C, Q>(id: number, guard: Guard<C, Q> | undefined, requ
   for (let index = 0; index < calls.length; index++) {
     const what = calls[index];
     if (kind === "write" && what === null) continue;
-    const why = kind === "write" ? guard.command(caller, what as C) : guard.question(caller, what as Q);
-    if (why !== null) denials.push([index, why]);
+    try {
+      const why = kind === "write" ? guard.command(caller, what as C) : guard.question(caller, what as Q);
+      if (why !== null) denials.push([index, why]);
+    } catch (cause) {
+      denials.push(denialOfThrow(index, "guard", cause));
+    }
   }
   return denials.length === 0 ? null : [Status.denied, id, denials];
 }
@@ -40,10 +71,14 @@ export function refuseTooNew<C>(
   if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= CLUSTER_VERSION)) return null;
   const denials: Denial[] = [];
   for (const [index, slot] of slots.entries()) {
-    const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
-    if (needed <= rules) continue;
-    // The final `true` makes the client throw a VersionError.
-    denials.push([index, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
+    try {
+      const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
+      if (needed <= rules) continue;
+      // The final `true` makes the client throw a VersionError.
+      denials.push([index, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
+    } catch (cause) {
+      denials.push(denialOfThrow(index, "minRules", cause));
+    }
   }
   return denials.length === 0 ? null : [Status.denied, id, denials];
 }

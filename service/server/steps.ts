@@ -14,7 +14,7 @@ import {
 } from "../entries.js";
 import type { Reply } from "../messages.js";
 
-/** A validated request with commands. A command that the client has cancelled is null. */
+/** A request with commands. A command that the client has cancelled is null. */
 export interface Write<C> {
   readonly kind: "write";
   readonly calls: readonly Slot<C>[];
@@ -39,19 +39,27 @@ export interface Read<Q> {
   readonly mayHold: boolean;
 }
 
-export function parseWrite<C>(args: unknown, caller: Caller | undefined, isCommand: Check): Write<C> {
+/** Checks the form of a request. Its commands are checked one by one afterwards, so that a bad one fails alone. */
+export function parseWrite<C>(args: unknown, caller: Caller | undefined): Write<C> {
   const isPipelined = Array.isArray(args) && args.length === REQUEST.length + 1;
   const fields = parseFields(isPipelined ? args.slice(0, -1) : args, REQUEST);
   const [session, token, firstSeq, slots] = fields as RequestArgs<unknown>;
   const oldestSeq = isPipelined ? parseOldestSeq(args[RequestArgsAt.oldestSeq], firstSeq) : undefined;
-  const calls = parseList(slots, (slot) => slot === null || isCommand(slot)) as Slot<C>[];
+  const calls = parseList(slots, () => true) as Slot<C>[];
   return { kind: "write", calls, caller, session, token, firstSeq, oldestSeq };
 }
 
 export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery: Check): Read<Q> {
-  const [queries, flag] = Array.isArray(args) ? (args as unknown[]) : [];
-  const calls = parseList(queries, isQuery) as Q[];
+  const [sent, flag, absent] = Array.isArray(args) ? (args as unknown[]) : [];
+  const calls = parseList(Array.isArray(absent) ? withAbsent(sent, absent) : sent, isQuery) as Q[];
   return { kind: "read", calls, caller, isLongPoll: flag === true, mayHold: flag !== false };
+}
+
+/** A list cannot hold undefined on the wire. So a client sends such queries as null, and lists their positions. */
+function withAbsent(queries: unknown, positions: readonly unknown[]): unknown {
+  if (!Array.isArray(queries)) return queries;
+  const absent = new Set(positions);
+  return queries.map((query: unknown, position) => (absent.has(position) ? undefined : query));
 }
 
 type Next<T> = (request: T) => Reply | Promise<Reply>;

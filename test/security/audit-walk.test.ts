@@ -94,7 +94,7 @@ test("every operator action of the native port has an audit line", () => {
     for (const [kind, query] of [...routed(nativeQueries(64)), ...Object.entries(queries)])
       calls.set(kind, (end) => end.call("kv/KVServer.Ask", [[query], false]).catch(unlessMalformed));
     for (const [kind, command] of routed(nativeCommands(64)))
-      calls.set(kind, (end) => submit(end, command).catch(unlessMalformed));
+      calls.set(kind, (end) => submit(end, command).then((reply) => (/malformed/.test(String(reply)) ? null : reply)));
     for (const [kind, command] of Object.entries(commands)) calls.set(kind, (end) => submit(end, command));
 
     const actions: string[] = [];

@@ -42,8 +42,6 @@ describe("kv server: the RPCs", () => {
       const session = await register(cluster, 0);
       const bytes = cluster.logSize();
       const ops: unknown[] = [
-        [],
-        "put",
         [["put", "x", "a"]],
         [[OpKind.put, "x"]],
         [[OpKind.put, "x", 1]],
@@ -54,12 +52,16 @@ describe("kv server: the RPCs", () => {
         [[OpKind.delete, "x", "a"]],
         [[0, "x"]],
         [[9, "x"]],
-        new Array(MAX_COMMANDS + 1).fill(put("x", "a")),
       ];
+      for (const slots of ops) {
+        const denials = [[0, expect.stringContaining("malformed request"), "HANDLER_FAILED"]];
+        expect(await call(cluster, 0, "Request", [session, TOKEN, 1, slots])).toEqual([Status.denied, 0, denials]);
+      }
+      const lists = [[], "put", new Array(MAX_COMMANDS + 1).fill(put("x", "a"))];
       const good = [put("x", "a")];
       const malformed: Readonly<Record<string, readonly unknown[]>> = {
         Request: [
-          ...ops.map((slots) => [session, TOKEN, 1, slots]),
+          ...lists.map((slots) => [session, TOKEN, 1, slots]),
           null,
           {},
           [],
