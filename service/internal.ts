@@ -12,6 +12,7 @@ export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export type { Ending } from "./client/call.js";
 export type { OrderControl, QueryForwarder } from "./client/key-order.js";
 export { SequenceQueue, type Sequenced } from "./client/sequence-queue.js";
+export { needsUniqueIndexes, restoreInto, snapshotOf } from "./deprecated-machine.js";
 export { batchesIn, clusterTag, randomToken } from "./entries.js";
 export { NEVER_OPENED, NO_SESSION } from "./entries.js";
 export { Method, type Denial } from "./messages.js";

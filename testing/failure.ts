@@ -21,8 +21,8 @@ const MAX_LINE_LENGTH = 400;
 const NO_FAULT = "It fails without any fault.";
 
 /**
- * A seed of `simulateStore` has failed, and `cause` is what was thrown. The code is `SEED_FAILED`, or
- * `NOT_DETERMINISTIC` if the test depends on something outside the simulation.
+ * A seed of `simulateStore` or `checkStateMachine` has failed, and `cause` is what was thrown. The code is
+ * `SEED_FAILED`, or `NOT_DETERMINISTIC` if the test depends on something outside the simulation.
  */
 export class SeedFailedError extends KvraftError {
   static override kvraftName = "SeedFailedError";

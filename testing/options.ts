@@ -67,33 +67,47 @@ function checkSignal(value: unknown, field: string): AbortSignal {
   throw mustBe(field, "an AbortSignal", value);
 }
 
+/** The options that `simulateStore` shares with `checkStateMachine`. */
+export const SEED_CHECKS = { seed: checkSeed, seeds: integer(1), signal: checkSignal };
+
 const CHECKS = {
-  seed: checkSeed,
-  seeds: integer(1),
+  ...SEED_CHECKS,
   servers: integer(1, MAX_SERVERS),
   engine: checkEngine,
   conditions: checkConditions,
   limitMs: positive(Infinity),
   shrink: boolean,
   pageDir: nonEmpty,
-  signal: checkSignal,
 };
 
+type Environment = Readonly<Record<string, string | undefined>>;
+
+/** Returns the seeds that `call` must run. `KVRAFT_SEED` overrides its options. @throws InvalidArgumentError */
+export function seedRangeOf(
+  call: string,
+  given: Pick<SimulateStoreOptions, "seed" | "seeds">,
+  env: Environment,
+  defaultSeeds: number,
+): Pick<Settings, "firstSeed" | "seeds"> {
+  if (given.seed !== undefined && given.seeds !== undefined) {
+    throw new InvalidArgumentError(`${call} takes either seed or seeds; remove one of them`, "seed");
+  }
+  const { KVRAFT_SEED: seedText } = env;
+  const seed = seedText ? readText(checkSeed, seedText, "KVRAFT_SEED") : given.seed;
+  return { firstSeed: seed ?? 1, seeds: seed === undefined ? (given.seeds ?? defaultSeeds) : 1 };
+}
+
 /** @throws InvalidArgumentError */
-export function settingsOf(options: SimulateStoreOptions, env: Readonly<Record<string, string | undefined>>): Settings {
+export function settingsOf(options: SimulateStoreOptions, env: Environment): Settings {
   checkIsOptions("simulateStore", options, Object.keys(CHECKS));
   const given = someOf(CHECKS)(options, "");
-  if (given.seed !== undefined && given.seeds !== undefined) {
-    throw new InvalidArgumentError("simulateStore takes either seed or seeds; remove one of them", "seed");
-  }
+  const seedRange = seedRangeOf("simulateStore", given, env, 1);
   const { KVRAFT_SEED: seedText, KVRAFT_FAULTS: faultsText } = env;
   if (faultsText && !seedText) {
     throw new InvalidArgumentError("KVRAFT_FAULTS selects among the faults of one seed; set KVRAFT_SEED too");
   }
-  const seed = seedText ? readText(checkSeed, seedText, "KVRAFT_SEED") : given.seed;
   return {
-    firstSeed: seed ?? 1,
-    seeds: seed === undefined ? (given.seeds ?? 1) : 1,
+    ...seedRange,
     onlyFaults: faultsText ? parseFaults(faultsText) : undefined,
     servers: given.servers ?? 3,
     engine: given.engine ?? makeRaft,

@@ -16,7 +16,7 @@ import * as server from "../../server/index.js";
 import * as service from "../../service/index.js";
 import * as shards from "../../shards/index.js";
 import * as sim from "../../sim/index.js";
-import { simulateStore } from "../../testing/index.js";
+import { checkStateMachine, simulateStore } from "../../testing/index.js";
 import * as labs from "../../tools/labs/index.js";
 import { SEED } from "../harness/runner/depth.js";
 
@@ -216,6 +216,7 @@ export const TABLE: Record<string, Row> = {
     (options) => sim.simulate(options, async () => {}),
   ),
   simulateStore: () => (options) => simulateStore(options, nothing),
+  checkStateMachine: () => (options) => checkStateMachine(options),
   checkLinearizable: () => (options) => sim.checkLinearizable([], options),
   startCluster: withRequired(
     () => ({ servers: 1, run: nothing }),

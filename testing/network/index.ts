@@ -10,7 +10,7 @@ import { RealWork, type Journal } from "./real-work.js";
 import { standInsOf } from "./stand-ins.js";
 
 export { systemError, type Endpoint, type Place, type Tap } from "./endpoint.js";
-export type { Journal, RealWork } from "./real-work.js";
+export { RealWork, type Journal } from "./real-work.js";
 export { notSimulated, packageOf, programFiles, replaceAdvice } from "./refusal.js";
 export { callbackIn } from "./socket.js";
 export { ownGlobalAgent } from "./stand-ins.js";

@@ -1,5 +1,5 @@
-// A passing and a failing test with a simulated cluster. Each runner's file registers them with its own `test` and
-// assertion.
+// Passing and failing tests with a simulated cluster, and of a state machine. Each runner's file registers them with
+// its own `test` and assertion.
 const assert = require("node:assert/strict");
 const { readFileSync } = require("node:fs");
 
@@ -10,9 +10,25 @@ async function countForever(clerk, counted) {
   }
 }
 
+class List {
+  items = [];
+  apply(command) {
+    return { length: this.items.push(command) };
+  }
+  async query() {
+    return this.items;
+  }
+  snapshot() {
+    return [Buffer.from(JSON.stringify(this.items))];
+  }
+  async restore(chunks) {
+    this.items = JSON.parse(Buffer.concat([...chunks]));
+  }
+}
+
 /** `testing` is the module "kvraft/testing". */
 module.exports = function registerSimulated(test, expectEqual, testing) {
-  const { SeedFailedError, simulateStore } = testing;
+  const { checkStateMachine, SeedFailedError, simulateStore } = testing;
 
   test("a simulated cluster runs ordinary code in virtual time", () =>
     simulateStore({ seeds: 2 }, async (cluster) => {
@@ -39,5 +55,29 @@ module.exports = function registerSimulated(test, expectEqual, testing) {
     assert.match(error.message, /\(1 of \d+ random ones\):\n.*program 0 crashes/);
     assert.ok(error.message.includes(`KVRAFT_SEED=${error.seed}`));
     assert.match(readFileSync(error.page, "utf8"), /program 0 crashes/);
+  });
+
+  const checkList = (methods) =>
+    checkStateMachine({
+      machine: () => Object.assign(new List(), methods),
+      command: (random) => ({ item: random.int(1, 9) }),
+      query: () => "all",
+      seeds: 2,
+    });
+
+  test("a correct state machine passes", () => checkList({}));
+
+  test("a state machine's mistake is blamed on its method", async () => {
+    const mistakes = [
+      [{ apply: () => Date.now() }, "apply() is not deterministic"],
+      [{ apply: async () => 1 }, "apply() returned a promise"],
+      [{ query: () => new Map() }, "query() must return plain data"],
+      [{ restore() {} }, "snapshot() or restore() loses state"],
+    ];
+    for (const [methods, blame] of mistakes) {
+      const error = await checkList(methods).catch((thrown) => thrown);
+      assert.ok(error instanceof SeedFailedError);
+      assert.ok(error.message.includes(blame), error.message);
+    }
   });
 };

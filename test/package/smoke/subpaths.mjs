@@ -10,7 +10,7 @@ const promised = {
   "kvraft/service": ["startService", "Client"],
   "kvraft/kvraft": ["startKVServer", "makeClerk"],
   "kvraft/shards": ["startShardServer", "makeShardClerk", "ShardController", "rebalance"],
-  "kvraft/testing": ["simulateStore", "SeedFailedError"],
+  "kvraft/testing": ["simulateStore", "checkStateMachine", "SeedFailedError"],
   "kvraft/labs": ["makeService", "Channel", "encode", "decode"],
   "kvraft/server": ["openStore", "startNode", "connect", "openStorage", "PaxosNode", "PaxosClient"],
   "kvraft/keyv": ["KeyvKvraft"],

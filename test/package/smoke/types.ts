@@ -14,7 +14,7 @@ import { makeService, Network, Server, type ClientEnd } from "kvraft/labrpc";
 import { makePaxos, makePaxosKV, startAcceptor, type PaxosKV } from "kvraft/paxos";
 import { committedIndex, makeRaft, Persister, voteResult, type ApplyMsg, type Raft } from "kvraft/raft";
 import { checkLinearizable, simulate, SimulationDeadlock, type HistoryEvent } from "kvraft/sim";
-import { SeedFailedError, simulateStore } from "kvraft/testing";
+import { checkStateMachine, SeedFailedError, simulateStore } from "kvraft/testing";
 
 const runtime: Runtime = realRuntime(1);
 export const clock: Clock = runtime.clock;
@@ -62,6 +62,15 @@ export async function consume(applyCh: AsyncIterable<ApplyMsg>): Promise<void> {
     void bytes;
   }
 }
+declare class Switch {
+  apply(command: { type: "on" } | { type: "dim"; level: number }): void;
+  snapshot(): Uint8Array[];
+  restore(chunks: Iterable<Uint8Array>): void;
+}
+export const checked: Promise<void> = checkStateMachine({
+  machine: () => new Switch(),
+  command: (random) => (random.int(0, 1) ? { type: "on" } : { type: "dim", level: random.int(1, 9) }),
+});
 export const simulated: Promise<void> = simulateStore({ seeds: 2, engine: "paxos" }, async (cluster) => {
   const program = cluster.spawn((own) => own.increment("count"));
   cluster.partition([await cluster.leader(), program], [cluster.clerk()])();

@@ -1,0 +1,125 @@
+// A program's state machine, called as a server calls it (service/server/sessions.ts). Whatever a server would refuse
+// becomes a `Fault` that names the method.
+
+import { types } from "node:util";
+
+import { concatBytes, decode, encode, KvraftError, SnapshotBlob, type Clock } from "../../runtime/index.js";
+import { extendChecksum, joinChunks, restoreInto, SnapshotChunks, snapshotOf } from "../../service/internal.js";
+import { splitChunks, type ApplyContext, type StateMachine } from "../../service/internal.js";
+
+export type Machine = StateMachine<unknown, unknown, unknown>;
+type SnapshotMethod = "snapshot" | "canonicalSnapshot";
+
+/** A mistake of a state machine. The message begins with the method that has made it. */
+export class Fault extends KvraftError {
+  readonly method: string;
+
+  constructor(method: string, problem: string, cause?: unknown) {
+    super("SEED_FAILED", `${method}() ${problem}`, { cause });
+    this.method = method;
+  }
+}
+
+/** Calls a method that must be synchronous. */
+export function callSync<T>(method: string, call: () => T): T {
+  let result: T;
+  try {
+    result = call();
+  } catch (error) {
+    if (error instanceof Fault) throw error;
+    if ((error as Partial<KvraftError> | null)?.code !== "NOT_DETERMINISTIC") throw threw(method, error);
+    const [used] = (error as Error).message.split(" inside a simulation");
+    throw new Fault(method, `is not deterministic (${used}); put times and random values into the command`, error);
+  }
+  if (!types.isPromise(result)) return result;
+  result.catch(() => {});
+  throw new Fault(method, "returned a promise; make it synchronous");
+}
+
+const REMEDIES: Readonly<Record<string, string>> = {
+  apply: "refuse such a command in isCommand, or return the error as plain data",
+  machine: "pass a function such as () => new Ledger()",
+};
+
+function threw(method: string, error: unknown): Fault {
+  return new Fault(method, `threw ${String(error)}; ${REMEDIES[method] ?? "make it work in every state"}`, error);
+}
+
+/** Passes a value through the codec, as the log and the network do. */
+export const copyOf = (value: unknown, what?: string): unknown => decode(encode(value, what));
+
+function copyResult(method: string, result: unknown): unknown {
+  try {
+    return copyOf(result, "the result");
+  } catch (error) {
+    throw new Fault(method, `must return plain data, but ${(error as Error).message}`, error);
+  }
+}
+
+/** Returns the CRC-32 and the length of the chunks. With `isUnordered`, the order of their bytes does not count. */
+export function digestOf(chunks: readonly Uint8Array[], isUnordered = false): string {
+  const bytes = concatBytes(chunks);
+  return `${bytes.length} bytes with checksum ${extendChecksum(0, isUnordered ? bytes.sort() : bytes).toString(16)}`;
+}
+
+export class Replica {
+  readonly machine: Machine;
+  /** The answers of waiting queries, which may arrive after later commands. */
+  readonly lateAnswers: Promise<unknown>[] = [];
+  #rules = 0;
+
+  constructor(machine: Machine) {
+    this.machine = machine;
+  }
+
+  setRules(rules: number): void {
+    if (rules !== this.#rules) callSync("onRules", () => this.machine.onRules?.(rules));
+    this.#rules = rules;
+  }
+
+  apply(command: unknown, context: ApplyContext): unknown {
+    const result = callSync("apply", () => this.machine.apply(copyOf(command), { ...context }));
+    return copyResult("apply", result);
+  }
+
+  /** Returns the answer, or whether the query waits or throws. Neither is a fault. */
+  async query(query: unknown, clock: Clock): Promise<unknown> {
+    const answered = (answer: unknown): unknown => ({ answer: copyResult("query", answer ?? null) });
+    let answer: unknown;
+    try {
+      answer = this.machine.query(copyOf(query));
+    } catch {
+      return "an error";
+    }
+    if (!types.isPromise(answer)) return answered(answer);
+    const late = answer.then(answered, () => "an error");
+    this.lateAnswers.push(late);
+    return Promise.race([late, clock.sleep(0).then(() => "no answer yet")]);
+  }
+
+  /** Begins a snapshot, and returns the function that reads its chunks. */
+  capture(method: SnapshotMethod): () => Uint8Array[] {
+    const { machine } = this;
+    const chunks = callSync(method, () =>
+      method === "snapshot" ? snapshotOf(machine) : machine.canonicalSnapshot?.(),
+    );
+    return () => {
+      try {
+        return splitChunks(joinChunks(chunks as Iterable<Uint8Array>));
+      } catch (error) {
+        if (!(error instanceof KvraftError && error.code === "INVALID_ARGUMENT")) throw threw(method, error);
+        throw new Fault(method, "must return a list of Uint8Arrays, such as [Buffer.from(text)]", error);
+      }
+    };
+  }
+
+  /** Takes over the state of `source`. `wait` runs the restore, which may wait for real work such as decompression. */
+  async restore(source: Replica, wait: (work: () => Promise<void>) => Promise<void>): Promise<void> {
+    const chunks = new SnapshotChunks(new SnapshotBlob(joinChunks(source.capture("snapshot")())));
+    await wait(async () => restoreInto(this.machine, chunks)).catch((error: unknown) => {
+      throw threw("restore", error);
+    });
+    this.#rules = 0;
+    this.setRules(source.#rules);
+  }
+}
