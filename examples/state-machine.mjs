@@ -47,7 +47,7 @@ const answers = await Promise.all([
 ]);
 for (const { seat, owner } of answers) console.log(`${seat} belongs to ${owner}`);
 assert.equal(answers[0].owner, answers[1].owner, "both were told the same owner");
-assert.equal(await three.ask("A1"), answers[0].owner, "and a third node knows it, too");
+assert.equal(await three.query("A1"), answers[0].owner, "and a third node knows it, too");
 
 await Promise.all(running.map((node) => node.close()));
 await rm(dataDir, { recursive: true });

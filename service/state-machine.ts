@@ -108,11 +108,15 @@ export interface ApplyContext extends LogPosition {
 
 /**
  * The replicated state of a service. It must be deterministic: the same commands in the same order give the same state
- * and results on every server, so it may use no clock, randomness or I/O. If a method throws, its server stops and
- * never calls the state machine again.
+ * and results on every server, so it may use no clock, randomness or I/O. If `apply`, `snapshot` or `restore` throws,
+ * its server stops and never calls the state machine again. A `query` that throws fails only its call.
+ * `checkStateMachine` of "kvraft/testing" tests a state machine.
  */
 export interface StateMachine<C, R, Q = never, A = unknown> {
-  /** Applies a command and returns its result, which must be plain data or undefined. */
+  /**
+   * Applies a command synchronously and returns its result, which must be plain data or undefined. An `Error` is not
+   * plain data. Several commands can share one `context.index`.
+   */
   apply(command: C, context: ApplyContext): R;
   /**
    * @internal Returns `apply` as steps, or undefined if `apply` is quick for this command. The entries of a state
