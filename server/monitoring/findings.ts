@@ -16,6 +16,7 @@ import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
 import { MORE_OF, oldLimitWarnings, smallNodeWarnings } from "./memory-findings.js";
 import { describeSlowness, slowMsOf } from "./slowness.js";
+import { nodesStoppedIn, stoppedMachinesOf } from "./stopped-machines.js";
 import { problemLines } from "./verdict.js";
 
 export interface Finding {
@@ -100,16 +101,32 @@ export function newestStores(samples: readonly Sample[]): Map<string, StoreStatu
   return new Map(groups.flatMap(([name, { store }]) => (store === null ? [] : [[name, store] as const])));
 }
 
+const NO_LEADER: Finding = {
+  severity: "error",
+  text: "there is no leader, so reads and writes wait",
+  advice: "an election takes a few seconds; if this lasts, read the logs of the nodes",
+};
+
+function stoppedGroupFinding(group: string, samples: readonly Sample[]): Finding {
+  const ids = nodesStoppedIn(group, samples).join(", ");
+  return {
+    severity: "error",
+    text: `group ${group} serves no calls, because its state machine has stopped on node ${ids}; this affects no other group`,
+    advice:
+      "fix the state machine, and restart each node with the new code; a restart alone applies the same commands again",
+  };
+}
+
 function outageOf(health: Health): Finding[] {
   if (health.samples.every(({ status }) => status === null))
     return [{ severity: "error", text: "no node answers", advice: "start the nodes, or check their addresses" }];
   if (!isWhole(health)) return [];
-  const { hasMajority, hasLeader, members } = overviewOf(health);
-  if (hasMajority && hasLeader) return [];
-  if (hasMajority) {
-    const advice = "an election takes a few seconds; if this lasts, read the logs of the nodes";
-    return [{ severity: "error", text: "there is no leader, so reads and writes wait", advice }];
+  const { hasMajority, hasLeader, members, stoppedGroups } = overviewOf(health);
+  if (stoppedGroups !== undefined) {
+    const findings = stoppedGroups.map((group) => stoppedGroupFinding(group, health.samples));
+    return health.leaderless.every((group) => stoppedGroups.includes(group)) ? findings : [...findings, NO_LEADER];
   }
+  if (hasMajority) return hasLeader ? [] : [NO_LEADER];
   const missing = members.filter(({ role, problem }) => role === "voter" && problem !== null).map(({ id }) => id);
   const advice =
     missing.length === 0
@@ -223,10 +240,13 @@ export function historyFindings(samples: readonly Sample[], group: string): Find
 }
 
 /** Returns an error for each problem of each node. A node's last error carries the advice. */
-function nodeErrors({ nodes, samples }: Health, isOutage: boolean): Finding[] {
-  return nodes.flatMap((node, i) => {
+function nodeErrors(health: Health, isOutage: boolean): Finding[] {
+  const isOnlyStopped = isOutage && overviewOf(health).stoppedGroups !== undefined;
+  return health.nodes.flatMap((node, i) => {
+    const sample = health.samples[i] as Sample;
     const lines = problemLines([node]);
-    const advice = adviceFor(samples[i] as Sample, node.problems, isOutage);
+    // The finding on a stopped state machine does not cover a node that is down as well.
+    const advice = adviceFor(sample, node.problems, isOutage && !(isOnlyStopped && sample.status === null));
     return lines.map((text, line): Finding => {
       const isLast = line === lines.length - 1;
       return { severity: "error", text, node: node.id, ...(isLast && advice !== null && { advice }) };
@@ -240,8 +260,10 @@ function adviceFor({ status }: Sample, problems: readonly string[], isOutage: bo
   if (status?.filesGone !== undefined) return null;
   if (has(DISK_IS_FULL)) return "enlarge its disk, remove other files from it, or delete keys";
   if (has("the disk hangs")) return "check its disk";
-  if (status !== null && notHealthy(status).length > 0) return "read its log, remove the cause, and restart it";
+  const stopped = stoppedMachinesOf(status).length;
+  if (status !== null && notHealthy(status).length > stopped) return "read its log, remove the cause, and restart it";
   if (isOutage) return null;
+  if (stopped > 0) return "read its log, fix the state machine, and restart the node";
   if (status === null)
     return "start it, or check its log and its network; if it is gone for good, replace it (docs/operate/members.md)";
   if (status.isRemoved) return "stop it";

@@ -20,6 +20,7 @@ import {
   type PeerStatus,
   type Sample,
 } from "../protocol/status.js";
+import { stoppedMachinesOf, withoutGroups } from "./stopped-machines.js";
 
 /** A link that misses more pings in a row counts as cut. A busy peer may miss this many. */
 const MAX_MISSED_PINGS = 2;
@@ -64,9 +65,14 @@ export function healthOf(samples: readonly Sample[], targets?: Targets): Health 
     const problems = sample.status === null ? [whyNoStatus(sample, samples)] : problemsOf(sample.status, targets);
     return { id: sample.id, problems, unreached };
   });
-  const ready = samples.filter((_, i) => nodes[i]?.problems.length === 0);
+  const stopped = samples.flatMap(({ status }) => stoppedMachinesOf(status));
   const electorates = views.flatMap((view) => {
-    const running = ready.filter(({ status }) => view.name in allGroups(status));
+    // A stopped state machine costs only its own group a voter.
+    const others = stopped.filter((name) => name !== view.name);
+    const isReady = (status: NodeStatus): boolean => problemsOf(withoutGroups(status, others), targets).length === 0;
+    const running = samples.filter(
+      ({ status }) => status !== null && view.name in allGroups(status) && isReady(status),
+    );
     return voterSetsOf(view, desired, running).map((voters) => electorateOf(view.name, voters, running));
   });
   const leaderless = views.flatMap(({ name }) => (isLed(name, samples) ? [] : name));

@@ -6,6 +6,7 @@ import { majorityOf, reaches, type Health } from "./health.js";
 import { allGroups, type Sample } from "../protocol/status.js";
 import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
 import { loneFounderWarnings } from "./lone-founders.js";
+import { nodesStoppedIn, stoppedMachinesOf, withoutGroups } from "./stopped-machines.js";
 
 /** One node of a cluster, as `members.list` reports it. */
 export interface MemberStatus {
@@ -38,6 +39,10 @@ export interface MemberOverview {
   readonly isChanging: boolean;
   /** Whether every group has a majority of living voters that one of them reaches. */
   readonly hasMajority: boolean;
+  /**
+   * @internal Present if stopped state machines are the only reason why `hasMajority` is false. It has their groups.
+   */
+  readonly stoppedGroups?: readonly string[];
   /** Whether every group has a leader. */
   readonly hasLeader?: boolean;
   /**
@@ -84,16 +89,19 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
       };
     });
   const living = samples.filter((sample) => problemOf(sample) === null);
-  const hasMajority = (view: GroupView): boolean => {
+  const hasMajority = (view: GroupView, without: readonly number[] = []): boolean => {
     const ids = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
-    const voters = living.filter(({ id }) => ids.includes(id));
+    const voters = living.filter(({ id }) => ids.includes(id) && !without.includes(id));
     return voters.some((one) => 1 + voters.filter(({ id }) => reaches(one, id)).length >= majorityOf(ids));
   };
+  const lacking = views.filter((view) => !hasMajority(view, nodesStoppedIn(view.name, samples)));
+  const areOnlyStopped = lacking.length > 0 && lacking.every((view) => hasMajority(view));
   return {
     generation: desired?.generation ?? 0,
     members,
     isChanging: members.some(({ change }) => change !== null),
-    hasMajority: views.length > 0 && views.every(hasMajority),
+    hasMajority: views.length > 0 && lacking.length === 0,
+    ...(areOnlyStopped && { stoppedGroups: lacking.map(({ name }) => name) }),
     hasLeader: views.length > 0 && leaderless.length === 0,
     failuresTolerated,
     warnings: loneFounderWarnings(samples),
@@ -138,7 +146,8 @@ function problemOf(sample: Sample | undefined): string | null {
   // A node that was added follows its leaders before it is promoted, and counts as admitted only then.
   const isFollowing = Object.values(sample.status.groups).some(({ leader }) => leader !== null);
   if (!sample.status.isAdmitted && !isFollowing) return "it waits to be admitted";
-  const groups = Object.values(allGroups(sample.status));
+  // A node whose custom state machine has stopped still takes part in its other groups.
+  const groups = Object.values(allGroups(withoutGroups(sample.status, stoppedMachinesOf(sample.status))));
   const isFull = groups.some(({ disk }) => disk?.health === "full");
   return groups.find(({ failure }) => failure !== null)?.failure ?? (isFull ? "its disk is full" : null);
 }

@@ -5,7 +5,9 @@ import type { MemberOverview } from "./member-overview.js";
 import type { NodeHealth } from "./health.js";
 
 /** Says how many more voters may fail, or why the cluster does not serve. */
-export function verdictOf({ failuresTolerated: spare, hasMajority, hasLeader }: MemberOverview): string {
+export function verdictOf(overview: MemberOverview): string {
+  const { failuresTolerated: spare, hasMajority, hasLeader, stoppedGroups } = overview;
+  if (stoppedGroups !== undefined) return `the state machine of group ${stoppedGroups.join(", ")} has stopped`;
   if (!hasMajority) return "there is no majority; start more of the voters";
   return hasLeader === false ? "there is no leader yet" : `${spare} more ${spare === 1 ? "voter" : "voters"} may fail`;
 }
