@@ -5,7 +5,7 @@
 import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
-import type { Verdict } from "../protocol/comparison.js";
+import { DIFFERS_AGAIN, type Verdict } from "../protocol/comparison.js";
 import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
 
 /** The options of `KvClient.verify`. By default it takes as long as the replicas make progress. */
@@ -20,7 +20,8 @@ export interface ReplicaVerification {
   readonly group: string;
   /**
    * Besides a `Verdict`, this is `incomparable` for a state machine without `canonicalSnapshot`, whose files are still
-   * checked. It is `unchecked` if the replica took no part, and `reason` then says why.
+   * checked. It is `unchecked` if the replica took no part, and `reason` then says why. A replica that `differs` has a
+   * `reason` if a rebuild has not repaired it.
    */
   readonly outcome: Verdict | "incomparable" | "unchecked";
   readonly reason: string | null;
@@ -150,7 +151,8 @@ class ReplicaWatch {
     if (failure !== null) return this.#unchecked(failure);
     const outcome = digest === null ? "incomparable" : verdict;
     if (!isDone || outcome === null) return null;
-    const found = { node: this.#node, group: this.#group, outcome, reason: null, index, digest, damagedFiles } as const;
+    const reason = comparison.differsAgain ? `${DIFFERS_AGAIN.text}; ${DIFFERS_AGAIN.advice}` : null;
+    const found = { node: this.#node, group: this.#group, outcome, reason, index, digest, damagedFiles } as const;
     if (outcome !== "conflict" && outcome !== "unconfirmed") return (this.#final = found);
     return comparison.isCopy ? { ...found, isCopy: true } : found;
   }

@@ -16,6 +16,7 @@ import { joinPath, withWrite, type DurableStorage, type Storage } from "../../st
 import type { AuditLog } from "../audit/audit-log.js";
 import { auditLeases } from "../audit/lease-revocations.js";
 import { auditShards } from "../audit/shard-calls.js";
+import { USERS_GROUP } from "../config/settings.js";
 import { groupCapacityOf } from "../config/state-limits.js";
 import { AnswerCounter } from "./answer-counter.js";
 import { GroupWatch, type GroupWatcher } from "./observer.js";
@@ -197,6 +198,7 @@ export class Group {
       storage: options.storage,
       // A `maxRaftState` of -1 turns snapshots off.
       takesSnapshots: options.service.maxRaftState !== -1,
+      isCustom: state.kind === "custom" && name !== USERS_GROUP,
       endOf,
       clock: runtime.clock,
       logger,

@@ -8,6 +8,7 @@ import { poll, type Clock } from "../../runtime/index.js";
 import { Method, NEVER_OPENED, supports } from "../../service/internal.js";
 import type { StoredSnapshot } from "../../storage/index.js";
 import { reportTo } from "../../transport/index.js";
+import { DIFFERS_AGAIN } from "../protocol/comparison.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Comparer, type ComparerOptions } from "./comparer.js";
@@ -17,6 +18,7 @@ import { Scrubber, type ScrubberOptions } from "./scrubber.js";
 import type { GroupStorage } from "./storage.js";
 
 const LEADER_WAIT = { intervalMs: 50, timeoutMs: 2500 };
+const CONFIRM_WAIT = { intervalMs: 1000, timeoutMs: 60_000 };
 const SOURCES_WAIT = { intervalMs: 1000, timeoutMs: 10_000 };
 /**
  * The comparison that confirms a rebuild waits this long, so that `kvraft verify` still sees the comparison that caused
@@ -37,6 +39,8 @@ interface IntegrityOptions
   /** Null without persistence. */
   readonly storage: GroupStorage | null;
   readonly takesSnapshots: boolean;
+  /** @internal Whether the state machine is a program's own. */
+  readonly isCustom: boolean;
 }
 
 export class Integrity {
@@ -48,7 +52,10 @@ export class Integrity {
   readonly #rebuilder: Rebuilder;
   readonly #lineage: Lineage;
   readonly #stopped = new AbortController();
-  #confirmingAtMs = -Infinity;
+  /** The rebuilds since a comparison last confirmed this replica's state. */
+  #unconfirmedRebuilds = 0;
+  /** The differences that have begun no rebuild: their number, and the entry of the latest. */
+  readonly #unrepaired = { count: 0, index: 0 };
   #badSnapshots = 0;
 
   constructor(options: IntegrityOptions) {
@@ -67,12 +74,8 @@ export class Integrity {
       ...options,
       scrub: async (onRead) => ((await scrubber?.scrubNow(onRead)) ?? 0) + ((await options.scrubOthers?.()) ?? 0),
       lineage: this.#lineage,
-      onConfirmed: (index) => {
-        this.#lineage.confirm(index);
-        this.#saveLineage();
-      },
-      onDiverged: (index, majority) =>
-        this.#rebuilder.begin(majority, `this replica differs from nodes ${majority.join(", ")} at entry ${index}`),
+      onConfirmed: (index) => this.#onConfirmed(index),
+      onDiverged: (index, majority) => this.#onDiverged(index, majority),
     }));
     const replaceFiles = (): Promise<void> => scrubber?.replaceAll() ?? replica.snapshot();
     this.#rebuilder = new Rebuilder({
@@ -83,7 +86,7 @@ export class Integrity {
       onCopied: (node, index) => this.#onCopied(node, index),
       onRebuilt: () => this.#confirmSoon(),
     });
-    if (storage?.divergedFrom) this.#rebuilder.begin(storage.divergedFrom, "this replica had diverged when it stopped");
+    if (storage?.divergedFrom) this.#rebuild(storage.divergedFrom, "this replica had diverged when it stopped");
   }
 
   /** The RPC service for the other replicas. */
@@ -134,10 +137,11 @@ export class Integrity {
   }
 
   status(): Pick<GroupStatus, "comparison" | "isRebuilding" | "rebuilds" | "badSnapshots"> {
+    const comparison = this.#comparer.status();
     return {
-      comparison: this.#comparer.status(),
+      comparison: comparison?.index === this.#unrepaired.index ? { ...comparison, differsAgain: true } : comparison,
       isRebuilding: this.#options.replica.isRebuilding,
-      rebuilds: this.#rebuilder.count,
+      rebuilds: this.#rebuilder.count + this.#unrepaired.count,
       badSnapshots: this.#badSnapshots,
     };
   }
@@ -147,6 +151,33 @@ export class Integrity {
     this.#comparer.stop();
     this.#rebuilder.stop();
     this.#stopped.abort();
+  }
+
+  #onConfirmed(index: number): void {
+    const { group, logger } = this.#options;
+    this.#lineage.confirm(index);
+    this.#saveLineage();
+    if (this.#unconfirmedRebuilds === 0) return;
+    this.#unconfirmedRebuilds = 0;
+    logger.warn({ group, index }, "the rebuilt replica agrees with the majority; check this machine's memory");
+  }
+
+  /**
+   * If a custom state machine differs right after a rebuild, the likely cause is its own code, which would spoil every
+   * further copy too. So it is not rebuilt again until it has agreed once, or its node restarts.
+   */
+  #onDiverged(index: number, majority: readonly number[]): void {
+    const { group, isCustom, logger } = this.#options;
+    const what = `this replica differs from nodes ${majority.join(", ")} at entry ${index}`;
+    if (!isCustom || this.#unconfirmedRebuilds === 0) return this.#rebuild(majority, what);
+    this.#unrepaired.count++;
+    this.#unrepaired.index = index;
+    logger.error({ group, index }, `${what} although it was rebuilt, and goes on serving; ${DIFFERS_AGAIN.advice}`);
+  }
+
+  #rebuild(majority: readonly number[], why: string): void {
+    if (!this.#options.replica.isRebuilding) this.#unconfirmedRebuilds++;
+    this.#rebuilder.begin(majority, why);
   }
 
   /** Records that the state was copied from `node`, and asks that node from which nodes its own state was copied. */
@@ -174,15 +205,16 @@ export class Integrity {
   }
 
   /**
-   * Asks for a comparison that confirms a rebuilt state. It does so at most once per interval, or a replica that always
-   * goes wrong would rebuild without pause.
+   * Asks for a comparison that confirms a rebuilt state. A repeated rebuild waits for the next periodic one, or a
+   * replica that always goes wrong would rebuild without pause.
    */
   async #confirmSoon(): Promise<void> {
-    const { clock, intervalMs } = this.#options;
-    if (intervalMs === 0 || clock.now() < this.#confirmingAtMs + intervalMs) return;
-    this.#confirmingAtMs = clock.now();
-    await clock.sleep(CONFIRM_AFTER_MS, this.#stopped.signal);
-    if (this.#lineage.isCopy) await this.#comparer.request(false);
+    const { clock } = this.#options;
+    const { signal } = this.#stopped;
+    await clock.sleep(CONFIRM_AFTER_MS, signal);
+    await poll(clock, { ...CONFIRM_WAIT, signal }, async () => {
+      return this.#unconfirmedRebuilds !== 1 || (await this.#comparer.request(false)) !== null;
+    });
   }
 }
 

@@ -88,7 +88,10 @@ export class Rebuilder {
     const bytes = Buffer.from(this.#trusted.join(","));
     this.#mark(async (directory) => (await directory.create(DIVERGED_FILE, [bytes])).close());
     await Promise.all([rebuilt, this.#avoidLeading()]);
-    logger.warn({ group }, "this replica has the state of the majority, and serves again; check this machine's memory");
+    logger.warn(
+      { group },
+      "this replica has copied the state of the majority, and serves again; a comparison will check the copy",
+    );
     await replaceFiles();
     // If another rebuild has begun meanwhile, the marker must stay.
     if (number === this.count) this.#mark((directory) => directory.removeNow([DIVERGED_FILE]));

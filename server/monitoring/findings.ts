@@ -9,6 +9,7 @@ import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { prefersOthers } from "../group/leader-preference.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { overviewOf } from "./member-overview.js";
+import { DIFFERS_AGAIN } from "../protocol/comparison.js";
 import { DISK_IS_FULL, LAST_COPY, notHealthy, type NodeStatus, type Sample } from "../protocol/status.js";
 import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
@@ -51,6 +52,7 @@ export function findingsOf(health: Health): Finding[] {
       status === null
         ? []
         : [
+            ...unrepairedOf(status),
             ...smallNodeWarnings(status),
             ...inodesOf(status),
             ...spaceOf(status),
@@ -184,6 +186,15 @@ function conflictsOf(samples: readonly Sample[]): Finding[] {
     text: `group ${name}: the replicas differ, and no majority says which are right`,
     advice: 'start all voters, and run "kvraft verify"',
   }));
+}
+
+function unrepairedOf({ id, groups }: NodeStatus): Finding[] {
+  const { text, advice } = DIFFERS_AGAIN;
+  return Object.entries(groups).flatMap(([name, { comparison }]): Finding[] =>
+    comparison?.differsAgain
+      ? [{ severity: "warning", text: `node ${id}, group ${name}: ${text}`, advice, node: id }]
+      : [],
+  );
 }
 
 function capacityOf(name: string, store: StoreStatus): Finding[] {

@@ -10,7 +10,7 @@ export const REPLICA_SERVICE = "Replica";
  * counts as one with that source towards a majority.
  * - `agrees`: a majority of the voters have the same state as this replica.
  * - `differs`: a majority have the same state as each other, and this replica has another. It stops serving and
- *   rebuilds.
+ *   rebuilds, unless it has a custom state machine that a rebuild has just failed to repair.
  * - `conflict`: some replicas differ, and no majority says which are right. Nothing is changed.
  * - `unconfirmed`: no replica is known to differ, but too few have answered for a majority.
  */
@@ -42,7 +42,16 @@ export interface ComparisonStatus {
    * Whether the state was a copy of another replica's, which no earlier comparison had confirmed. Absent before 0.4.0.
    */
   readonly isCopy?: boolean;
+  /** @internal Present if the replica differs although it has been rebuilt, and goes on serving. */
+  readonly differsAgain?: true;
 }
+
+/** What a replica with `differsAgain` means, and the remedy. */
+export const DIFFERS_AGAIN = {
+  text: "its state differs from the majority's again after a rebuild, and it goes on serving that state",
+  advice:
+    "snapshot() or restore() may lose state, or apply() may not be deterministic; fix the state machine, and restart the node",
+} as const;
 
 /**
  * The nodes from which a state was copied, directly or not. It is empty for an independent replica, and null if they

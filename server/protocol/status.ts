@@ -70,7 +70,7 @@ export interface GroupStatus {
    * Whether this replica's state differs from a majority's, so that it serves nothing until it has copied their state.
    */
   readonly isRebuilding?: boolean;
-  /** The rebuilds since the node started. */
+  /** The times that the replica has diverged since the node started. */
   readonly rebuilds?: number;
   /** The snapshots that have arrived with a wrong checksum since the node started. */
   readonly badSnapshots?: number;
