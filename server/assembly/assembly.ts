@@ -51,6 +51,7 @@ import { loadEtcdPort } from "./etcd-port.js";
 import { GoneFiles } from "./gone-files.js";
 import { EventRelay } from "../parts/node-events.js";
 import { NodeFiles } from "../parts/node-files.js";
+import { releaseMachines } from "./machine-warnings.js";
 import { listenFor } from "./node-listener.js";
 import type { NodeEvents, NodeOptions } from "../parts/node-options.js";
 import type { EtcdPort, NodeParts } from "../parts/node-parts.js";
@@ -274,6 +275,7 @@ export class Assembly implements NodeParts {
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
       await this.#stop(0);
+      releaseMachines(this, this.groups.values());
       if (this.#peers === undefined || config.nodes.length > 1) throw error;
       const customGroups = Object.keys(this.options.stateMachines ?? {});
       const { directory, isAlone } = this.identity;

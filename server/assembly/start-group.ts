@@ -15,6 +15,7 @@ import type { AdmissionFilter } from "../identity/admission.js";
 import { needsListing } from "../identity/member-state.js";
 import type { System } from "../membership/system.js";
 import type { NodeParts } from "../parts/node-parts.js";
+import { warnOfMachine } from "./machine-warnings.js";
 
 interface GroupParts extends NodeParts {
   readonly system: System;
@@ -95,7 +96,9 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
   // A `maxRaftState` of -1 turns snapshots off. If none was given, a small store also takes early snapshots.
   const isByDefault = (given ?? options.maxRaftState) === undefined;
-  return node.files.adopt(started, (given ?? maxRaftState) !== -1, isByDefault);
+  const takesSnapshots = (given ?? maxRaftState) !== -1;
+  warnOfMachine(node, started, takesSnapshots);
+  return node.files.adopt(started, takesSnapshots, isByDefault);
 }
 
 /**
