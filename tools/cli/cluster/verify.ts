@@ -38,11 +38,20 @@ export function verifyCommand(program: Command, outside: Outside): void {
     const own = { name: null, error: null, ...(await check(context.client)) };
     const clusters = [own, ...(await checkShardGroups(context, check))];
     const isIntact = clusters.every((cluster) => cluster.isIntact);
-    const summary = isIntact ? ["all replicas agree, and no file is damaged"] : [];
+    const summary = isIntact ? [summaryOf(clusters)] : [];
     const text = [...clusters.flatMap(describe), ...summary].join("\n");
     return { json: { isIntact, clusters }, text, isNo: !isIntact };
   };
   addActions(program, outside, outside.out)("verify", verify);
+}
+
+/** Sums up a verification that has found nothing wrong. */
+function summaryOf(clusters: readonly ClusterReport[]): string {
+  const replicas = clusters.flatMap((cluster) => cluster.replicas);
+  const skipped = new Set(replicas.flatMap(({ group, outcome }) => (outcome === "incomparable" ? group : [])));
+  if (skipped.size === 0) return "all replicas agree, and no file is damaged";
+  const others = replicas.some(({ group }) => !skipped.has(group)) ? "; those of the other groups agree" : "";
+  return `no file is damaged, but the replicas of group ${[...skipped].join(", ")} were not compared${others}`;
 }
 
 /** If the cluster holds a shard map, checks each other cluster of the store once. */
