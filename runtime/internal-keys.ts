@@ -104,6 +104,7 @@ export const prepareToClose = Symbol.for("kvraft.key.prepareToClose");
 export const files = Symbol.for("kvraft.key.files");
 export const unpagedKeys = Symbol.for("kvraft.key.unpagedKeys");
 export const newCommands = Symbol.for("kvraft.key.newCommands");
+export const lostResults = Symbol.for("kvraft.key.lostResults");
 export const hasUnread = Symbol.for("kvraft.key.hasUnread");
 export const refuseSimulated = Symbol.for("kvraft.key.refuseSimulated");
 export const exit = Symbol.for("kvraft.key.exit");

@@ -99,8 +99,12 @@ export class LostAnswerError extends KvraftError {
 
   override maybeApplied = true;
 
-  constructor() {
-    super("BAD_REPLY", "the command was applied, but its result cannot be encoded; return plain data from apply()");
+  constructor();
+  /** @internal `why` ends with the remedy. */
+  constructor(why: string | undefined);
+  constructor(why?: string) {
+    const ending = typeof why === "string" ? `: ${why}` : "; return plain data from apply()";
+    super("BAD_REPLY", `the command was applied, but its result cannot be encoded${ending}`);
   }
 }
 

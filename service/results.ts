@@ -1,4 +1,4 @@
-import { chargeBytes, decode, encodeBriefly, EncodeError, isWellFormed, utf8Length } from "../runtime/index.js";
+import { chargeBytes, decode, encodeBriefly, isWellFormed, utf8Length } from "../runtime/index.js";
 import type { Field } from "../storage/index.js";
 
 // Copies and encodes the results of commands and queries, for replies and for a session's cache, and limits how many go
@@ -81,16 +81,11 @@ export function decodeResult(result: unknown): unknown {
   return result instanceof Uint8Array ? decode(result) : result;
 }
 
-/** Copies a command's result for the session's cache. Returns null if it cannot be encoded. */
-export function toCachedResult(result: unknown): Result {
-  try {
-    const encoded = encodeResult(result);
-    if (typeof encoded !== "number") chargeBytes(encoded.length);
-    return encoded;
-  } catch (error) {
-    if (error instanceof EncodeError) return null;
-    throw error;
-  }
+/** Copies a command's result for the session's cache. @throws EncodeError */
+export function encodeForCache(result: unknown): Result {
+  const encoded = encodeResult(result);
+  if (typeof encoded !== "number") chargeBytes(encoded.length);
+  return encoded;
 }
 
 export function bytesOf(results: readonly Result[]): number {

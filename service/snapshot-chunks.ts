@@ -4,6 +4,7 @@
 
 import {
   concatBytes,
+  hasMethod,
   Internal,
   InvalidArgumentError,
   InvariantError,
@@ -119,19 +120,34 @@ function uint32(value: number): Uint8Array {
 
 const sizeIn = (prefix: Uint8Array): number => prefix.reduce((sum, byte) => sum * 256 + byte, 0);
 
-function* checkChunks(chunks: unknown): Iterable<Uint8Array> {
-  if (typeof (chunks as Iterable<unknown> | undefined)?.[Symbol.iterator] !== "function") throw notChunks(chunks);
-  for (const chunk of chunks as Iterable<unknown>) {
-    if (!isBytes(chunk)) throw notChunks(chunk);
+/**
+ * Returns what a state machine's `method` has returned, if that can be a list of chunks. @throws InvalidArgumentError
+ */
+export function listedChunks(method: string, chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+  // A Uint8Array is iterable too, but yields numbers.
+  if (hasMethod(chunks, Symbol.iterator) && !(isBytes(chunks) && chunks.length > 0)) return chunks;
+  throw notChunks(method, chunks);
+}
+
+function* checkChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+  for (const chunk of listedChunks("snapshot", chunks)) {
+    if (!isBytes(chunk)) throw notChunks("snapshot", chunk);
     yield chunk;
   }
 }
 
-function notChunks(found: unknown): InvalidArgumentError {
+function notChunks(method: string, found: unknown): InvalidArgumentError {
   // If `snapshot()` wrongly returned a promise, nothing awaits it, and its rejection must not end the process.
   if (found instanceof Promise) found.catch(() => {});
-  const what = found instanceof Promise ? "a promise" : found === null ? "null" : typeof found;
-  return new InvalidArgumentError(`snapshot() of a state machine must return a list of Uint8Arrays, not ${what}`);
+  const rule = `${method}() of a state machine must return a list of Uint8Arrays`;
+  return new InvalidArgumentError(`${rule}, not ${describeMistake(found)}`);
+}
+
+function describeMistake(found: unknown): string {
+  if (found instanceof Promise) return "a promise; make it synchronous";
+  if (hasMethod(found, Symbol.asyncIterator)) return "an async iterable; make it synchronous";
+  if (isBytes(found)) return "one Uint8Array; return [bytes]";
+  return `${found === null ? "null" : typeof found}; return the state as in [Buffer.from(JSON.stringify(state))]`;
 }
 
 /**

@@ -10,6 +10,7 @@ import {
   TimeoutError,
   withDeadline,
   integer,
+  mustBe,
 } from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
 import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/internal.js";
@@ -391,6 +392,7 @@ function closed(): DisconnectedError {
  */
 export function connectTo(options: ConnectOptions): NodeEnd {
   const { host, port, as, expectNodeId = "", isUntimed, backgroundMethod, useReserve } = options;
+  if (as !== "client" && Object(as) !== as) throw mustBe("as", '"client", or { nodeId } for a node', as);
   if (as !== "client") checkName("as.nodeId", as.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");

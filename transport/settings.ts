@@ -1,7 +1,7 @@
 // The options that `connectTo` and `listen` have in common, and their validation. An endpoint is either side of a
 // connection.
 
-import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
+import { InvalidArgumentError, mustBe, type Runtime, type Sockets } from "../runtime/index.js";
 import { UnsafeBindError } from "./errors.js";
 import { checkSecret, type Secret } from "./auth/credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
@@ -64,6 +64,7 @@ export interface Endpoint {
 export function resolveEndpoint(options: EndpointOptions): Endpoint {
   const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret, instanceId = () => null } = options;
   const { clusterIdentity = () => null, logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
+  if (runtime === undefined) throw mustBe("runtime", "a Runtime, such as realRuntime()", runtime);
   const limits = resolveLimits(options.limits);
   const { memory = memoryFor(options.limits, runtime.heapBytes) } = options;
   checkName("clusterId", clusterId);

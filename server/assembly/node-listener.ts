@@ -1,9 +1,10 @@
 // Puts together the RPC services on a node's own port. Peers and clients each get their own set. A method's prefix
 // selects a replicated group, or the reserved group "node" for the admin, backup and membership services.
 
-import { Server } from "../../labrpc/internal.js";
+import { RemoteError, Server, type Services } from "../../labrpc/internal.js";
 import { listen, type TransportServer } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
+import { GROUP_SERVICE } from "../group/group.js";
 import { makePreferenceService } from "../group/leader-preference.js";
 import type { Announcements } from "../membership/announcements.js";
 import type { Joining } from "../membership/joining.js";
@@ -17,6 +18,7 @@ import { makeNodeService, type NodeActions } from "./node-service.js";
 type ListenerParts = Pick<
   NodeParts,
   | "config"
+  | "options"
   | "runtime"
   | "shutdown"
   | "peers"
@@ -57,7 +59,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),
     keys: () => [NODE_GROUP, ...parts.listed.keys()],
   };
-  const client = underCurrentUsers(groupServices(groups, "client"), parts.users, myid);
+  const client = underCurrentUsers(explainingClosed(groupServices(groups, "client"), parts), parts.users, myid);
   const { host, port } = address;
   return listen({
     ...bind,
@@ -75,4 +77,24 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },
     roundTripMs: () => parts.peers.roundTripMs(),
   });
+}
+
+/**
+ * Explains why a client cannot call one of the program's groups that is not open. The error reveals only the group's
+ * name, which every client can list, and nothing of the services that peers may call.
+ */
+function explainingClosed(services: Services, { options }: ListenerParts): Services {
+  const { stateMachines = {}, groupSettings } = options;
+  const closed = Object.keys(stateMachines).filter((name) => !groupSettings?.[name]?.isOpen);
+  if (closed.length === 0) return services;
+  return {
+    accept: (route) => {
+      const handler = services.accept(route);
+      if (!(handler instanceof RemoteError) || handler.code !== "UNKNOWN_SERVICE") return handler;
+      const name = closed.find((each) => route.startsWith(`${each}/${GROUP_SERVICE}.`));
+      if (name === undefined) return handler;
+      const remedy = `to let every client that may connect call it, set groupSettings.${name}.isOpen on all nodes`;
+      return new RemoteError("UNKNOWN_SERVICE", `group "${name}" takes calls only from its nodes; ${remedy}`);
+    },
+  };
 }

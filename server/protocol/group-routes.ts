@@ -40,7 +40,8 @@ export function groupServices(groups: Offerings, role: Role): Services {
     if (group !== undefined) return group.servers[role].accept(method);
     const known = Array.from(groups.keys(), (each) => `"${each}"`).join(", ");
     const message = `no group "${name.slice(0, MAX_QUOTED_LENGTH)}" on this node; known are ${known}`;
-    return new RemoteError("UNKNOWN_SERVICE", message);
+    const remedy = name === "" ? '; put the group before the service\'s name, as in "ledger/Group"' : "";
+    return new RemoteError("UNKNOWN_SERVICE", message + remedy);
   };
   return { accept };
 }

@@ -8,6 +8,7 @@
 import {
   forkRandom,
   getOrMake,
+  hasMethod,
   Internal,
   InvalidArgumentError,
   realClockOf,
@@ -341,8 +342,27 @@ function methodsOf(service: string): BatcherOptions["methods"] {
   return Object.fromEntries(names) as Record<keyof typeof Method, string>;
 }
 
-function serversOf(ends: readonly ClientEnd[], options: FailoverOptions): Servers {
-  const route = new Route(ends.length, (ends as Partial<ChangingServers>).ids);
+/**
+ * Replaces each element that is no endpoint by one whose calls fail with a clear error. The list is not refused,
+ * because a program may fill it in later, or never need that element.
+ */
+function usableEnds(given: readonly ClientEnd[]): readonly ClientEnd[] {
+  if (Array.from(given).every((end) => hasMethod(end, "call"))) return given;
+  return Array.from(given, (_, i): ClientEnd => {
+    const advice = 'for a node, pass connectTo({ runtime, host, port, clusterId, as: "client" }) of "kvraft/server"';
+    return {
+      call: (method, args, hint) =>
+        hasMethod(given[i], "call")
+          ? (given[i] as ClientEnd).call(method, args, hint)
+          : Promise.reject(new InvalidArgumentError(`servers[${i}] is not an RPC endpoint; ${advice}`, "servers")),
+      about: () => given[i]?.about?.() ?? { name: `server ${i}`, trouble: null },
+    };
+  });
+}
+
+function serversOf(given: readonly ClientEnd[], options: FailoverOptions): Servers {
+  const ends = usableEnds(given);
+  const route = new Route(ends.length, (given as Partial<ChangingServers>).ids);
   const failover = new Failover(options, ends, route);
   return {
     ends,

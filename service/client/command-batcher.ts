@@ -12,6 +12,7 @@
 
 import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
+import { whyLost } from "../lost-results.js";
 import { decodeResult, type Result } from "../results.js";
 import { bytesOf, fail, settle, slotsToSend, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
@@ -233,7 +234,7 @@ export class CommandBatcher extends Batcher {
     const results = reply[OkReplyAt.answers] as readonly Result[];
     this.#isAcknowledged = results.length > 0 && firstSeq + calls.length === this.#nextSeq;
     for (const [i, result] of results.entries()) {
-      if (result === null) fail(calls[i] as Call, new LostAnswerError());
+      if (result === null) fail(calls[i] as Call, new LostAnswerError(whyLost(reply, i)));
       else settle(calls[i] as Call, decodeResult(result));
     }
     // `LEAVE` asks this client to end its session, because other clients are waiting for one.

@@ -203,7 +203,10 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
         : this.#sequencer.add(write);
     // Run `#screen` again. A new leader may have let the request pass before it had applied the entry that makes the
     // service refuse such calls.
-    return proposed.then((reply) => this.#screen(slots) ?? this.#registrar.withReleaseRequest(reply));
+    const lost = this.#state[Internal.lostResults];
+    return proposed.then(
+      (reply) => this.#screen(slots) ?? lost.explain(this.#registrar.withReleaseRequest(reply), session, firstSeq),
+    );
   }
 
   /**

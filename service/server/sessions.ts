@@ -19,7 +19,8 @@ import {
   runToEnd,
   type Steps,
 } from "../../runtime/index.js";
-import { bytesOf, MAX_REPLY_BYTES, toCachedResult, type Result } from "../results.js";
+import { LostResults } from "../lost-results.js";
+import { bytesOf, MAX_REPLY_BYTES, type Result } from "../results.js";
 import { dedup, Session } from "./dedup.js";
 import { LruMap } from "./lru-map.js";
 import { allChunks, chunksOf } from "./session-chunks.js";
@@ -48,7 +49,7 @@ import type {
   StateMachine,
   WrittenLimits,
 } from "../state-machine.js";
-import type { SnapshotChunks } from "../snapshot-chunks.js";
+import { listedChunks, type SnapshotChunks } from "../snapshot-chunks.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
 import { supports } from "../features.js";
 
@@ -111,6 +112,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   [Internal.onCompare]: ((index: number, isUrgent: boolean) => void) | undefined;
   /** @internal The number of client commands since the last snapshot or backup. It is not replicated. */
   [Internal.newCommands] = 0;
+  /** @internal Why results could not be encoded. It is not replicated. */
+  readonly [Internal.lostResults] = new LostResults();
   readonly #machine: StateMachine<C, R>;
   readonly #newestVersion: number;
   readonly #old: OldFormat<C>;
@@ -285,7 +288,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
           this[Internal.newCommands]++;
           charge(COMMAND_WORK);
           const steps = machine[Internal.stepsOf]?.(command, context);
-          results[i] = toCachedResult(steps === undefined ? machine.apply(command, context) : yield* steps);
+          const returned = steps === undefined ? machine.apply(command, context) : yield* steps;
+          results[i] = this[Internal.lostResults].toCached(session.id, firstSeq + i, returned);
         }
         const result = results[i];
         if (typeof result === "object" && result !== null) bytes += result.length;
@@ -359,7 +363,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
    */
   snapshot(): Iterable<Uint8Array> {
     this[Internal.newCommands] = 0;
-    return this.#withSessions(snapshotOf(this.#machine));
+    return this.#withSessions(listedChunks("snapshot", snapshotOf(this.#machine)));
   }
 
   /** @internal Whether the state machine has a `canonicalSnapshot`. */
@@ -369,7 +373,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** @internal Like `snapshot`, but with the same bytes on all replicas. */
   canonicalSnapshot(): Iterable<Uint8Array> {
-    return this.#withSessions(this.#machine.canonicalSnapshot?.() ?? []);
+    return this.#withSessions(listedChunks("canonicalSnapshot", this.#machine.canonicalSnapshot?.() ?? []));
   }
 
   #withSessions(state: Iterable<Uint8Array>): Iterable<Uint8Array> {

@@ -1,0 +1,55 @@
+// Tells a client why the result of its command could not be encoded. A session caches such a result as null, and the
+// size of cached results is replicated state. So each server keeps the reasons beside its sessions, and the leader
+// appends them to its reply, where older clients ignore them.
+
+import { EncodeError, isWellFormed } from "../runtime/index.js";
+import { Status, type Reply } from "./messages.js";
+import { encodeForCache, type Result } from "./results.js";
+
+/** A server keeps this many of the latest reasons. Without one, the client's error is less exact. */
+const MAX_REASONS = 1024;
+/** A reason quotes the keys of a result, which may have any length. */
+const MAX_REASON_LENGTH = 500;
+/** The position of the reasons in a successful reply to commands. They have one element per result. */
+const REASONS_AT = 4;
+
+const IS_ASYNC = "apply() returned a promise; make it synchronous, without async or await";
+
+export class LostResults {
+  /** The reasons by session and sequence number, oldest first. */
+  readonly #reasons = new Map<string, string>();
+
+  /** Copies a command's result for its session's cache. Returns null, and notes why, if it cannot be encoded. */
+  toCached(session: number, seq: number, result: unknown): Result {
+    try {
+      return encodeForCache(result);
+    } catch (error) {
+      if (!(error instanceof EncodeError)) throw error;
+      this.#note(
+        `${session} ${seq}`,
+        result instanceof Promise ? IS_ASYNC : `${error.message}; return plain data from apply()`,
+      );
+      return null;
+    }
+  }
+
+  /** Adds the known reasons to the reply to a request whose first command has the number `firstSeq`. */
+  explain(reply: Reply, session: number, firstSeq: number): Reply {
+    if (this.#reasons.size === 0 || reply[0] !== Status.ok) return reply;
+    const [status, server, results, open = []] = reply;
+    if (!results.includes(null)) return reply;
+    const reasons = results.map((_, i) => this.#reasons.get(`${session} ${firstSeq + i}`) ?? null);
+    return [status, server, results, open, reasons] as unknown as Reply;
+  }
+
+  #note(key: string, reason: string): void {
+    if (reason.length > MAX_REASON_LENGTH || !isWellFormed(reason)) return;
+    this.#reasons.set(key, reason);
+    if (this.#reasons.size > MAX_REASONS) this.#reasons.delete(this.#reasons.keys().next().value as string);
+  }
+}
+
+/** Returns why the result at `index` of a reply is lost, if the leader has said so. */
+export function whyLost(reply: readonly unknown[], index: number): string | undefined {
+  return (reply[REASONS_AT] as readonly (string | null)[] | undefined)?.[index] ?? undefined;
+}
