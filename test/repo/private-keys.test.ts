@@ -29,11 +29,14 @@ const MADE_BY_KVRAFT = [
   "DurableStorage",
   // Only `connectTo` makes these, and no call takes one.
   "NodeEnd",
+  // Only `members.list` makes these, and no call takes one.
+  "MemberOverview",
   // Only Raft and Paxos implement these. The option `engine` returns a `ReplicatedLog`.
   "Engine",
   "ReplicaCore",
   "ServerLog",
   // These are decoded from replies and stored data, which cannot hold symbols.
+  "ComparisonStatus",
   "NodeStatus",
   "Placement",
   "ShardMapState",
