@@ -23,8 +23,8 @@ const URGENT_SHARE = 1 / 4;
 /** A replica keeps this many of its digests, so that a slow peer can still ask for an earlier one. */
 const KEPT_DIGESTS = 16;
 /**
- * The result of an urgent comparison, one that an operator has asked for, stays the latest for this long, so that the
- * operator's client sees it.
+ * The result of an urgent comparison, one that an operator has asked for, stays in the status for this long, so that
+ * the operator's client sees it.
  */
 const RESULT_MS = 3000;
 /** The entry of a comparison may wait for two syncs of a slow disk. */
@@ -80,6 +80,8 @@ export class Comparer {
   readonly #options: ComparerOptions;
   readonly #log: ReplicatedLog;
   #latest: Comparison | null = null;
+  /** The urgent comparison that the status shows until `untilMs`, even if a background one has followed it. */
+  #held: { readonly comparison: Comparison; readonly untilMs: number } | null = null;
   /** Cancels the work on the latest comparison. */
   #cancel = new AbortController();
   /** This replica's recent digests, by index. */
@@ -103,7 +105,10 @@ export class Comparer {
   }
 
   status(): ComparisonStatus | null {
-    return this.#latest && { ...this.#latest };
+    const held = this.#held;
+    const isHeld = held?.comparison.failure === null && this.#options.clock.now() < held.untilMs;
+    const shown = isHeld ? held.comparison : this.#latest;
+    return shown && { ...shown };
   }
 
   stop(): void {
@@ -213,6 +218,7 @@ export class Comparer {
       isCopy: this.#options.lineage.isCopy,
     };
     this.#latest = comparison;
+    if (isUrgent) this.#held = null;
     this.#compare(comparison, isUrgent, signal).catch((err: unknown) => {
       comparison.isDone = true;
       comparison.failure = signal.aborted ? "its state was replaced meanwhile" : `it has failed: ${String(err)}`;
@@ -221,13 +227,14 @@ export class Comparer {
   }
 
   async #compare(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<void> {
-    const { replica, scrub } = this.#options;
+    const { clock, replica, scrub } = this.#options;
     const hashing = replica.state.isComparable ? this.#hash(comparison, isUrgent, signal) : null;
     const finish = async (): Promise<void> => {
       await hashing;
       signal.throwIfAborted();
       if (isUrgent) comparison.damagedFiles = await scrub((bytes) => (comparison.bytes += bytes));
       comparison.isDone = true;
+      if (isUrgent && !signal.aborted) this.#held = { comparison, untilMs: clock.now() + RESULT_MS };
       this.schedule(isUrgent ? RESULT_MS : 0);
     };
     await Promise.all([finish(), hashing?.then((digest) => this.#judge(comparison, digest, signal))]);

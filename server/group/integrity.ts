@@ -21,10 +21,10 @@ const LEADER_WAIT = { intervalMs: 50, timeoutMs: 2500 };
 const CONFIRM_WAIT = { intervalMs: 1000, timeoutMs: 60_000 };
 const SOURCES_WAIT = { intervalMs: 1000, timeoutMs: 10_000 };
 /**
- * The comparison that confirms a rebuild waits this long, so that `kvraft verify` still sees the comparison that caused
- * the rebuild.
+ * The comparison that confirms a rebuild waits this long, because a replica that is still busy with the previous one
+ * would skip it.
  */
-const CONFIRM_AFTER_MS = 3000;
+const CONFIRM_AFTER_MS = 1000;
 
 export interface IntegritySettings extends Pick<RebuilderOptions, "copyFrom"> {
   /** The setting `verifyInterval`. */
@@ -213,7 +213,8 @@ export class Integrity {
     const { signal } = this.#stopped;
     await clock.sleep(CONFIRM_AFTER_MS, signal);
     await poll(clock, { ...CONFIRM_WAIT, signal }, async () => {
-      return this.#unconfirmedRebuilds !== 1 || (await this.#comparer.request(false)) !== null;
+      if (this.#unconfirmedRebuilds !== 1) return true;
+      return this.#comparer.status()?.isDone !== false && (await this.#comparer.request(false)) !== null;
     });
   }
 }

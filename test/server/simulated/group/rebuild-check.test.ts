@@ -46,8 +46,9 @@ test.each([0, 600_000])("a rebuild succeeds only once a comparison agrees (verif
       const { machine, client, count } = await diverge(net, false);
       await net.until(() => count("serves again") === 1);
       expect(count("memory")).toBe(0);
-      await net.runtime.clock.sleep(10_000);
-      expect(count("the rebuilt replica agrees")).toBe(1);
+      await net.until(() => count("the rebuilt replica agrees") === 1);
+      // A slow client of `verify` can still learn of the difference.
+      expect(net.node(3).status().groups["sum"]!.comparison!.verdict).toBe("differs");
       machine.total = 7;
       await client.verify();
       await net.runtime.clock.sleep(10_000);
