@@ -75,7 +75,9 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
       const health = nodes.find((each) => each.id === id);
       const present = views.map((view) => memberOf(view, id));
       const lags = views.map((view) => lagOf(view, id, sample));
-      const led = Object.entries(sample?.status?.groups ?? {}).filter(([, { role }]) => role === "leader");
+      const led = Object.entries(sample?.status?.groups ?? {}).filter(
+        ([, { role, failure }]) => role === "leader" && failure === null,
+      );
       return {
         id,
         address: all.find((each) => each.id === id && each.address !== "")?.address ?? sample?.address ?? "",

@@ -48,7 +48,9 @@ test.each([[[1, 2]], [[1, 2, 3]]])("a state machine that has stopped on nodes %j
       },
     ]);
     expect(JSON.stringify(diagnosis)).toContain("a typo");
-    expect(describeMembers(await client.members.list())).not.toMatch(/majority|down/);
+    const overview = await client.members.list();
+    expect(describeMembers(overview)).not.toMatch(/majority|down/);
+    expect(overview.members.flatMap(({ leads }) => leads)).toEqual(["kv"]);
     const { canStop, reasons } = await client.canStop(1);
     expect(canStop).toBe(false);
     expect(reasons.filter((reason) => reason.startsWith("group"))).toEqual([expect.stringMatching(/^group sum /)]);
