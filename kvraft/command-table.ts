@@ -9,7 +9,7 @@ import { SINCE } from "../service/internal.js";
 import { AppendAt, CheckpointAt, DeleteRangeAt, ExpireAt, GrantAt, IncrementAt, OpAt, OpKind } from "./commands.js";
 import { FIRST_SHARD_KIND, isQueueKey, isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
 import { INCREMENT_STEP, IncrementStepAt, type IncrementStep, type TransactionStep } from "./commands.js";
-import { PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt, TransactionAt } from "./commands.js";
+import { MAX_SMALL_TRANSACTION_OPS, PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt, TransactionAt } from "./commands.js";
 import type { LeaderOp, Touched, TransactionOp, WriteOp } from "./commands.js";
 import { isEtcdOp } from "./etcd-checks.js";
 import { branchesOf, isEtcdPut, StepKind, type Branches } from "./etcd-commands.js";
@@ -159,11 +159,7 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
     isValid: ([, conditions, ...branches]) =>
       branches.length === 2 && areConditions(conditions) && branches.every(isBranch),
     keysAt: [],
-    minVersion: (op) =>
-      Math.max(
-        op[TransactionAt.conditions].some(isRange) ? SINCE.rangeConditions : 1,
-        ...stepsIn(op).map(minVersionOfStep),
-      ),
+    minVersion: minVersionOfTransaction,
     touches: (op) => {
       const steps = stepsIn(op).map(touchedByWrite);
       const compared = op[TransactionAt.conditions].map(([key]) => key);
@@ -297,6 +293,17 @@ export function ttlsIn(op: Command | null): number {
 }
 
 const isBranch = (branch: unknown): boolean => isListOf(branch, (step) => isCommandFor("transaction", step));
+
+/** Whether a list of a transaction is longer than cluster version 5 allows. */
+export function isLargeTransaction([, conditions, then, otherwise]: CommandOf<typeof OpKind.transaction>): boolean {
+  return Math.max(conditions.length, then.length, otherwise.length) > MAX_SMALL_TRANSACTION_OPS;
+}
+
+function minVersionOfTransaction(op: CommandOf<typeof OpKind.transaction>): number {
+  let version: number = op[TransactionAt.conditions].some(isRange) ? SINCE.rangeConditions : 1;
+  if (isLargeTransaction(op)) version = SINCE.largeTransactions;
+  return stepsIn(op).reduce((highest, step) => Math.max(highest, minVersionOfStep(step)), version);
+}
 
 function minVersionOfStep(step: TransactionStep): number {
   return step[0] === INCREMENT_STEP ? SINCE.incrementSteps : minClusterVersion(step);

@@ -408,7 +408,10 @@ export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestRes
 
 // ---- limits and properties ------------------------------------------------------------------------------------------
 
-export const MAX_TRANSACTION_OPS = 1024;
+/** Maximum elements in each list of a transaction: its conditions, and the steps of either branch. */
+export const MAX_TRANSACTION_OPS = 10_000;
+/** That maximum below cluster version 6. */
+export const MAX_SMALL_TRANSACTION_OPS = 1024;
 /** Maximum range conditions in one transaction. Each costs a step per block of keys in its range. */
 export const MAX_TRANSACTION_RANGES = 128;
 export const MAX_TRANSACTION_BYTES = 16 << 20;

@@ -68,6 +68,8 @@ export const SINCE = {
 
   /** Each result in a callback's batch (`submitAll`) is copied before the next item is applied. */
   copiedBatchResults: 6,
+  /** A transaction's lists may have 10,000 elements instead of 1,024. */
+  largeTransactions: 6,
 } as const;
 
 export type Feature = keyof typeof SINCE;

@@ -10,7 +10,8 @@ import {
   mustBe,
   utf8Length,
 } from "../../runtime/index.js";
-import { isText, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
+import { SINCE, VersionError } from "../../service/internal.js";
+import { isText, MAX_SMALL_TRANSACTION_OPS, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
 import { checkSurplus } from "../surplus-arguments.js";
 
 /** Only strings of this length or more are worth measuring as UTF-8. */
@@ -107,6 +108,19 @@ export function checkBytes(transaction: WriteOp): void {
   if (bytes <= MAX_TRANSACTION_BYTES) return;
   const limit = `${MAX_TRANSACTION_BYTES >> 20} MiB`;
   throw new InvalidArgumentError(`a transaction may take at most ${limit}; this one takes ${bytes} bytes, so split it`);
+}
+
+/**
+ * Returns the error for a transaction that is too large for the cluster version in force. `found` describes its size.
+ * Any other error is returned as it is.
+ */
+export function errorOfLarge(error: unknown, found: string): unknown {
+  if (!(error instanceof VersionError) || error.maybeApplied) return error;
+  return new InvalidArgumentError(
+    `below cluster version ${SINCE.largeTransactions}, a transaction may read at most ${MAX_SMALL_TRANSACTION_OPS} ` +
+      `keys and write as many; ${found}. Split it, or upgrade and start all nodes, and remove maxClusterVersion if ` +
+      'it is set. "kvraft status" shows the versions',
+  );
 }
 
 /** Throws if a call that returns a lock was given a function, as if it were `withLock`. */

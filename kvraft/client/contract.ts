@@ -249,7 +249,8 @@ export interface Clerk {
   transaction<T>(body: (tx: Transaction) => T | Promise<T>, options?: TransactionOptions): Promise<T>;
   /**
    * Atomically runs `then` if all comparisons hold, and `otherwise` if not, like etcd's `Txn`.
-   * {@link Clerk.transaction} is built on this primitive. Each list may have up to 1,024 elements.
+   * {@link Clerk.transaction} is built on this primitive. Each list may have up to 10,000 elements, or 1,024 below
+   * cluster version 6.
    * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example

@@ -8,7 +8,7 @@
 // the other keys, so the dry run ignores those limits. It can change which refusal a transaction gets, so all replicas
 // must run it.
 
-import { charge, someInSteps, type Steps } from "../../runtime/index.js";
+import { bisect, charge, someInSteps, type Steps } from "../../runtime/index.js";
 import { DeleteRangeAt, leaseOfPut, OpKind, type TransactionOp } from "../commands.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
@@ -28,14 +28,19 @@ export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<
 /** Yields null after each deleteRange, so that the caller can pause even if it deletes no named key. */
 function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionOp | null> {
   const named = ops.flatMap(([kind, key]) => (kind === OpKind.deleteRange ? [] : key));
+  const keyAt = (position: number): string => named[position] as string;
+  /** The positions in `named`, in the order of their keys. */
+  const sorted = [...named.keys()].sort((a, b) => Number(keyAt(a) > keyAt(b)) - Number(keyAt(a) < keyAt(b)));
+  const countBelow = (bound: string): number => bisect(0, sorted.length, (at) => keyAt(sorted[at] as number) >= bound);
   for (const op of ops) {
     if (op[0] !== OpKind.deleteRange) {
       yield op;
       continue;
     }
     const [from, to] = boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]]);
-    charge(named.length * (1 + (from.length >>> 8)));
-    for (const key of named) if (key >= from && (to === "" || key < to)) yield [OpKind.delete, key];
+    const inRange = sorted.slice(countBelow(from), to === "" ? undefined : countBelow(to));
+    charge(1 + (from.length >>> 8) + inRange.length);
+    for (const position of inRange.sort((a, b) => a - b)) yield [OpKind.delete, keyAt(position)];
     yield null;
   }
 }

@@ -97,6 +97,8 @@ function* run(
   const results: (number | KeyValue | null)[] = [];
   let readBytes = 0;
   let refusal: Refusal | undefined;
+  /** The position in `branch` of the last increment. A dry run has other steps too, but keeps the increments' order. */
+  let position = -1;
   for (const op of dryOps ?? branch) {
     if (mustPause()) yield;
     if (op === null) continue;
@@ -106,8 +108,9 @@ function* run(
       if (readBytes > MAX_READ_BYTES) refusal = [Refused.readBytes, readBytes, MAX_READ_BYTES];
       else results.push(item === undefined ? null : rowOf(item, store.unknown));
     } else {
+      if (op[0] === INCREMENT_STEP) position = branch.indexOf(op, position + 1);
       const result = yield* op[0] === INCREMENT_STEP
-        ? store.increment(op, isDry ? branch.indexOf(op) : results.length, context)
+        ? store.increment(op, position, context)
         : store.write(op, context);
       if (typeof result === "number") results.push(result);
       else refusal = result;

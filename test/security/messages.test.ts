@@ -86,7 +86,7 @@ test("an unauthenticated peer cannot freeze a node", async () => {
   await client.clerk.put("k", "v", { timeoutMs: 5000 });
 });
 
-test("a client's request holds at most 65,536 values", async () => {
+test("a client's request holds at most 170,100 values", async () => {
   await using world = new World();
   const log = new LogBook();
   const { address } = await world.listen({ logger: log });
@@ -95,15 +95,15 @@ test("a client's request holds at most 65,536 values", async () => {
   const zeros = (length: number): number[] => Array.from({ length }, () => 0);
   // The array itself is a value too.
   using send = vi.spyOn(Connection.prototype, "send");
-  expect(await client.call("Test.Echo", zeros(65_535))).toEqual({ args: zeros(65_535) });
-  await expect(client.call("Test.Echo", zeros(65_536))).rejects.toMatchObject({ code: "ENCODE" });
+  expect(await client.call("Test.Echo", zeros(170_099))).toEqual({ args: zeros(170_099) });
+  await expect(client.call("Test.Echo", zeros(170_100))).rejects.toMatchObject({ code: "ENCODE" });
   // Another client need not check the limit itself.
   const [[{ route }]] = send.mock.calls;
   const unchecked = new Promise((resolve, reject) =>
-    send.mock.contexts[0].send(new SentRequest(route, encode(zeros(65_536)), resolve, reject, null)),
+    send.mock.contexts[0].send(new SentRequest(route, encode(zeros(170_100)), resolve, reject, null)),
   );
   expect(await unchecked).toBeNull();
   await until(() => warningsIn(log).length > 0, "the server logs why it hung up");
   expect(warningsIn(log)).toEqual([expect.stringContaining("more values than allowed")]);
-  expect(await peer.call("Test.Echo", zeros(65_536))).toEqual({ args: zeros(65_536) });
+  expect(await peer.call("Test.Echo", zeros(170_100))).toEqual({ args: zeros(170_100) });
 });

@@ -5,9 +5,10 @@ import { EncodeError, isBytes } from "../../runtime/index.js";
 
 /**
  * Maximum decoded values in one client request, keys included. A 16 MiB frame could hold 16 million, which would block
- * the node for seconds.
+ * the node for seconds. The store's largest request is a `compare` of 10,000 conditions with five values each, and
+ * twice 10,000 puts with six. The rest is for the request around it.
  */
-export const MAX_CLIENT_VALUES = 65_536;
+export const MAX_CLIENT_VALUES = 170_100;
 
 /** Checks the arguments of a request, which take `bytes` when encoded. @throws EncodeError */
 export function checkValueCount(args: unknown, bytes: number): void {

@@ -3,12 +3,13 @@
 import { InvalidArgumentError, isBytes, isCount, mustBe, type Runtime } from "../../../runtime/index.js";
 import type { Span } from "../../../service/internal.js";
 import { isWriteOp } from "../../command-checks.js";
-import { Field, OpKind } from "../../commands.js";
+import { isLargeTransaction } from "../../command-table.js";
+import { Field, MAX_TRANSACTION_OPS, OpKind } from "../../commands.js";
 import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Value } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
 import { show } from "../../errors.js";
 import { checkSurplus } from "../../surplus-arguments.js";
-import { checkArguments, checkBytes, checkKey, Known } from "../arguments.js";
+import { checkArguments, checkBytes, checkKey, errorOfLarge, Known } from "../arguments.js";
 import { spanToDelete } from "../ranges/bounds.js";
 import type { DeleteBounds, KvCallOptions } from "../call-options.js";
 import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
@@ -73,14 +74,21 @@ export async function compare(
     }
     throw new InvalidArgumentError(
       'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]], of up to ' +
-        "1024 elements",
+        `${MAX_TRANSACTION_OPS} elements`,
     );
   }
   checkBytes(op);
   const [, conditions, thenOps, otherwiseOps] = op;
   warnOfOrderedValues(runtime, comparisons);
   const ops = [...thenOps, ...otherwiseOps];
-  const result = await submit(client, op, callOf(name, options, undefined, spanOf(conditions, ops)));
+  const sent = submit(client, op, callOf(name, options, undefined, spanOf(conditions, ops)));
+  let result: Awaited<typeof sent>;
+  try {
+    result = await sent;
+  } catch (error) {
+    const found = `the lists of this compare have ${conditions.length}, ${thenOps.length} and ${otherwiseOps.length} elements`;
+    throw isLargeTransaction(op) ? errorOfLarge(error, found) : error;
+  }
   const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
   options.onRevision?.(revision);
   return { ok, revision, results: results.map(resultOf) };

@@ -2,25 +2,13 @@
 // at one revision and buffers the writes. It commits them with one command, on the condition that nothing that it has
 // read has changed. Otherwise the function runs again. transactor.ts connects the attempts to the Clerk.
 
+import { Internal, InvalidArgumentError, KeyMap, onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
 import {
-  Internal,
-  InvalidArgumentError,
-  KeyMap,
-  KeySet,
-  onAbort,
-  realClockOf,
-  type Runtime,
-} from "../../../runtime/index.js";
-import { VersionError } from "../../../service/internal.js";
-import {
-  Field,
   INCREMENT_STEP,
   keepsLease,
   KeyValueAt,
   ListFlag,
   ListResultAt,
-  MAX_TRANSACTION_OPS,
-  MAX_TRANSACTION_RANGES,
   OpKind,
   PutAt,
   RANGE,
@@ -40,8 +28,8 @@ import { warnOfBounds } from "../ranges/bounds.js";
 import type { RangeOptions } from "../call-options.js";
 import { textOf } from "../calls.js";
 import { hasOrderChanged, rangeOf, restOf, type Range } from "../ranges/ranges.js";
-import type { TransactionOrder } from "./transaction-order.js";
-import { errorOfIncrement, isIncrement, valueAfter, withSums, WriteBuffer, type Write } from "./write-buffer.js";
+import { commit, unchanged, type CommitHost } from "./commit.js";
+import { isIncrement, valueAfter, WriteBuffer, type Write } from "./write-buffer.js";
 import { fromJson, ownOf, putOf, toJson, type Lifetime } from "../values.js";
 
 /**
@@ -77,9 +65,7 @@ export interface Transaction {
 }
 
 /** The clerk operations that a transaction needs. */
-export interface TransactionHost {
-  /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
-  readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
+export interface TransactionHost extends CommitHost {
   /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
   readonly list: (range: Range, at: number) => Promise<ListResult | Compacted>;
   readonly newLease: () => number;
@@ -92,21 +78,11 @@ export interface TransactionHost {
   /** Called after a commit that includes a write which was made after the function had returned. */
   readonly onLateWrite: (key: string) => void;
   /**
-   * Tries to commit. Resolves to false if a key that the attempt read has changed. Without writes, it only finds that
-   * out.
-   */
-  readonly commit: (conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]) => Promise<boolean>;
-  /** Whether a commit has found that the cluster version is too low for an increment. */
-  lacksIncrements: boolean;
-  readonly onLackingIncrements: () => void;
-  /**
    * Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing.
    */
   readonly onReadOnly: (revision: number) => void;
   /** Waits until the next attempt may start. */
   readonly beforeRetry: () => Promise<void>;
-  /** Decides when the transaction may go on, among the other calls of its clerk. */
-  readonly order: TransactionOrder;
   /** Aborts when the transaction times out or is cancelled. Undefined if it has neither a timeout nor a signal. */
   readonly signal: AbortSignal | undefined;
 }
@@ -423,72 +399,10 @@ export class Attempt implements Transaction {
       this.#host.onReadOnly(this.#revision ?? 0);
       return true;
     }
-    if (this.#ranges.size > MAX_TRANSACTION_RANGES) {
-      throw new InvalidArgumentError(
-        `a transaction may list at most ${MAX_TRANSACTION_RANGES} ranges; this one lists ${this.#ranges.size}, so list a common prefix`,
-      );
-    }
-    const reads = this.#readSet.size + this.#ranges.size;
-    // An incremented key counts as read, so that the limit does not depend on the cluster version.
-    if (reads + writes.length > MAX_TRANSACTION_OPS) checkSize(reads + this.#unreadIncrements().length, writes.length);
-    const conditions = [...this.#readSet.values(), ...this.#ranges.values()];
-    const isCommitted = await (writes.some(isIncrement)
-      ? this.#commitIncrements(conditions)
-      : this.#host.commit(conditions, writes));
+    const isCommitted = await commit(this.#host, this.#readSet, [...this.#ranges.values()], writes);
     if (isCommitted && this.#lateKey !== undefined) this.#host.onLateWrite(this.#lateKey);
     return isCommitted;
   }
-
-  #incrementedKeys(): string[] {
-    return [...new KeySet(this.#writes.all.filter(isIncrement).map(([, key]) => key)).values()];
-  }
-
-  #unreadIncrements(): string[] {
-    return this.#incrementedKeys().filter((key) => !this.#readSet.has(key));
-  }
-
-  async #commitIncrements(conditions: readonly (Condition | RangeCondition)[]): Promise<boolean> {
-    const host = this.#host;
-    try {
-      if (!host.lacksIncrements) return await host.commit(conditions, this.#writes.all);
-    } catch (error) {
-      if (!(error instanceof VersionError) || error.maybeApplied) throw error;
-      host.lacksIncrements = true;
-      host.onLackingIncrements();
-    }
-    return await this.#commitSums(conditions);
-  }
-
-  /** Reads the incremented keys, and puts their sums. The commit checks these reads, so they may see any revision. */
-  async #commitSums(conditions: readonly (Condition | RangeCondition)[]): Promise<boolean> {
-    const host = this.#host;
-    const read = async (key: string): Promise<[string, EntryResult]> => [
-      key,
-      (await host.order.read(key, false, host.read(key, 0))) as EntryResult,
-    ];
-    const found = await Promise.all(this.#incrementedKeys().map(read));
-    const checked = [...conditions];
-    for (const [key, [, row]] of found) {
-      const condition = unchanged(key, row);
-      const earlier = this.#readSet.get(key);
-      if (earlier === undefined) checked.unshift(condition);
-      // The commit would not notice this change of a key that was absent, if the key is then deleted again.
-      else if (earlier.join() !== condition.join()) return false;
-    }
-    const sums = withSums(this.#writes.all, new KeyMap(found));
-    if ("puts" in sums) return await host.commit(checked, sums.puts);
-    // As on the server, a stale read takes precedence over a refusal.
-    if (await host.commit(checked, [])) throw errorOfIncrement(this.#writes.all, sums.refusal);
-    return false;
-  }
-}
-
-function checkSize(reads: number, writes: number): void {
-  if (Math.max(reads, writes) <= MAX_TRANSACTION_OPS) return;
-  const found = `this one reads ${reads} and writes ${writes}`;
-  throw new InvalidArgumentError(
-    `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
-  );
 }
 
 function checkOnlyKey(call: string, key: string, surplus: readonly unknown[]): void {
@@ -500,14 +414,4 @@ function checkOnlyKey(call: string, key: string, surplus: readonly unknown[]): v
 /** Returns a key's entry after a buffered put. Its version and revisions are still the stored ones. */
 function afterPut(key: string, value: Value, stored: Entry | null | undefined): Entry {
   return { version: 0, created: 0, modified: 0, ...stored, key, value: ownOf(value) };
-}
-
-/**
- * Returns the condition that a key is unchanged since it was read. In cluster version 1 a key written by release 0.1
- * has `modified` 0, like an absent key, so its version is compared instead.
- */
-function unchanged(key: string, row: TimedKeyValue | null): Condition {
-  return row?.[KeyValueAt.modified] === 0
-    ? [key, Field.version, "=", row[KeyValueAt.version]]
-    : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
 }

@@ -24,33 +24,33 @@ export const isIncrement = (write: Write | undefined): write is IncrementStep =>
 export class WriteBuffer {
   /** The writes in the order in which the commit applies them. */
   readonly all: Write[] = [];
-  /** The position in `all` of each key's last write. */
-  readonly #last = new KeyMap<number>();
+  /** The positions in `all` of the writes that decide each key's value: its last put or delete, and increments. */
+  readonly #deciding = new KeyMap<number[]>();
 
   /**
    * A put or delete replaces an earlier one of its key. An increment stays, because the commit must check its bounds.
    */
   add(write: Write): void {
     const key = write[OpAt.key];
-    const last = this.#last.get(key);
-    if (last !== undefined && !isIncrement(write) && !isIncrement(this.all[last])) this.all[last] = write;
-    else this.#last.set(key, this.all.push(write) - 1);
+    const positions = this.#deciding.get(key);
+    const last = positions?.at(-1);
+    if (isIncrement(write) && positions !== undefined) positions.push(this.all.push(write) - 1);
+    else if (last !== undefined && !isIncrement(this.all[last])) this.all[last] = write;
+    else this.#deciding.set(key, [this.all.push(write) - 1]);
   }
 
   keys(): Iterable<string> {
-    return this.#last.keys();
+    return this.#deciding.keys();
   }
 
   lastOf(key: string): Write | undefined {
-    const last = this.#last.get(key);
+    const last = this.#deciding.get(key)?.at(-1);
     return last === undefined ? undefined : this.all[last];
   }
 
   /** Returns the writes that decide a key's value so far. Later writes do not change the returned list. */
   deciding(key: string): Write[] {
-    const last = this.lastOf(key);
-    if (last === undefined) return [];
-    return isIncrement(last) ? this.all.filter((write) => write[OpAt.key] === key) : [last];
+    return this.#deciding.get(key)?.map((position) => this.all[position] as Write) ?? [];
   }
 }
 

@@ -122,11 +122,11 @@ test.each<[string, (clerk: Clerk) => unknown]>([
   ['must be a non-negative integer, not "1"', (clerk) => clerk.compare([["k", "version", "=", "1"]], [])],
   ["a value in comparisons[0]", (clerk) => clerk.compare([["k", "value", "=", nothing]], [])],
   [
-    "up to 1024 elements",
+    "up to 10000 elements",
     (clerk) =>
       clerk.compare(
         [],
-        Array.from({ length: 1025 }, () => ["get", "k"]),
+        Array.from({ length: 10_001 }, () => ["get", "k"]),
       ),
   ],
   ['(milliseconds), not "60000"', (clerk) => clerk.every("job", "60000" as never, () => {})],

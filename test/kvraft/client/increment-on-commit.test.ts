@@ -83,7 +83,7 @@ test.each([
   ["an heir of tx", (tx) => incrementOnCommit(Object.create(tx), "n"), "not a wrapper"],
   ["a copy of tx", (tx) => incrementOnCommit({ ...tx }, "n"), "not a wrapper"],
   ["a missing tx", () => incrementOnCommit("n"), "takes the `tx`"],
-  ["too many increments", (tx) => Array.from({ length: 1025 }, () => incrementOnCommit(tx, "n")), "writes 1026"],
+  ["too many increments", (tx) => Array.from({ length: 10_000 }, () => incrementOnCommit(tx, "n")), "writes 10001"],
 ])("%s is refused, and nothing is written", (_, body, message) =>
   clerkStory(1, { size: 1 }, async ({ clerk }) => {
     const refused = clerk.transaction((tx) => {

@@ -3,7 +3,7 @@ import type { Edit, Mutant } from "../mutant.js";
 const CLERK = "kvraft/client/clerk.ts";
 const SESSIONS = "service/server/sessions.ts";
 const WRITER = "kvraft/store/writer.ts";
-const TRANSACTION = "kvraft/client/transactions/transaction.ts";
+const COMMIT = "kvraft/client/transactions/commit.ts";
 
 /** Creates a mutant that only the revisions in the clients' results reveal; no other check covers these clients. */
 const told = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
@@ -44,9 +44,9 @@ export const revisionMutants: readonly Mutant[] = [
     "  if (item === undefined) return true;\n  if (field === Field.value) {",
   ]),
   told("transaction-deletes-nothing", "a transaction leaves out the keys that it should delete", 40, [
-    TRANSACTION,
-    "this.#host.commit(conditions, writes)",
-    "this.#host.commit(conditions, writes.filter((op) => op[0] !== OpKind.delete))",
+    COMMIT,
+    "host.commit(conditions, writes)",
+    "host.commit(conditions, writes.filter((op) => op[0] !== OpKind.delete))",
   ]),
   told("range-with-its-end", "a range delete includes its exclusive end key", 1500, [
     "kvraft/store/reads.ts",

@@ -69,7 +69,7 @@ describe("locks", () => {
         () => clerk.lock(5 as never),
         () => clerk.semaphore("x", 0),
         async () => clerk.watch("x", { from: -1 }),
-        () => clerk.transaction((tx) => Array.from({ length: 1025 }, (_, i) => tx.put(`${i}`, ""))),
+        () => clerk.transaction((tx) => Array.from({ length: 10_001 }, (_, i) => tx.put(`${i}`, ""))),
         () => clerk.compare([{ key: "k" } as never], []),
         () => clerk.compare([["k", "age" as "version", "=", 1]], []),
         () => clerk.compare([], [["put", "k"] as never]),

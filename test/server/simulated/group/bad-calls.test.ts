@@ -56,25 +56,25 @@ function isValid(call): boolean {
 const CLIENTS = {
   leader: (cluster, leader) => cluster.node(leader).rsm("own"),
   follower: (cluster, leader) => cluster.node(1 + (leader % 3)).rsm("own"),
-  "other process": (cluster) => {
+  "other process": (cluster, _leader, options) => {
     const { clock, random } = cluster.runtime;
     const runtime = { clock, random };
     const common = { runtime, sockets: socketsOf(cluster.cluster.client(9)), as: "client", clusterId: "kvraft" };
     const servers = cluster.addresses.map(({ host, port }) =>
       connectTo({ ...common, host, port, secret: cluster.secret }),
     );
-    return new Client({ name: "own/Group", servers, runtime });
+    return new Client({ name: "own/Group", servers, runtime, ...options });
   },
 };
 
-function withClient(place, tell, options = {}) {
+function withClient(place, tell, options = {}, clientOptions = {}) {
   const start = async (cluster) => {
     const machines = cluster.ids.map(() => new Counter());
     const groupSettings = { own: { isOpen: true, isCommand: isValid, isQuery: isValid } };
     await Promise.all(
       cluster.ids.map((id, i) => cluster.start(id, { stateMachines: { own: machines[i] }, groupSettings })),
     );
-    const client = CLIENTS[place](cluster, (await cluster.leader("own")).id);
+    const client = CLIENTS[place](cluster, (await cluster.leader("own")).id, clientOptions);
     await client.submit({});
     await tell(client, machines, cluster.runtime.clock);
   };
@@ -94,7 +94,7 @@ const failure = (code, message, maybeApplied = false) => ({
   message: expect.stringMatching(message),
   maybeApplied,
 });
-const TOO_MANY = /holds 7000\d values.* the limit on a request's values is 65536/;
+const TOO_MANY = /holds 18000\d values.* the limit on a request's values is 170100/;
 
 describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
   const isRemote = place === "other process";
@@ -112,7 +112,7 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
     ["is no plain data", { at: new Date(0) }, failure("ENCODE", /instance of Date/)],
     ["is nested too deeply only within its request", nested(99), failure("ENCODE", /nested more than/)],
     ["is null", null, { code: "INVALID_ARGUMENT" }],
-    ...(isRemote ? [["has too many values", zeros(70_000), failure("ENCODE", TOO_MANY)]] : []),
+    ...(isRemote ? [["has too many values", zeros(180_000), failure("ENCODE", TOO_MANY)]] : []),
   ])("a command that %s fails alone", (_, bad, expected) =>
     withClient(place, async (client) => {
       const { results, error } = await amongGoodCalls((command, options) => client.submit(command, options), bad);
@@ -135,7 +135,7 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
     ["has an answer that is no plain data", { fault: "answer" }, "HANDLER_FAILED"],
     ["is no plain data", { at: new Date(0) }, "ENCODE"],
     ...(place === "leader" ? [] : [["is nested too deeply only within its request", nested(99), "ENCODE"]]),
-    ...(isRemote ? [["has too many values", zeros(70_000), "ENCODE"]] : []),
+    ...(isRemote ? [["has too many values", zeros(180_000), "ENCODE"]] : []),
   ])("a query that %s fails alone", (_, bad, code) =>
     withClient(place, async (client) => {
       const { results, error } = await amongGoodCalls((query, options) => client.query(query, options), bad);
@@ -151,15 +151,6 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
       expect(answers).toEqual([["a"], ["no argument"], [null], ["no argument"]]);
     }),
   );
-
-  test("commands that have too many values only together are all applied", () =>
-    withClient(place, async (client) => {
-      // Each takes 64 bytes, so they fill a request exactly.
-      const command = times(8, (i) => (i < 7 ? zeros(7) : zeros(6)));
-      expect(await Promise.all(times(1024, () => client.submit(command, { timeoutMs: 5000 })))).toEqual(
-        times(1024, (i) => i + 2),
-      );
-    }));
 
   test("bad commands fail alone among pipelined requests", () =>
     withClient(
@@ -177,8 +168,19 @@ describe.each(Object.keys(CLIENTS))("in the %s", (place) => {
     ));
 });
 
+test("commands that have too many values only together are all applied", () =>
+  withClient(
+    "other process",
+    async (client) => {
+      const results = await Promise.all(times(8, () => client.submit(zeros(50_000), { timeoutMs: 5000 })));
+      expect(results).toEqual(times(8, (i) => i + 2));
+    },
+    {},
+    { sizeOf: () => 1 },
+  ));
+
 test.each(["leader", "follower"])("the %s's own client takes a command of any number of values", (place) =>
-  withClient(place, async (client) => expect(await client.submit(zeros(70_000))).toBe(2)),
+  withClient(place, async (client) => expect(await client.submit(zeros(180_000))).toBe(2)),
 );
 
 test("a guard that throws denies only that call", () => {
@@ -200,7 +202,7 @@ describe("over labrpc", () => {
     });
 
   test("a command may have any number of values", () =>
-    story(async (client) => expect(await client.submit(zeros(70_000))).toBe(2)));
+    story(async (client) => expect(await client.submit(zeros(180_000))).toBe(2)));
 
   test("a refused command may have been applied if an earlier copy was sent", () =>
     story(

@@ -1,0 +1,116 @@
+// Commits an attempt of a transaction (transaction.ts) in a form that the cluster version allows. Below version 5, it
+// replaces the increments with puts of their sums. Below version 6, it refuses a large transaction.
+
+import { InvalidArgumentError, KeyMap, KeySet } from "../../../runtime/index.js";
+import { VersionError } from "../../../service/internal.js";
+import {
+  Field,
+  KeyValueAt,
+  MAX_SMALL_TRANSACTION_OPS,
+  MAX_TRANSACTION_OPS,
+  MAX_TRANSACTION_RANGES,
+} from "../../commands.js";
+import type { Compacted, Condition, EntryResult, RangeCondition, TimedKeyValue } from "../../commands.js";
+import { errorOfLarge } from "../arguments.js";
+import type { TransactionOrder } from "./transaction-order.js";
+import { errorOfIncrement, isIncrement, withSums, type Write } from "./write-buffer.js";
+
+/** The clerk operations that a commit needs. */
+export interface CommitHost {
+  /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
+  readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
+  /**
+   * Tries to commit. Resolves to false if a key that the attempt read has changed. Without writes, it only finds that
+   * out.
+   */
+  readonly commit: (conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]) => Promise<boolean>;
+  /** Whether a commit has found that the cluster version is too low for an increment. */
+  lacksIncrements: boolean;
+  readonly onLackingIncrements: () => void;
+  /** Decides when the transaction may go on, among the other calls of its clerk. */
+  readonly order: TransactionOrder;
+}
+
+/** Returns false if the attempt must run again. `readSet` and `ranges` say that what it has read is unchanged. */
+export async function commit(
+  host: CommitHost,
+  readSet: KeyMap<Condition>,
+  ranges: readonly RangeCondition[],
+  writes: readonly Write[],
+): Promise<boolean> {
+  const largeSize = checkSize(readSet, ranges.length, writes);
+  const conditions = [...readSet.values(), ...ranges];
+  const hasIncrements = writes.some(isIncrement);
+  try {
+    if (!hasIncrements || !host.lacksIncrements || largeSize !== undefined)
+      return await host.commit(conditions, writes);
+  } catch (error) {
+    if (largeSize !== undefined) throw errorOfLarge(error, largeSize);
+    if (!hasIncrements || !(error instanceof VersionError) || error.maybeApplied) throw error;
+    host.lacksIncrements = true;
+    host.onLackingIncrements();
+  }
+  return await commitSums(host, readSet, conditions, writes);
+}
+
+/**
+ * Throws if a transaction is too large for every cluster version. Returns a description of its size if it is too large
+ * for the older ones.
+ */
+function checkSize(readSet: KeyMap<Condition>, ranges: number, writes: readonly Write[]): string | undefined {
+  if (ranges > MAX_TRANSACTION_RANGES) {
+    throw new InvalidArgumentError(
+      `a transaction may list at most ${MAX_TRANSACTION_RANGES} ranges; this one lists ${ranges}, so list a common prefix`,
+    );
+  }
+  if (readSet.size + ranges + writes.length <= MAX_SMALL_TRANSACTION_OPS) return undefined;
+  // An incremented key counts as read, as it is if the sums are put instead.
+  const reads = readSet.size + ranges + incrementedKeys(writes).filter((key) => !readSet.has(key)).length;
+  const size = Math.max(reads, writes.length);
+  const found = `this one reads ${reads} and writes ${writes.length}`;
+  if (size <= MAX_TRANSACTION_OPS) return size > MAX_SMALL_TRANSACTION_OPS ? found : undefined;
+  throw new InvalidArgumentError(
+    `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
+  );
+}
+
+function incrementedKeys(writes: readonly Write[]): string[] {
+  return [...new KeySet(writes.filter(isIncrement).map(([, key]) => key)).values()];
+}
+
+/** Reads the incremented keys, and puts their sums. The commit checks these reads, so they may see any revision. */
+async function commitSums(
+  host: CommitHost,
+  readSet: KeyMap<Condition>,
+  conditions: readonly (Condition | RangeCondition)[],
+  writes: readonly Write[],
+): Promise<boolean> {
+  const read = async (key: string): Promise<[string, EntryResult]> => [
+    key,
+    (await host.order.read(key, false, host.read(key, 0))) as EntryResult,
+  ];
+  const found = await Promise.all(incrementedKeys(writes).map(read));
+  const checked = [...conditions];
+  for (const [key, [, row]] of found) {
+    const condition = unchanged(key, row);
+    const earlier = readSet.get(key);
+    if (earlier === undefined) checked.unshift(condition);
+    // The commit would not notice this change of a key that was absent, if the key is then deleted again.
+    else if (earlier.join() !== condition.join()) return false;
+  }
+  const sums = withSums(writes, new KeyMap(found));
+  if ("puts" in sums) return await host.commit(checked, sums.puts);
+  // As on the server, a stale read takes precedence over a refusal.
+  if (await host.commit(checked, [])) throw errorOfIncrement(writes, sums.refusal);
+  return false;
+}
+
+/**
+ * Returns the condition that a key is unchanged since it was read. In cluster version 1 a key written by release 0.1
+ * has `modified` 0, like an absent key, so its version is compared instead.
+ */
+export function unchanged(key: string, row: TimedKeyValue | null): Condition {
+  return row?.[KeyValueAt.modified] === 0
+    ? [key, Field.version, "=", row[KeyValueAt.version]]
+    : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
+}
