@@ -78,6 +78,7 @@ export {
 } from "./kvraft/index.js";
 export {
   countKeys,
+  deleteRangeOnCommit,
   incrementOnCommit,
   listOptions,
   parseJSON,

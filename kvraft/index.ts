@@ -4,7 +4,11 @@
  */
 export { makeClerk, type ClerkOptions } from "./client/facade.js";
 export { countKeys } from "./client/count-keys.js";
-export { incrementOnCommit, type IncrementOnCommitOptions } from "./client/transactions/increment-on-commit.js";
+export {
+  deleteRangeOnCommit,
+  incrementOnCommit,
+  type IncrementOnCommitOptions,
+} from "./client/transactions/on-commit.js";
 export { listOptions, type ReadBounds } from "./client/ranges/bounds.js";
 export { parseJSON } from "./client/parse-json.js";
 export type { Clerk } from "./client/contract.js";

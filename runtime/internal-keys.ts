@@ -52,6 +52,7 @@ export const onDisconnected = Symbol.for("kvraft.key.onDisconnected");
 
 // Transactions. Copies of different releases call these on each other's objects, so they never change.
 export const bufferIncrement = Symbol.for("kvraft.key.bufferIncrement");
+export const bufferRangeDelete = Symbol.for("kvraft.key.bufferRangeDelete");
 
 // Exported classes
 export const access = Symbol.for("kvraft.key.access");

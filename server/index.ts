@@ -106,6 +106,7 @@ export type { DeleteBounds, IncrementOptions, TransactionOptions } from "../kvra
 export type { PutOptions, Transaction, TxnOp, TxnResult, Value, WatchOptions } from "../kvraft/internal.js";
 export {
   countKeys,
+  deleteRangeOnCommit,
   incrementOnCommit,
   listOptions,
   parseJSON,

@@ -108,10 +108,9 @@ export interface Claim {
    */
   add(key: string, isWrite: boolean): void;
   /**
-   * @internal Makes the client's later commands on the keys with this prefix wait, as `add` does for a key that is
-   * read.
+   * @internal Like `add`, for all keys with this prefix.
    */
-  addPrefix(prefix: string): void;
+  addPrefix(prefix: string, isWrite: boolean): void;
   /** @internal Like `add` for a write, but later commands that only increment the key do not wait. */
   addIncrement(key: string): void;
   /**

@@ -9,7 +9,7 @@
 // never waits for another group. A Clerk takes reads out of this order if it can answer them otherwise: see
 // kvraft/client/forwarding/read-forwarding.ts.
 
-import { Internal, KeyMap, KeySet, Queue } from "../../runtime/index.js";
+import { Internal, KeyMap, Queue } from "../../runtime/index.js";
 import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
 import type { Call, Claim, Span } from "./call.js";
 
@@ -158,8 +158,9 @@ export class KeyOrder {
     return this.#pendingAt(key, false, Infinity) !== undefined;
   }
 
-  hasCommandOn({ keys, [Internal.commuting]: commuting }: Span): boolean {
+  hasCommandOn({ keys, prefixes = NO_KEYS, [Internal.commuting]: commuting }: Span): boolean {
     this.#issueDeferred();
+    if (prefixes.some((prefix) => this.#pendingAt(prefix, true, Infinity) !== undefined)) return true;
     return keys.some((key) => this.#pendingAt(key, false, Infinity, commuting?.has(key)) !== undefined);
   }
 
@@ -201,26 +202,21 @@ export class KeyOrder {
     this.#tickets++;
     const ticket = new Ticket(sequence, undefined, onBlocking);
     this.#claims.set(sequence, ticket);
-    /** For each claimed key, whether it is claimed for writing. */
+    /** For each claimed key or prefix, whether it is claimed for writing. */
     const keys = new KeyMap<boolean>();
-    let prefixes: KeySet | undefined;
-    const hold = (name: string, isPrefix: boolean): void => {
-      ticket.untilOver = this.#claimed.hold(ticket, name, isPrefix, ticket.untilOver);
+    let prefixes: KeyMap<boolean> | undefined;
+    const add = (name: string, isPrefix: boolean, isWrite: boolean): void => {
+      const names = isPrefix ? (prefixes ??= new KeyMap()) : keys;
+      const wasWrite = names.get(name);
+      if (claim.sequence === undefined || wasWrite === true || wasWrite === isWrite) return;
+      names.set(name, isWrite);
+      if (wasWrite === undefined) ticket.untilOver = this.#claimed.hold(ticket, name, isPrefix, ticket.untilOver);
+      if (isWrite) ticket.untilOver = this.#claimedWrites.hold(ticket, name, isPrefix, ticket.untilOver);
     };
     const claim = {
       sequence: sequence as number | undefined,
-      add: (key: string, isWrite: boolean): void => {
-        const wasWrite = keys.get(key);
-        if (claim.sequence === undefined || wasWrite === true || wasWrite === isWrite) return;
-        keys.set(key, isWrite);
-        if (wasWrite === undefined) hold(key, false);
-        if (isWrite) ticket.untilOver = this.#claimedWrites.hold(ticket, key, false, ticket.untilOver);
-      },
-      addPrefix: (prefix: string): void => {
-        if (claim.sequence === undefined || prefixes?.has(prefix) === true) return;
-        (prefixes ??= new KeySet()).add(prefix);
-        hold(prefix, true);
-      },
+      add: (key: string, isWrite: boolean): void => add(key, false, isWrite),
+      addPrefix: (prefix: string, isWrite: boolean): void => add(prefix, true, isWrite),
       addIncrement: (key: string): void => {
         if (claim.sequence !== undefined)
           ticket.untilOver = this.#claimedIncrements.hold(ticket, key, false, ticket.untilOver);

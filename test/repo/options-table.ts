@@ -154,6 +154,7 @@ export const TABLE: Record<string, Row> = {
     const clerk = await store(runtime);
     return (options) => kv.countKeys(clerk, "k", options);
   },
+  deleteRangeOnCommit: inTransaction((tx, options) => kv.deleteRangeOnCommit(tx, "k", options)),
   incrementOnCommit: inTransaction((tx, options) => kv.incrementOnCommit(tx, "k", 1, options)),
   listOptions: () => kv.listOptions,
   "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),

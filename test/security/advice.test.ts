@@ -9,7 +9,7 @@ import { runInThisContext } from "node:vm";
 
 import { beforeEach, expect, test } from "vitest";
 
-import { incrementOnCommit, type Clerk, type Job } from "../../kvraft/index.js";
+import { deleteRangeOnCommit, incrementOnCommit, type Clerk, type Job } from "../../kvraft/index.js";
 import { connect } from "../../server/index.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
@@ -244,7 +244,7 @@ const first = async (items: AsyncIterable<unknown>): Promise<void> => {
 
 /** For each method of the Clerk: a call, and the prefixes that it needs to read and to write. */
 const NEEDS: Record<
-  Exclude<keyof Clerk, "close" | symbol> | "incrementOnCommit",
+  Exclude<keyof Clerk, "close" | symbol> | "incrementOnCommit" | "deleteRangeOnCommit",
   [(kv: Clerk) => Promise<unknown>, string, string]
 > = {
   get: [(kv) => kv.get("k"), "k", ""],
@@ -262,6 +262,7 @@ const NEEDS: Record<
   incrementOnCommit: [(kv) => kv.transaction((tx) => incrementOnCommit(tx, "k", 1, { ttlMs: 600_000 })), "k", "k"],
   touch: [(kv) => kv.touch("k", 600_000), "", "k"],
   deleteRange: [(kv) => kv.deleteRange("l"), "", "l"],
+  deleteRangeOnCommit: [(kv) => kv.transaction((tx) => deleteRangeOnCommit(tx, "l")), "", "l"],
   transaction: [(kv) => kv.transaction((tx) => ["b", "ab", "a"].forEach((key) => tx.put(key, ""))), "", "a,b"],
   compare: [(kv) => kv.compare([["a", "version", "=", 0]], [["put", "a/b", ""]], [["get", "c"]]), "a,c", "a/b"],
   lease: [async (kv) => (await kv.lease()).release(), "", "PREFIX"],

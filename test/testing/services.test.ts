@@ -262,7 +262,7 @@ describe("kvraft in a program", () => {
 
 describe("the exports of kvraft/server", () => {
   const SIMULATED = ["connect", "KvClient", "openStore"];
-  const REAL = ["countKeys", "incrementOnCommit", "listOptions", "parseJSON"];
+  const REAL = ["countKeys", "deleteRangeOnCommit", "incrementOnCommit", "listOptions", "parseJSON"];
   /** These need files or sockets, or the results of a call that does. */
   const REFUSED = [
     ["backupFromDirectory", "inspectBackup", "restore", "inspect", "formatInspection", "openStorage"],

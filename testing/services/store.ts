@@ -29,7 +29,7 @@ const MODULES: Readonly<Record<string, object>> = {
 };
 
 /** These exports of kvraft/server do no I/O of their own, so a service gets the real ones. */
-const WITHOUT_IO = /Error$|^(countKeys|incrementOnCommit|listOptions|parseJSON)$/;
+const WITHOUT_IO = /Error$|^(countKeys|deleteRangeOnCommit|incrementOnCommit|listOptions|parseJSON)$/;
 
 const READY_TIMEOUT_MS = 5000;
 const READY_POLL_MS = 50;

@@ -54,7 +54,7 @@ export class TransactionOrder {
 
   /** Notes a read of a key, or with `isPrefix` of the keys that begin with it. */
   read<T>(key: string, isPrefix: boolean, result: Promise<T>): Promise<T> {
-    if (isPrefix) this.claim.addPrefix(key);
+    if (isPrefix) this.claim.addPrefix(key, false);
     else this.claim.add(key, false);
     this.#readsInFlight++;
     result.then(this.#onRead, this.#onRead);

@@ -2,7 +2,15 @@
 // at one revision and buffers the writes. It commits them with one command, on the condition that nothing that it has
 // read has changed. Otherwise the function runs again. transactor.ts connects the attempts to the Clerk.
 
-import { Internal, InvalidArgumentError, KeyMap, onAbort, realClockOf, type Runtime } from "../../../runtime/index.js";
+import {
+  Internal,
+  InvalidArgumentError,
+  KeyMap,
+  KeySet,
+  onAbort,
+  realClockOf,
+  type Runtime,
+} from "../../../runtime/index.js";
 import {
   INCREMENT_STEP,
   keepsLease,
@@ -24,12 +32,12 @@ import { entryOf, entryWithLease, type Entry } from "../../entry.js";
 import { dependsOnOrder, toByteString } from "../../keys.js";
 import { checkSurplus, isArrayCallback } from "../../surplus-arguments.js";
 import { checkArguments, checkKey, checkValue, Known } from "../arguments.js";
-import { warnOfBounds } from "../ranges/bounds.js";
-import type { RangeOptions } from "../call-options.js";
+import { spanToDelete, warnOfBounds } from "../ranges/bounds.js";
+import type { DeleteBounds, RangeOptions } from "../call-options.js";
 import { textOf } from "../calls.js";
 import { hasOrderChanged, rangeOf, restOf, type Range } from "../ranges/ranges.js";
 import { commit, unchanged, type CommitHost } from "./commit.js";
-import { isIncrement, valueAfter, WriteBuffer, type Write } from "./write-buffer.js";
+import { isIncrement, isRangeDelete, valueAfter, WriteBuffer, type Write } from "./write-buffer.js";
 import { fromJson, ownOf, putOf, toJson, type Lifetime } from "../values.js";
 
 /**
@@ -38,7 +46,8 @@ import { fromJson, ownOf, putOf, toJson, type Lifetime } from "../values.js";
  * If it returns while reads are pending, the commit waits for them and for the writes that directly follow, unless the
  * transaction has the option `endAtReturn`. Any later write throws.
  *
- * To add to a counter that many transactions change, pass it to `incrementOnCommit`.
+ * To add to a counter that many transactions change, pass it to `incrementOnCommit`. To delete a range of keys, pass it
+ * to `deleteRangeOnCommit`.
  */
 export interface Transaction {
   /** Returns the key's value, or `""` if the key does not exist. */
@@ -268,8 +277,12 @@ export class Attempt implements Transaction {
     const isInSpan = (key: string): boolean => key.startsWith(start) && key >= from && (to === "" || key < to);
     const writtenKeys = [...this.#writes.keys()].filter((key) => isInSpan(toByteString(key)));
     const written = writtenKeys.map((key) => [key, this.#writes.deciding(key)] as const);
+    const isDeleted = this.#writes.deletedSoFar();
+    const named = new KeySet(writtenKeys);
+    const isHidden = (key: string): boolean => isDeleted(key) && !named.has(key);
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
-    const stored = await this.#readRange({ span, limit: limit && limit + written.length + 1, keysOnly, flags });
+    const wanted = limit && limit + written.length + 1;
+    const stored = await this.#readRange({ span, limit: wanted, keysOnly, flags }, isHidden);
     const byKey = new KeyMap(stored.map((row) => [toByteString(row[KeyValueAt.key]), entryOf(row)]));
     for (const [key, writes] of written) {
       const bytes = toByteString(key);
@@ -284,23 +297,35 @@ export class Attempt implements Transaction {
     return { entries: more ? entries.slice(0, limit) : entries, more };
   }
 
-  /** Reads up to `limit` stored keys (0 means all), and records the part of the range that this has covered. */
-  async #readRange({ span, limit, keysOnly, flags }: Range): Promise<TimedKeyValue[]> {
+  /**
+   * Reads at least `limit` stored keys that are not hidden (0 means all), if there are as many. It records the part of
+   * the range that this has covered.
+   */
+  async #readRange(
+    { span, limit, keysOnly, flags }: Range,
+    isHidden: (key: string) => boolean,
+  ): Promise<TimedKeyValue[]> {
     const [prefix] = span;
     const rows: TimedKeyValue[] = [];
+    let hidden = 0;
     let rest = span;
     let more = true;
     let previous: ListResult | undefined;
     let isByteOrder = true;
     while (more && rows.length < (limit || Infinity)) {
-      const range = { span: rest, limit: limit && limit - rows.length, keysOnly, flags };
+      // The pages grow with the hidden keys, or a small limit would take a request for every few of them.
+      const range = { span: rest, limit: limit && limit - rows.length + hidden, keysOnly, flags };
       const [, ...bounds] = rest;
       const page = await this.#read(prefix, true, (at) => this.#host.list(range, at));
       if (hasOrderChanged(previous, page, ...bounds)) throw this.#conflict("the order of keys has changed");
       previous = page;
-      for (const row of page[ListResultAt.rows]) rows.push(row);
+      const pageRows = page[ListResultAt.rows];
+      for (const row of pageRows) {
+        if (isHidden(row[KeyValueAt.key])) hidden++;
+        else rows.push(row);
+      }
       more = page[ListResultAt.hasMore];
-      if (more) rest = restOf(rest, flags, (rows.at(-1) as TimedKeyValue)[KeyValueAt.key]);
+      if (more) rest = restOf(rest, flags, (pageRows.at(-1) as TimedKeyValue)[KeyValueAt.key]);
       if (page[ListResultAt.isByteOrder] !== true && [...bounds, ...rest.slice(1)].some(dependsOnOrder))
         isByteOrder = false;
     }
@@ -310,7 +335,7 @@ export class Attempt implements Transaction {
     else if (more) end = restFrom;
     // The commit checks the bounds in byte order. If the range was read in the UTF-16 order of cluster version 1, an
     // impossible count makes the transaction run again.
-    const count = isByteOrder ? rows.length : Number.MAX_SAFE_INTEGER;
+    const count = isByteOrder ? rows.length + hidden : Number.MAX_SAFE_INTEGER;
     this.#ranges.set(JSON.stringify([prefix, from, end]), [prefix, RANGE, count, this.#revision as number, from, end]);
     return rows;
   }
@@ -375,7 +400,7 @@ export class Attempt implements Transaction {
     this.#write(key, [OpKind.delete, key]);
   }
 
-  /** Buffers an increment, also for another copy of the package. increment-on-commit.ts states the protocol. */
+  /** Buffers an increment, also for another copy of the package. on-commit.ts states the protocol. */
   [Internal.bufferIncrement](increment: Increment, ttlMs: number | undefined): boolean {
     if (!(#writes in this)) return false;
     const [key] = increment;
@@ -385,10 +410,22 @@ export class Attempt implements Transaction {
     return true;
   }
 
+  /** Buffers a range delete, also for another copy of the package. on-commit.ts states the protocol. */
+  [Internal.bufferRangeDelete](prefix: string, bounds: DeleteBounds): boolean {
+    if (!(#writes in this)) return false;
+    this.#check(prefix);
+    this.#write(prefix, [
+      OpKind.deleteRange,
+      ...spanToDelete(this.#host.runtime, "deleteRangeOnCommit", prefix, bounds),
+    ]);
+    return true;
+  }
+
   #write(key: string, write: Write): void {
     if (this.#hasReturned) this.#lateKey ??= key;
     this.#writes.add(write);
     if (isIncrement(write)) this.#host.order.claim.addIncrement(key);
+    else if (isRangeDelete(write)) this.#host.order.claim.addPrefix(key, true);
     else this.#host.order.write(key);
   }
 

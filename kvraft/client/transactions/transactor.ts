@@ -26,7 +26,7 @@ import { listQueryOf } from "../ranges/ranges.js";
 import { StaleReads } from "./stale-reads.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
-import { errorOfIncrement, isIncrement, type Write } from "./write-buffer.js";
+import { errorOfIncrement, isIncrement, isRangeDelete, type Write } from "./write-buffer.js";
 import { warnOnce } from "../warn-once.js";
 
 /** The state that the transactions of one clerk share. */
@@ -155,17 +155,22 @@ export function runTransaction<T>(
 }
 
 /**
- * Returns the keys by which a commit is ordered among the clerk's calls. Those are only the written ones, so that
- * transactions which read a common key do not wait for each other.
+ * Returns the keys and prefixes by which a commit is ordered among the clerk's calls. Those are only the written ones,
+ * so that transactions which read a common key do not wait for each other.
  */
 function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): Span {
-  const keys = writes.filter((write) => !isIncrement(write)).map(([, key]) => key);
-  if (keys.length === writes.length) return { keys };
-  const incremented = writes.filter(isIncrement).map(([, key]) => key);
+  const keys: string[] = [];
+  const prefixes: string[] = [];
+  const incremented: string[] = [];
+  for (const write of writes) {
+    const names = isIncrement(write) ? incremented : isRangeDelete(write) ? prefixes : keys;
+    names.push(write[OpAt.key]);
+  }
+  if (incremented.length === 0) return { keys, prefixes };
   const commuting = new KeySet(incremented);
   for (const key of keys) commuting.delete(key);
   for (const [key] of conditions) commuting.delete(key);
   for (const key of incremented) if (!commuting.has(key)) keys.push(key);
   // A timeout names the last key that is blocked, and one that is only incremented is the least likely cause.
-  return { keys: [...commuting.values(), ...keys], [Internal.commuting]: commuting };
+  return { keys: [...commuting.values(), ...keys], prefixes, [Internal.commuting]: commuting };
 }

@@ -73,3 +73,14 @@ test("a tx keeps the protocol by which other releases buffer an increment", () =
     });
     expect(await clerk.entry("n")).toMatchObject({ value: "2", remainingMs: expect.any(Number) });
   }));
+
+test("the library's deleteRangeOnCommit takes the application's tx, by a protocol that other releases keep", () =>
+  clerkStory(1, { size: 1 }, async ({ clerk }) => {
+    await Promise.all(["a/1", "a/2", "b/1", "b/2"].map((key) => clerk.put(key, "")));
+    await clerk.transaction((tx) => {
+      library.deleteRangeOnCommit(tx, "a/", { after: "a/1" });
+      const buffer = Object.getPrototypeOf(tx)[Symbol.for("kvraft.key.bufferRangeDelete")];
+      expect([buffer.call(tx, "b/", { before: "b/2" }), buffer.call({ ...tx }, "", {})]).toEqual([true, false]);
+    });
+    expect((await clerk.list("")).entries.map(({ key }) => key)).toEqual(["a/1", "b/2"]);
+  }));

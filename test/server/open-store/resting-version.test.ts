@@ -33,6 +33,18 @@ test.each(["raft", "paxos"] as const)("a store rises at its first increment on c
   }),
 );
 
+test("a store rises to version 6 at its first commit of over 1,024 writes", () =>
+  simulate({ seed: SEED }, async (runtime) => {
+    const version = watchVersion();
+    await using kv = await openStore({ runtime });
+    const putKeys = (length: number) => kv.transaction((tx) => Array.from({ length }, (_, i) => tx.put(`${i}`, "")));
+    await putKeys(1024);
+    await kv.transaction((tx) => Promise.all(Array.from({ length: 1025 }, (_, i) => tx.get(`${i}`))));
+    expect(version()).toBe(4);
+    await putKeys(1025);
+    expect([(await kv.list("")).entries.length, version()]).toEqual([1025, 6]);
+  }));
+
 test("a store stays at version 5 through later calls, a backup and a restart", () =>
   simulate({ seed: SEED }, async (runtime) => {
     const version = watchVersion();

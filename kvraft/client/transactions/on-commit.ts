@@ -1,13 +1,16 @@
-// `incrementOnCommit`, and the checks of its arguments. It is a function, because programs implement `Transaction`.
+// `incrementOnCommit` and `deleteRangeOnCommit`, and the checks of their arguments. They are functions, because
+// programs implement `Transaction`.
 //
-// The `tx` may come from another installed copy of the package, of an earlier or a later release. So its method
-// `Internal.bufferIncrement` is a protocol between releases: keep its key, its arguments and its result as they are.
-// It takes `[key, by, atLeast, atMost]`, with null for no bound, and a TTL. It returns false if `this` is only a
-// wrapper of a `tx`. A new kind of step, or a new option, gets a method of its own, which an older `tx` then visibly
-// lacks.
+// The `tx` may come from another installed copy of the package, of an earlier or a later release. So two of its methods
+// are a protocol between releases: keep their keys, arguments and results as they are. `Internal.bufferIncrement` takes
+// `[key, by, atLeast, atMost]`, with null for no bound, and a TTL. `Internal.bufferRangeDelete` takes a prefix and
+// `DeleteBounds`. Each returns false if `this` is only a wrapper of a `tx`. A new kind of step, or a new option, gets a
+// method of its own, which an older `tx` then visibly lacks.
 
 import { Internal, InvalidArgumentError, mustBe } from "../../../runtime/index.js";
 import { checkSurplus } from "../../surplus-arguments.js";
+import { BOUNDS } from "../arguments.js";
+import type { DeleteBounds } from "../call-options.js";
 import { checkTtl } from "../leases/lease.js";
 import type { Attempt, Transaction } from "./transaction.js";
 
@@ -57,14 +60,52 @@ export function incrementOnCommit(
 ): void {
   checkSurplus(NAME, surplus);
   if (!Number.isSafeInteger(by)) throw mustBe(`the amount of ${NAME}`, "a safe integer", by);
-  const { atLeast = -Infinity, atMost = Infinity, ttlMs } = knownOptions(options ?? {});
+  const {
+    atLeast = -Infinity,
+    atMost = Infinity,
+    ttlMs,
+  } = knownOptions(NAME, options ?? {}, OPTIONS, "{ atLeast: 0 }");
   if (ttlMs !== undefined) checkTtl(ttlMs);
   const bounds = [boundOf("atLeast", atLeast, -Infinity), boundOf("atMost", atMost, Infinity)] as const;
   if (atLeast > atMost)
     throw new InvalidArgumentError(`${NAME}: atLeast (${atLeast}) is above atMost (${atMost}); swap them`);
   if (prototypeOf(tx)?.[Internal.bufferIncrement]?.call(tx, [key, by, ...bounds], ttlMs) === true) return;
-  throw new InvalidArgumentError(
-    `${NAME} takes the \`tx\` that a Clerk's transaction passes to its function, not a wrapper or a copy of it. ` +
+  throw notATransaction(NAME);
+}
+
+/**
+ * Deletes the keys that start with `prefix` when the transaction commits, as `Clerk.deleteRange` would, with the same
+ * bounds and rights. It counts as one write, however many keys it deletes. It reads nothing, so a concurrent change in
+ * the range causes no conflict, and a key that is added there before the commit is deleted too.
+ *
+ * The transaction's later reads and lists do not see those keys, and its later writes stay.
+ * @throws InvalidArgumentError for an unknown option, or if `tx` is not the object that a Clerk has passed.
+ *
+ * @example
+ * ```ts
+ * await kv.transaction((tx) => {
+ *   tx.delete(`users/${id}`);
+ *   deleteRangeOnCommit(tx, `posts/${id}/`);
+ *   incrementOnCommit(tx, "stats/users", -1);
+ * });
+ * ```
+ */
+export function deleteRangeOnCommit(tx: Transaction, prefix: string, options?: DeleteBounds): void;
+export function deleteRangeOnCommit(
+  tx: Transaction,
+  prefix: string,
+  options?: DeleteBounds,
+  ...surplus: unknown[]
+): void {
+  const name = "deleteRangeOnCommit";
+  checkSurplus(name, surplus);
+  const bounds = knownOptions(name, options ?? {}, BOUNDS, '{ before: "logs/2026" }');
+  if (prototypeOf(tx)?.[Internal.bufferRangeDelete]?.call(tx, prefix, bounds) !== true) throw notATransaction(name);
+}
+
+function notATransaction(call: string): Error {
+  return new InvalidArgumentError(
+    `${call} takes the \`tx\` that a Clerk's transaction passes to its function, not a wrapper or a copy of it. ` +
       "Pass that object. If the Clerk comes from a copy of kvraft older than 0.11.0, upgrade that copy",
   );
 }
@@ -74,13 +115,16 @@ function prototypeOf(tx: unknown): Partial<Attempt> | null {
   return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;
 }
 
-/** Other calls only warn of most unknown options. Here an ignored `min` would sell what is not in stock. */
-function knownOptions(options: IncrementOnCommitOptions): IncrementOnCommitOptions {
+/**
+ * Other calls only warn of most unknown options. Here an ignored `min` would sell what is not in stock, and an ignored
+ * `exact` would delete further keys.
+ */
+function knownOptions<T extends object>(call: string, options: T, known: readonly string[], example: string): T {
   if (typeof options !== "object" || Array.isArray(options))
-    throw mustBe(`the options of ${NAME}`, "an object such as { atLeast: 0 }", options);
+    throw mustBe(`the options of ${call}`, `an object such as ${example}`, options);
   for (const name in options) {
-    if (!OPTIONS.includes(name))
-      throw new InvalidArgumentError(`${NAME} has no option ${JSON.stringify(name)}; it takes ${OPTIONS.join(", ")}`);
+    if (!known.includes(name))
+      throw new InvalidArgumentError(`${call} has no option ${JSON.stringify(name)}; it takes ${known.join(", ")}`);
   }
   return options;
 }

@@ -1,0 +1,50 @@
+import { bisect } from "../../../runtime/index.js";
+import type { Span } from "../../commands.js";
+import { toByteString } from "../../keys.js";
+import { boundsOf } from "../../store/reads.js";
+
+interface Interval {
+  readonly start: string;
+  readonly position: number;
+}
+
+/** The position of a key that no range delete covers. */
+export const NOT_DELETED = -1;
+
+/**
+ * An interval map of the range deletes that a transaction has buffered. For each key it tells the position of the last
+ * one that covers it. Keys are compared as bytes, as in the store.
+ */
+export class DeletedRanges {
+  /** The intervals in the order of their keys. Each reaches up to the start of the next. */
+  #intervals: Interval[] = [{ start: "", position: NOT_DELETED }];
+
+  add(span: Span, position: number): void {
+    const [from, to] = boundsOf(span.map(toByteString) as unknown as Span);
+    if (to !== "" && to <= from) return;
+    const first = bisect(0, this.#intervals.length, (at) => this.#at(at).start >= from);
+    const added = [{ start: from, position }];
+    // The interval that holds `to` goes on from there.
+    const last = to === "" ? this.#intervals.length - 1 : this.#indexOf(to);
+    if (to !== "") added.push({ start: to, position: this.#at(last).position });
+    this.#intervals.splice(first, last + 1 - first, ...added);
+  }
+
+  positionOf(key: string): number {
+    return this.#at(this.#indexOf(toByteString(key))).position;
+  }
+
+  copy(): DeletedRanges {
+    const copy = new DeletedRanges();
+    copy.#intervals = [...this.#intervals];
+    return copy;
+  }
+
+  #indexOf(bytes: string): number {
+    return bisect(0, this.#intervals.length, (at) => this.#at(at).start > bytes) - 1;
+  }
+
+  #at(index: number): Interval {
+    return this.#intervals[index] as Interval;
+  }
+}
