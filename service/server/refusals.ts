@@ -1,6 +1,6 @@
 // The replies with which a server turns a request down.
 
-import { EncodeError, HeapTooSmallError, isWellFormed } from "../../runtime/index.js";
+import { EncodeError, HeapTooSmallError } from "../../runtime/index.js";
 import { NotLeaderError, type ReplicatedLog } from "../../consensus/index.js";
 import type { Check, Slot } from "../entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
@@ -20,7 +20,8 @@ const INVALID =
 /** Denies a call because a function of the program has thrown for it. */
 function denialOfThrow(index: number, name: string, cause: unknown): Denial {
   const what = cause instanceof Error ? `${cause.name}: ${cause.message}` : `a ${typeof cause}`;
-  const text = [...what.slice(0, MAX_CAUSE_LENGTH)].filter(isWellFormed).join("");
+  // The codec refuses a lone surrogate, which the cut may leave.
+  const text = what.slice(0, MAX_CAUSE_LENGTH).replace(/\p{Surrogate}/gu, "");
   return [index, `the service's ${name} threw for this call (${text}); correct the call or ${name}`, HANDLER_FAILED];
 }
 
