@@ -42,7 +42,7 @@ test("the largest compare fits into an ordinary user's request", () =>
     const absent = keys.map((key) => [key, "version", "=", 0]);
     const { ok, results } = await clerk.compare(absent, puts, puts);
     expect([ok, results.length, await countKeys(clerk, "t/")]).toEqual([true, MAX, MAX]);
-    const outside = clerk.compare([], puts.with(-1, ["put", "other", ""]));
+    const outside = clerk.compare([], puts.with(MAX - 1, ["put", "other", ""]));
     await expect(outside).rejects.toMatchObject({ code: "NOT_PERMITTED" });
   }));
 

@@ -131,8 +131,8 @@ describe("among other calls", () => {
       let runs = 0;
       const calls = [
         clerk.get("a/read"),
-        clerk.transaction(async (tx) => (tx.put("a/early", ""), void (await clock.sleep(20)))),
-        clerk.transaction(async (tx) => (deleteRangeOnCommit(tx, "a/"), void (await clock.sleep(40)))),
+        clerk.transaction((tx) => (tx.put("a/early", ""), clock.sleep(20))),
+        clerk.transaction((tx) => (deleteRangeOnCommit(tx, "a/"), clock.sleep(40))),
         clerk.put("a/late", "kept"),
         clerk.transaction((tx) => (runs++, tx.get("a/read"))),
       ];
