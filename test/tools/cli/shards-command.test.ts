@@ -165,6 +165,9 @@ describe("kvraft shards", () => {
     await fails(["txn", "put a/1 x", "put b/1 x"], Exit.usage, "txn: the store is sharded by folder");
     await fails("watch", Exit.usage, "[CROSS_FOLDER]");
     await fails("del a --prefix", Exit.usage, "[CROSS_FOLDER]");
+    await fails("del a --prefix --dry-run", Exit.usage, "del: the store is sharded by folder");
+    expect(await ok("del a/ --prefix --dry-run")).toBe("would delete 3 keys\n");
+    expect(await ok("list --keys-only --after b/1")).toBe("c/1\nd/1\n");
     expect(await ok("del a/ --prefix")).toBe("deleted 3 keys\n");
     await fails("lock b/nightly", Exit.no, "is not held");
     expect(await ok("status")).toContain('"kvraft shards" shows the whole store');

@@ -3,9 +3,11 @@
 import type { Command } from "commander";
 
 import {
+  CompactedError,
   countKeys,
   CrossFolderError,
   listOptions,
+  RecalledError,
   type Change,
   type Entry,
   type ListOptions,
@@ -30,6 +32,7 @@ const PAGE_KEYS = 10_000;
 
 const listFlags = {
   from: setting(nonEmpty, undefined, "<key>", "begin at this key, which includes the prefix"),
+  after: setting(nonEmpty, undefined, "<key>", "begin after this key, such as the last one of the previous page"),
   count: setting(boolean, false, "", "print only the number of keys"),
   limit: setting(integer(1), undefined, "<n>", "maximum number of keys to print (default: all)"),
   keysOnly: setting(boolean, false, "", "omit the values"),
@@ -68,7 +71,9 @@ export function keyCommands(program: Command, outside: Outside): void {
   ): Promise<CommandResult> => {
     const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
     const form = listOptions(flags);
-    checkArguments([form.from ?? ""]);
+    checkArguments([form.from ?? "", form.after ?? ""]);
+    if (form.from !== undefined && form.after !== undefined)
+      throw new InvalidArgumentError("give either --from, which includes its key, or --after, which skips it");
     if (count) return countList(context, prefix, limit, form);
     const { keysOnly, withTtl } = flags;
     const { entries, revision, more } = await listPages(context, prefix, limit, form).catch((error: unknown) => {
@@ -77,8 +82,7 @@ export function keyCommands(program: Command, outside: Outside): void {
       return scanShards(context, prefix, limit, form).catch(blame("list"));
     });
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
-    const range = form.from === undefined ? "" : ` from "${form.from}" on`;
-    if (entries.length === 0) return { json, text: `no key${range} begins with "${prefix}"`, isNo: true };
+    if (entries.length === 0) return { json, text: `no key${describeStart(form)} begins with "${prefix}"`, isNo: true };
     const rowOf = (entry: Entry): Entry["value"][] => [
       entry.key,
       ...(withTtl ? [timeLeftOf(entry)] : []),
@@ -145,6 +149,11 @@ export function keyCommands(program: Command, outside: Outside): void {
   );
 }
 
+function describeStart({ from, after }: ListOptions): string {
+  if (after !== undefined) return ` after "${after}"`;
+  return from === undefined ? "" : ` from "${from}" on`;
+}
+
 interface Listing {
   readonly entries: readonly Entry[];
   /** Null if the keys come from several shards, which have no common revision. */
@@ -179,9 +188,10 @@ async function countList(
   { client, limits }: StoreContext,
   prefix: string,
   limit: number,
-  { from, reverse }: ListOptions,
+  { from, after, reverse }: ListOptions,
 ): Promise<CommandResult> {
-  const bounds = reverse && from !== undefined ? { before: `${from}\0` } : { from };
+  // `countKeys` has no `reverse`, so the start of a descending list becomes the end of its range.
+  const bounds = reverse ? { before: from === undefined ? after : `${from}\0` } : { from, after };
   const count = Math.min(limit, await countKeys(client.clerk, prefix, { ...limits, ...bounds }));
   return { json: { count }, text: String(count) };
 }
@@ -195,7 +205,14 @@ async function scanShards(
 ): Promise<Listing> {
   const entries: Entry[] = [];
   const options = { ...limits, ...form, ...(limit < Number.MAX_SAFE_INTEGER && { limit: limit + 1 }) };
-  for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
+  try {
+    for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
+  } catch (error) {
+    // The scan advises going on after its last key, but none of its keys has been printed.
+    if (error instanceof CompactedError && !(error instanceof RecalledError))
+      error.message = "list: keys changed while they were read; try again, or read pages with --limit and --after";
+    throw error;
+  }
   return { entries: entries.slice(0, limit), revision: null, more: entries.length > limit };
 }
 

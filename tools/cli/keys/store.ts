@@ -4,7 +4,7 @@
 import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
-import { VersionError, type Value } from "../../../kvraft/internal.js";
+import { countKeys, VersionError, type Value } from "../../../kvraft/internal.js";
 import { InvalidArgumentError, readText, setting, integer, boolean, TimeoutError } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
 import { blame, duration, type CommandResult } from "../options.js";
@@ -34,6 +34,7 @@ const incrementFlags = {
 
 const deleteFlags = {
   prefix: setting(boolean, false, "", "delete all keys with the prefix <key>; an empty prefix deletes everything"),
+  dryRun: setting(boolean, false, "", "with --prefix: print how many keys would be deleted, but delete nothing"),
 };
 
 /** Adds the commands that work on one key: get, put, append, increment, touch, ttl, del and cas. */
@@ -95,15 +96,19 @@ export function storeCommands(program: Command, outside: Outside): void {
       outside.err("the value is bytes, shown in hex; a file or pipe gets them unchanged\n");
     return { json, text: cellOf(value), bytes: value };
   };
-  const remove = async (
-    { client, limits }: StoreContext,
-    [key = ""]: readonly string[],
-    texts: Texts,
-  ): Promise<CommandResult> => {
-    if (readFlags(deleteFlags, texts).prefix) {
+  const withDeleteFlags = async (args: readonly string[], texts: Texts): Promise<readonly string[]> => {
+    const { prefix, dryRun } = readFlags(deleteFlags, texts);
+    if (dryRun && !prefix)
+      throw new InvalidArgumentError('--dry-run needs --prefix; to see whether one key exists, use "kvraft get KEY"');
+    return checked(args);
+  };
+  const remove = async (context: StoreContext, [key = ""]: readonly string[], texts: Texts): Promise<CommandResult> => {
+    const { client, limits } = context;
+    const { prefix, dryRun } = readFlags(deleteFlags, texts);
+    if (dryRun) return previewDelete(context, key).catch(blame("del"));
+    if (prefix) {
       const deleted = await client.clerk.deleteRange(key, limits).catch(blame("del"));
-      const text = deleted === 0 ? `no key begins with "${key}"` : `deleted ${deleted} key${deleted === 1 ? "" : "s"}`;
-      return { json: { prefix: key, deleted }, text, isNo: deleted === 0 };
+      return { json: { prefix: key, deleted }, text: describeDelete("deleted", deleted, key), isNo: deleted === 0 };
     }
     const existed = await client.clerk.delete(key, limits);
     return { json: { key, existed }, text: existed ? "deleted" : `no key "${key}"`, isNo: !existed };
@@ -114,9 +119,25 @@ export function storeCommands(program: Command, outside: Outside): void {
   addWrite("increment", increment, incrementFlags, checked);
   add("touch", touch, {}, withTtl);
   add("ttl", timeLeft, {}, checked);
-  add("del", remove, deleteFlags, checked);
+  add("del", remove, deleteFlags, withDeleteFlags);
   const casOwn = { ...casFlags, ...valueFlags };
   addWrite("cas", compareAndSet, casOwn, withExpected);
+}
+
+/** Counts the keys that `del --prefix` would delete. */
+async function previewDelete({ client, limits }: StoreContext, prefix: string): Promise<CommandResult> {
+  // A list refuses a prefix that spans the folders of a sharded store, as the delete would. A count accepts it.
+  await client.clerk.list(prefix, { ...limits, limit: 1, keysOnly: true });
+  const count = await countKeys(client.clerk, prefix, limits);
+  return {
+    json: { prefix, deleted: 0, wouldDelete: count, dryRun: true },
+    text: describeDelete("would delete", count, prefix),
+    isNo: count === 0,
+  };
+}
+
+function describeDelete(verb: string, count: number, prefix: string): string {
+  return count === 0 ? `no key begins with "${prefix}"` : `${verb} ${count} key${count === 1 ? "" : "s"}`;
 }
 
 async function increment(
