@@ -1,4 +1,4 @@
-import { CALL_OPTIONS, checkOptions, mustBe, type CallOptions } from "../../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError, mustBe, type CallOptions } from "../../runtime/index.js";
 import { toByteString } from "../keys.js";
 import { BOUNDS } from "./arguments.js";
 import { spanOfBounds, type ReadBounds } from "./ranges/bounds.js";
@@ -15,7 +15,7 @@ export async function countKeys(
   prefix: string,
   options?: CallOptions & ReadBounds,
 ): Promise<number> {
-  if (typeof clerk?.scan !== "function") throw mustBe("the first argument of countKeys", "a Clerk", clerk);
+  if (typeof clerk?.scan !== "function") throw notAClerk(clerk);
   checkOptions("countKeys", options ?? undefined, [...CALL_OPTIONS, ...BOUNDS]);
   const { from, after, before, signal, timeoutMs } = options ?? {};
   const limits = { signal, timeoutMs } as CallOptions;
@@ -29,4 +29,17 @@ export async function countKeys(
     if (key >= start && (end === "" || key < end)) count++;
   }
   return count;
+}
+
+function notAClerk(given: unknown): InvalidArgumentError {
+  const field = "the first argument of countKeys";
+  const methods = Object(given) as Partial<Clerk>;
+  const isTransaction = typeof methods.list === "function" && methods.transaction === undefined;
+  if (!isTransaction) return mustBe(field, "a Clerk", given);
+  return new InvalidArgumentError(
+    `${field} must be a Clerk, not a transaction; to count within one, use ` +
+      "(await tx.list(prefix, { keysOnly: true })).entries.length",
+    field,
+    "a Clerk",
+  );
 }

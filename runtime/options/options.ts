@@ -131,6 +131,25 @@ const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string
   ["secret secretFile tls", "all"],
 ];
 
+/**
+ * Options of other calls that these calls seem to take. Released programs may pass them, so they can be neither refused
+ * nor obeyed. The warning says what the call does instead, and which call does what was meant.
+ */
+const MISPLACED: readonly (readonly [call: string, options: string, advice: string])[] = [
+  [
+    "increment",
+    "atLeast atMost",
+    "it has no bounds, and stores any sum. For a bounded counter, use " +
+      "incrementOnCommit(tx, key, by, { atLeast, atMost }) in a transaction",
+  ],
+  ["deleteRange", "exact", "it deletes every key that begins with the prefix. To delete one key, use delete(key)"],
+  [
+    "the deleteRange step of compare",
+    "exact",
+    'it deletes every key that begins with the prefix. To delete one key, use the step ["delete", key]',
+  ],
+];
+
 /** Maps each name that means something to kvraft to the options that may be meant. `plain` normalizes the spelling. */
 const MEANINGS = new Map<string, readonly string[]>([
   ...KVRAFT_OPTIONS.map((name) => [plain(name), []] as const),
@@ -222,7 +241,8 @@ function reportUnknown(call: string, name: string, known: readonly string[]): vo
   if (warningCount === MAX_WARNINGS) return;
   warned.set(call, (warned.get(call) ?? new Set<string>()).add(name));
   const last = ++warningCount === MAX_WARNINGS ? ". Further unknown options are not reported" : "";
-  emitWarning(`${call} ignores the unknown option ${name}; ${hint ?? listOptions(known)}${last}`);
+  const [, , advice] = MISPLACED.find(([each, options]) => each === call && words(options).includes(name)) ?? [];
+  emitWarning(`${call} ignores the unknown option ${name}; ${advice ?? hint ?? listOptions(known)}${last}`);
 }
 
 /** Returns what to write instead of `name`, or undefined if the call loses nothing by ignoring it. */
