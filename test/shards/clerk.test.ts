@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { countKeys, makeClerk } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { joinGroups, leaveGroups, shardOf } from "../../shards/index.js";
+import { adviceOf, failedScan, keysOf } from "../harness/compacted-scan.js";
 import { SHARDS, shardStory } from "../harness/sim/shard-story.js";
 
 const codeOf = (promise: Promise<unknown>) =>
@@ -104,6 +105,24 @@ describe("the clerk of a sharded store", () => {
       },
       () => ({ config: { maxEntryBytes: 2000 }, limits: { ...NO_LIMITS, historyBytes: 2000 } }),
     ),
+  );
+
+  test.for([false, true])(
+    "a compacted scan of several shards goes on as advised (reverse: %s)",
+    { tags: "slow" },
+    (reverse) =>
+      shardStory(
+        async (scene) => {
+          const clerk = scene.clerk();
+          for (const name of ["acme", folder(false)])
+            for (let i = 10; i < 40; i++) await clerk.put(`${name}/${i}`, "x".repeat(200));
+          const options = { reverse, limit: 55 };
+          const wanted = await keysOf(clerk.scan("", options));
+          const { seen, error } = await failedScan(clerk, "", options, wanted.at(-2)!);
+          expect([...seen, ...(await keysOf(clerk.scan("", adviceOf(error, options))))]).toEqual(wanted);
+        },
+        () => ({ config: { maxEntryBytes: 2000 }, limits: { ...NO_LIMITS, historyBytes: 2000 } }),
+      )(),
   );
 
   test(

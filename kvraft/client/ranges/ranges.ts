@@ -22,6 +22,14 @@ import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
 /** A list starts over this often at most, because steady writes to a large range could make it fail forever. */
 const MAX_RESTARTS = 3;
 
+/** The errors that a compaction has caused. A recall and a change of the keys' order have the same code. */
+const compactions = new WeakSet<object>();
+
+/** Whether a read has failed only for lack of history, so that another read can continue behind its last key. */
+export function isCompaction(error: unknown): error is CompactedError {
+  return error instanceof CompactedError && compactions.has(error);
+}
+
 /** A validated range. A `limit` of 0 means none. */
 export interface Range {
   readonly span: Span;
@@ -164,6 +172,7 @@ export class PageReader {
     // A result of one element means that the revision is compacted. That element is the oldest available revision.
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#consumer.name, at, result[0]);
+      compactions.add(this.#compacted);
       if (this.#total === undefined) throw this.#compacted;
       return [];
     }

@@ -5,11 +5,14 @@ import { abortingOnReturn, Internal, refusal, type CallOptions } from "../../../
 import type { ServiceCallOptions } from "../../../service/internal.js";
 import type { TimedKeyValue } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
-import { CrossFolderError } from "../../errors.js";
+import { CrossFolderError, show, type CompactedError } from "../../errors.js";
 import { toByteString } from "../../keys.js";
 import type { ListOptions } from "../call-options.js";
 import { callOf, type StoreClient } from "../calls.js";
-import { PageReader, rangeOf, SCAN } from "./ranges.js";
+import { isCompaction, PageReader, rangeOf, SCAN } from "./ranges.js";
+
+/** An error quotes a key in full up to this length, so that the caller can paste it. */
+const MAX_QUOTED_LENGTH = 1024;
 
 /** Each loop over the result reads the range anew. `timeoutMs` limits each page. */
 export function scan(client: StoreClient, prefix: string, options: ListOptions): AsyncIterable<Entry> {
@@ -21,13 +24,43 @@ export function scan(client: StoreClient, prefix: string, options: ListOptions):
 }
 
 async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, options: ListOptions): AsyncGenerator<Entry> {
-  for await (const rows of pages) {
-    for (const row of rows) {
-      const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
-      if (aborted !== undefined) throw aborted;
-      yield entryOf(row);
+  let lastKey: string | undefined;
+  let count = 0;
+  try {
+    for await (const rows of pages) {
+      for (const row of rows) {
+        const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
+        if (aborted !== undefined) throw aborted;
+        [lastKey] = row;
+        count++;
+        yield entryOf(row);
+      }
     }
+  } catch (error) {
+    if (isCompaction(error)) replaceAdvice(error, howToContinue(options, lastKey, count));
+    throw error;
   }
+}
+
+/** Says how to get the keys that a scan has not yielded. Starting over would give its loop the first keys twice. */
+function howToContinue({ at, limit }: ListOptions, lastKey: string | undefined, count: number): string {
+  if (lastKey === undefined)
+    return `no key has been yielded. To read the latest revision, scan again${at === undefined ? "" : " without at"}`;
+  const isQuoted = lastKey.length <= MAX_QUOTED_LENGTH;
+  const shown = isQuoted ? JSON.stringify(lastKey) : show(lastKey);
+  const changes = [`after: ${isQuoted ? shown : "<that whole key>"}`];
+  if (limit && limit !== Infinity) changes.push(`limit: ${limit - count}`);
+  return (
+    `the last key yielded was ${shown}. To go on at the latest revision, keep the other options, and ` +
+    `scan again with { ${changes.join(", ")} }${at === undefined ? "" : " and without at"}`
+  );
+}
+
+/** Also changes the stack, which repeats the message, and is what Node prints for an uncaught error. */
+function replaceAdvice(error: CompactedError, advice: string): void {
+  const { message, stack = "" } = error;
+  error.message = message.replace("list the keys again", () => advice);
+  error.stack = stack.replace(message, () => error.message);
 }
 
 async function* pagesOf(
