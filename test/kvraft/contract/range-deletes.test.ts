@@ -80,7 +80,8 @@ describe("random transactions equal those on a plain Map", () => {
     entry: async (tx, map, key) => expect((await tx.entry(key))?.value).toBe(map.get(key)?.value),
     list: async (tx, map, _key, random) => {
       const prefix = PREFIXES[random.int(0, PREFIXES.length - 1)];
-      const [limit, reverse] = [random.int(1, 11), random.int(0, 1) === 1];
+      const limit = random.int(1, 11);
+      const reverse = random.int(0, 1) === 1;
       const keys = [...map.keys()].filter((key) => key.startsWith(prefix)).sort(byBytes);
       const right = (reverse ? keys.toReversed() : keys).slice(0, limit).map((key) => [key, map.get(key).value]);
       const found = await tx.list(prefix, { limit, reverse });
