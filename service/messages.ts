@@ -62,8 +62,8 @@ export type Denial = readonly [
   hasMap?: boolean,
 ];
 /**
- * The code of a call that the program's `isCommand`, `minRules` or guard has refused or thrown for. It counts as a
- * temporary condition, because an earlier leader with other code may have applied the call.
+ * The code of a call that the program's `isCommand`, `minRules` or guard has refused or thrown for. It travels in
+ * `isVersion` and not in `code`, because a leader with other code may have applied an earlier copy of the call.
  */
 export const HANDLER_FAILED = "HANDLER_FAILED";
 export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
