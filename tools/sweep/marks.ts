@@ -58,6 +58,8 @@ export const MARKS = {
   lockRefused: "a resource refused an old token",
   transactionRetried: "a transaction was retried after a conflict",
   boundHit: "a transaction was refused because an increment would pass its bound",
+  largeCommitted: "a transaction of over 1,024 writes was committed",
+  largeRefused: "a transaction was too large for the cluster version",
   ttlOverOutage: "the whole cluster was down while TTLs were running",
   ttlOutlivedLeader: "a leader was restarted while many TTLs were running",
   waiterCancelled: "a waiter left a long lock queue before it was served",
@@ -155,7 +157,7 @@ const SHARED = [
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
   ...(["ttlOutlivedLeader", "ttlOverOutage", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
-  ...(["readAmongWrites", "boundHit"] as const),
+  ...(["readAmongWrites", "boundHit", "largeCommitted", "largeRefused"] as const),
   ...(["etcdWriteFailed", "etcdReadWaited", "etcdReadCompacted", "etcdWatchMoved", "etcdWatchCompacted"] as const),
   ...(["voterAdded", "voterRemoved", "leaderRemoved", "diskReplaced", "targetReplaced"] as const),
 ] satisfies readonly Mark[];

@@ -177,6 +177,20 @@ const incrementMutants: readonly Mutant[] = [
   ]),
 ];
 
+const bulkMutants: readonly Mutant[] = [
+  seen(
+    "large-transaction-ignores-version",
+    "a transaction of over 1,024 writes is accepted below cluster version 6",
+    200,
+    ["kvraft/command-table.ts", "if (isLargeTransaction(op)) version = SINCE.largeTransactions;", ""],
+  ),
+  seen("put-overtakes-range-delete", "a transaction's second put of a key is moved ahead of a range delete", 200, [
+    "kvraft/client/transactions/write-buffer.ts",
+    "const positions = this.#positionsOf(key);",
+    "const positions = isIncrement(write) ? this.#positionsOf(key) : this.#positions.get(key);",
+  ]),
+];
+
 const lockMutants: readonly Mutant[] = [
   seen("token-begins-again", "the token of a lock is the version of its key", 400, [
     LOCK,
@@ -225,6 +239,7 @@ export const coordinationMutants: readonly Mutant[] = [
   ...leaseMutants,
   ...transactionMutants,
   ...incrementMutants,
+  ...bulkMutants,
   ...toldMutants,
   ...lockMutants,
   ...scaleMutants,

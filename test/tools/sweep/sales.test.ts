@@ -21,8 +21,10 @@ function shopWith(stock: number, outcome: Sale["outcome"]) {
   ]);
   sale.outcome = outcome;
   return {
+    sales,
     sale,
     apply,
+    commitAs: commit,
     commit: (...steps: TransactionStep[]) => commit(sale, ...steps),
     check: () => sales.check(store),
   };
@@ -70,6 +72,34 @@ describe("the oracle of sales", () => {
     shop.sale.seen.set(1, "3");
     shop.commit(TAKE);
     expect(shop.check()).toContain('has read account/stock = "3", not "2"');
+  });
+
+  test("notices a change of a key that the sale does not write", () => {
+    const shop = shopWith(3, "done");
+    shop.commit(TAKE, [OpKind.put, "account/other", "1"]);
+    expect(shop.check()).toContain("changes account/other, which none of its steps writes");
+  });
+
+  test.each([
+    [1024, 5, null],
+    [1025, 5, "the sale of account/orders/0 is too large for cluster version 5"],
+    [1025, 6, null],
+  ])("judges %i writes at cluster version %i", (writes, rules, problem) => {
+    const store = new ModelStore();
+    const sales = new Sales();
+    const { order } = sales.begin([{ kind: "spread", prefix: STOCK, keys: 1, count: writes - 1 }]);
+    const steps = [
+      [OpKind.put, `${STOCK}0`, String(writes - 1)],
+      [OpKind.put, order, "sold"],
+    ];
+    store.apply([OpKind.transaction, [], steps, []] as WriteOp, { limits: {}, rules });
+    expect(sales.check(store)).toBe(problem);
+  });
+
+  test("notices a key that survives a range delete", () => {
+    const shop = shopWith(3, "not done");
+    shop.commitAs(shop.sales.begin([{ kind: "deleteRange", prefix: STOCK }]));
+    expect(shop.check()).toContain("leaves 3 with no lease in account/stock, in place of nothing");
   });
 
   test("accepts a refusal only if the stock was sold out", () => {

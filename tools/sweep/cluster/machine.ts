@@ -14,6 +14,7 @@ import {
   type LogPosition,
   type Replicated,
   type Results,
+  type Sessions,
 } from "../../../service/internal.js";
 import { pagingOf, resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
@@ -28,6 +29,7 @@ import type { CoreState } from "../observer.js";
 import type { LostPart } from "../plan/faults.js";
 import type { Program, ProgramWatch } from "./program.js";
 import { slowly, SlowChunks, Taking } from "./slow-chunks.js";
+import { leavesGarbage } from "../plan/sales.js";
 import { maxClusterVersionAt } from "../plan/upgrades.js";
 
 export interface WatchedState extends Replicated<KvEntry, Results> {
@@ -404,6 +406,8 @@ export class KvMachine extends Machine {
     const { begunAtMs, hub, plan, runtime } = this.#context;
     const { number: server, processor } = this;
     const { boot } = process;
+    // A store's snapshot has another encoding while deleted keys await garbage collection.
+    if (leavesGarbage(plan)) state.agreedState ??= () => (state as Sessions<unknown, unknown>).canonicalSnapshot();
     this.#service = state;
     let index = this.storage?.load().snapshot?.index ?? 0;
     /** The snapshot that is being taken. */
@@ -439,9 +443,9 @@ export class KvMachine extends Machine {
           if (taking === begun) taking = null;
           if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, stateBytes, isWhole });
         });
-        // `isWhole` compares the snapshot with a second one. On a whole node the second is taken at once, because the
-        // free disk space, which may change, decides how much history a snapshot gets.
-        if (plan.nodes === true && stateBytes !== undefined) begun.beforeChange();
+        // `isWhole` compares the snapshot with a second one. If a snapshot depends on more than the state, such as the
+        // free disk space or the garbage, the second is taken at once.
+        if (stateBytes !== undefined) begun.beforeChange();
         taking = begun;
         return begun;
       },

@@ -54,6 +54,8 @@ interface Lease {
 /** The changes of one revision: each key once, with its state before and after. Null means absent. */
 export interface Revision {
   readonly revision: number;
+  /** The cluster version that was in force. */
+  readonly rules: number;
   readonly before: ReadonlyMap<string, Known | null>;
   readonly after: ReadonlyMap<string, Known | null>;
 }
@@ -154,7 +156,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
     this.#draft = { before: new Map(), after: new Map() };
     const result = this.#apply(op);
-    if (this.#draft.before.size > 0) this.revisions.push({ revision: this.revision + 1, ...this.#draft });
+    if (this.#draft.before.size > 0) this.revisions.push({ revision: this.revision + 1, rules, ...this.#draft });
     if ((limits.historyBytes ?? 0) === 0) this.rememberedFrom = this.revision + 1;
     return typeof result === "number" ? this.#answerTo(op, result) : result;
   }
@@ -222,7 +224,8 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       case OpKind.etcdGrant:
       case OpKind.etcdRevoke: {
         // The first of these commands raises an empty store to revision 1, which changes no key.
-        if (this.revision === 0) this.revisions.push({ revision: 1, before: new Map(), after: new Map() });
+        if (this.revision === 0)
+          this.revisions.push({ revision: 1, rules: this.rules, before: new Map(), after: new Map() });
         const result = this.#applyEtcd(op);
         this.onEtcd(op, result);
         return result;

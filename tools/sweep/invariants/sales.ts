@@ -3,11 +3,18 @@
 // revisions. It never looks at a command, so it also checks a client that reads the keys and puts the sums.
 
 import type { Int64 } from "../../../kvraft/internal.js";
+import { supports } from "../../../service/internal.js";
 import { ACCOUNTS, type SaleStep } from "../plan/workers.js";
 import type { Known, ModelStore, Revision } from "./model-store.js";
 
 /** The prefix under which each sale puts a key of its own. */
 const ORDERS = `${ACCOUNTS}orders/`;
+
+/** The most writes of a transaction below cluster version 6. */
+const MAX_SMALL_WRITES = 1024;
+
+/** One call in the transaction of a sale. */
+type Call = Exclude<SaleStep, { kind: "spread" }>;
 
 interface Bound {
   readonly key: string;
@@ -18,7 +25,9 @@ interface Bound {
 export interface Sale {
   /** The key of its order. */
   readonly order: string;
-  readonly steps: readonly SaleStep[];
+  readonly steps: readonly Call[];
+  /** Whether it has too many writes for cluster version 5. No sale near that limit puts or deletes a key twice. */
+  readonly isLarge: boolean;
   /** The values that the last attempt has read, by the position of the step. */
   readonly seen: Map<number, string>;
   /** The outcome reported to the client. "open" means that it got no result, or an unknown outcome. */
@@ -47,8 +56,11 @@ interface Effect {
 export class Sales {
   readonly #all: Sale[] = [];
 
-  begin(steps: readonly SaleStep[]): Sale {
-    const sale: Sale = { order: `${ORDERS}${this.#all.length}`, steps, seen: new Map(), outcome: "open" };
+  begin(planned: readonly SaleStep[]): Sale {
+    const steps = planned.flatMap(callsOf);
+    // The order is a write too.
+    const isLarge = steps.filter(({ kind }) => kind !== "get").length + 1 > MAX_SMALL_WRITES;
+    const sale: Sale = { order: `${ORDERS}${this.#all.length}`, steps, isLarge, seen: new Map(), outcome: "open" };
     this.#all.push(sale);
     return sale;
   }
@@ -64,7 +76,7 @@ export class Sales {
 
   /** Apart from sales, only the expiry of a key may change what they write. */
   #strayChange({ revisions }: ModelStore): string | null {
-    const written = new Set(this.#all.flatMap(({ steps }) => steps.filter(isWrite).map(({ key }) => key)));
+    const written = new Set(this.#all.flatMap(({ steps }) => steps.flatMap(keysWrittenBy)));
     for (const { revision, before, after } of revisions) {
       if ([...after.keys()].some((key) => key.startsWith(ORDERS))) continue;
       for (const [key, item] of after) {
@@ -76,7 +88,16 @@ export class Sales {
   }
 }
 
-const isWrite = ({ kind }: SaleStep): boolean => kind !== "get";
+const keysWrittenBy = (step: Call): string[] => (step.kind === "get" || step.kind === "deleteRange" ? [] : [step.key]);
+
+function callsOf(step: SaleStep): Call[] {
+  if (step.kind !== "spread") return [step];
+  const { prefix, keys, count, value } = step;
+  return Array.from({ length: count }, (_, i) => {
+    const key = `${prefix}${i % keys}`;
+    return value === undefined ? { kind: "increment", key, by: 1 } : { kind: "put", key, value };
+  });
+}
 
 function wrongOutcome(sale: Sale, store: ModelStore): string | null {
   const { order, outcome } = sale;
@@ -86,7 +107,9 @@ function wrongOutcome(sale: Sale, store: ModelStore): string | null {
   return outcome === "not done" ? "has happened, but its client was told otherwise" : wrongCommit(sale, commit, store);
 }
 
-function wrongCommit(sale: Sale, { revision }: Revision, store: ModelStore): string | null {
+function wrongCommit(sale: Sale, commit: Revision, store: ModelStore): string | null {
+  const { revision, rules } = commit;
+  if (sale.isLarge && !supports(rules, "largeTransactions")) return `is too large for cluster version ${rules}`;
   const before = itemsAt(store, revision - 1);
   const after = itemsAt(store, revision);
   const { writes, bounds, wrongRead } = effectOf(sale, before);
@@ -99,7 +122,8 @@ function wrongCommit(sale: Sale, { revision }: Revision, store: ModelStore): str
     const found = describe(item && { value: item.value as string, lease: hasNewLease ? "new" : item.lease });
     if (found !== describe(expected)) return `leaves ${found} in ${key}, in place of ${describe(expected)}`;
   }
-  return null;
+  const stray = [...commit.after.keys()].find((key) => key !== sale.order && !writes.has(key));
+  return stray === undefined ? null : `changes ${stray}, which none of its steps writes`;
 }
 
 /** A refusal is right if some revision during the call explains both the bound and all that the sale has read. */
@@ -117,6 +141,12 @@ function effectOf({ steps, seen }: Sale, items: ReadonlyMap<string, Known>): Eff
   const effect: Effect = { writes: new Map(), bounds: [] };
   const { writes, bounds } = effect;
   for (const [i, step] of steps.entries()) {
+    if (step.kind === "deleteRange") {
+      const { prefix, after = "" } = step;
+      const keys = [...items.keys(), ...writes.keys()].filter((key) => key.startsWith(prefix) && key > after);
+      for (const key of keys) writes.set(key, null);
+      continue;
+    }
     const { key } = step;
     if (bounds.some((bound) => bound.key === key)) continue;
     const counter = writes.has(key) ? writes.get(key) : (items.get(key) as Counter | undefined);

@@ -20,7 +20,7 @@ const may = { trouble: clientFault };
 
 const amount = integer(-1e6, 1e6);
 
-/** One call in the transaction of a sale. */
+/** One call in the transaction of a sale, or a series of calls. */
 const saleStep = kinds(
   "kind",
   {
@@ -28,8 +28,13 @@ const saleStep = kinds(
     get: { key: text },
     put: { key: text, value: amount },
     delete: { key: text },
+    deleteRange: { prefix: text },
+    /**
+     * Makes `count` increments by 1, which go round `keys` numbered keys with this prefix. With `value`, it puts that.
+     */
+    spread: { prefix: text, keys: integer(1, 9000), count: integer(1, 9000) },
   },
-  { increment: { atLeast: amount, atMost: amount, ttlMs } },
+  { increment: { atLeast: amount, atMost: amount, ttlMs }, deleteRange: { after: text }, spread: { value: amount } },
 );
 export type SaleStep = Of<typeof saleStep>;
 

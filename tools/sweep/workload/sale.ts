@@ -1,7 +1,8 @@
 // One sale of a worker: a transaction that increments keys at its commit, and stores an order.
 // invariants/sales.ts checks its outcome.
 
-import { incrementOnCommit, OutOfBoundsError, VersionError } from "../../../kvraft/internal.js";
+import { InvalidArgumentError } from "../../../runtime/index.js";
+import { deleteRangeOnCommit, incrementOnCommit, OutOfBoundsError, VersionError } from "../../../kvraft/internal.js";
 import type { Clerk, KvCallOptions, Transaction } from "../../../kvraft/internal.js";
 import { supports } from "../../../service/internal.js";
 import type { Sale } from "../invariants/sales.js";
@@ -23,8 +24,11 @@ export async function sell(
   try {
     await clerk.transaction((tx) => runSteps(tx, sale), options);
     sale.outcome = "done";
+    if (sale.isLarge) all.mark("largeCommitted");
   } catch (error) {
     if ((error as { maybeApplied?: boolean }).maybeApplied === false) sale.outcome = "not done";
+    const mayBeTooLarge = sale.isLarge && (all.hasHeldGroups || !supports(rules, "largeTransactions"));
+    if (error instanceof InvalidArgumentError && mayBeTooLarge) return all.mark("largeRefused");
     // A TTL in a transaction needs cluster version 2, and keeping one needs version 3.
     const mayLackTtls = all.hasHeldGroups || !supports(rules, "ttlCalls");
     if (error instanceof VersionError && timed.length > 0 && mayLackTtls) return;
@@ -48,6 +52,11 @@ async function runSteps(tx: Transaction, { order, steps, seen }: Sale): Promise<
       case "delete":
         tx.delete(step.key);
         break;
+      case "deleteRange": {
+        const { kind: _, prefix, ...bounds } = step;
+        deleteRangeOnCommit(tx, prefix, bounds);
+        break;
+      }
       case "increment": {
         const { kind: _, key, by, ...options } = step;
         incrementOnCommit(tx, key, by, options);
