@@ -8,8 +8,8 @@
 // the other keys, so the dry run ignores those limits. It can change which refusal a transaction gets, so all replicas
 // must run it.
 
-import { bisect, charge, someInSteps, type Steps } from "../../runtime/index.js";
-import { DeleteRangeAt, leaseOfPut, OpKind, type TransactionOp } from "../commands.js";
+import { bisect, charge, KeyMap, someInSteps, type Steps } from "../../runtime/index.js";
+import { DeleteRangeAt, leaseOfPut, OpAt, OpKind, type TransactionOp } from "../commands.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
@@ -25,22 +25,30 @@ export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<
   return !(yield* someInSteps(ops, isLarge)) || (yield* someInSteps(ops, usesOwnLease)) ? null : dryOpsOf(ops);
 }
 
-/** Yields null after each deleteRange, so that the caller can pause even if it deletes no named key. */
-function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionOp | null> {
-  const named = ops.flatMap(([kind, key]) => (kind === OpKind.deleteRange ? [] : key));
-  const keyAt = (position: number): string => named[position] as string;
-  /** The positions in `named`, in the order of their keys. */
-  const sorted = [...named.keys()].sort((a, b) => Number(keyAt(a) > keyAt(b)) - Number(keyAt(a) < keyAt(b)));
-  const countBelow = (bound: string): number => bisect(0, sorted.length, (at) => keyAt(sorted[at] as number) >= bound);
+/**
+ * Yields null after each deleteRange, so that the caller can pause even if it deletes no named key. A range deletes
+ * its keys in the order in which the transaction first names them.
+ */
+export function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionOp | null> {
+  const firstNamedAt = new KeyMap<number>();
+  for (const [position, [kind, key]] of ops.entries())
+    if (kind !== OpKind.deleteRange && !firstNamedAt.has(key)) firstNamedAt.set(key, position);
+  const positionOf = (key: string): number => firstNamedAt.get(key) as number;
+  /** The named keys that may exist, sorted. Deleting the others again would take quadratic time, and do nothing. */
+  const present = [...firstNamedAt.keys()].sort();
+  const countBelow = (bound: string): number => bisect(0, present.length, (at) => (present[at] as string) >= bound);
   for (const op of ops) {
     if (op[0] !== OpKind.deleteRange) {
+      const at = countBelow(op[OpAt.key]);
+      if (present[at] !== op[OpAt.key]) present.splice(at, 0, op[OpAt.key]);
       yield op;
       continue;
     }
     const [from, to] = boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]]);
-    const inRange = sorted.slice(countBelow(from), to === "" ? undefined : countBelow(to));
-    charge(1 + (from.length >>> 8) + inRange.length);
-    for (const position of inRange.sort((a, b) => a - b)) yield [OpKind.delete, keyAt(position)];
+    const start = countBelow(from);
+    const deleted = present.splice(start, (to === "" ? present.length : countBelow(to)) - start);
+    charge(1 + (from.length >>> 8) + deleted.length);
+    for (const key of deleted.sort((a, b) => positionOf(a) - positionOf(b))) yield [OpKind.delete, key];
     yield null;
   }
 }
