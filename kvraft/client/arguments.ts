@@ -118,8 +118,8 @@ export function errorOfLarge(error: unknown, found: string): unknown {
   if (!(error instanceof VersionError) || error.maybeApplied) return error;
   return new InvalidArgumentError(
     `below cluster version ${SINCE.largeTransactions}, a transaction may read at most ${MAX_SMALL_TRANSACTION_OPS} ` +
-      `keys and write as many; ${found}. Split it, or upgrade and start all nodes, and remove maxClusterVersion if ` +
-      'it is set. "kvraft status" shows the versions',
+      `keys and write as many; ${found}. Split it, or let the version rise: upgrade and start all nodes, or the ` +
+      "process that owns a shared store, and remove maxClusterVersion if it is set",
   );
 }
 

@@ -5,8 +5,8 @@ import { EncodeError, isBytes } from "../../runtime/index.js";
 
 /**
  * Maximum decoded values in one client request, keys included. A 16 MiB frame could hold 16 million, which would block
- * the node for seconds. The store's largest request is a `compare` of 10,000 conditions with five values each, and
- * twice 10,000 puts with six. The rest is for the request around it.
+ * the node for seconds. The store's largest request is a `compare` of 10,000 conditions and 20,000 puts. A condition
+ * takes five values, and a put with a TTL six. The other 100 are for the request around them.
  */
 export const MAX_CLIENT_VALUES = 170_100;
 

@@ -38,14 +38,15 @@ export async function commit(
   ranges: readonly RangeCondition[],
   writes: readonly Write[],
 ): Promise<boolean> {
-  const largeSize = checkSize(readSet, ranges.length, writes);
+  const reads = countReads(readSet, ranges, writes);
+  checkSize(reads, ranges.length, writes.length);
+  const isLarge = Math.max(reads, writes.length) > MAX_SMALL_TRANSACTION_OPS;
   const conditions = [...readSet.values(), ...ranges];
   const hasIncrements = writes.some(isIncrement);
   try {
-    if (!hasIncrements || !host.lacksIncrements || largeSize !== undefined)
-      return await host.commit(conditions, writes);
+    if (!hasIncrements || !host.lacksIncrements || isLarge) return await host.commit(conditions, writes);
   } catch (error) {
-    if (largeSize !== undefined) throw errorOfLarge(error, largeSize);
+    if (isLarge) throw errorOfLarge(error, describeSize(reads, writes.length));
     if (!hasIncrements || !(error instanceof VersionError) || error.maybeApplied) throw error;
     host.lacksIncrements = true;
     host.onLackingIncrements();
@@ -54,25 +55,28 @@ export async function commit(
 }
 
 /**
- * Throws if a transaction is too large for every cluster version. Returns a description of its size if it is too large
- * for the older ones.
+ * Counts the reads against the limits. A listed range counts as one, and so does an incremented key, because the
+ * fallback to sums reads it. A transaction that is far from every limit skips the search for those keys.
  */
-function checkSize(readSet: KeyMap<Condition>, ranges: number, writes: readonly Write[]): string | undefined {
+function countReads(readSet: KeyMap<Condition>, ranges: readonly RangeCondition[], writes: readonly Write[]): number {
+  const reads = readSet.size + ranges.length;
+  if (reads + writes.length <= MAX_SMALL_TRANSACTION_OPS) return reads;
+  return reads + incrementedKeys(writes).filter((key) => !readSet.has(key)).length;
+}
+
+function checkSize(reads: number, ranges: number, writes: number): void {
   if (ranges > MAX_TRANSACTION_RANGES) {
     throw new InvalidArgumentError(
       `a transaction may list at most ${MAX_TRANSACTION_RANGES} ranges; this one lists ${ranges}, so list a common prefix`,
     );
   }
-  if (readSet.size + ranges + writes.length <= MAX_SMALL_TRANSACTION_OPS) return undefined;
-  // An incremented key counts as read, as it is if the sums are put instead.
-  const reads = readSet.size + ranges + incrementedKeys(writes).filter((key) => !readSet.has(key)).length;
-  const size = Math.max(reads, writes.length);
-  const found = `this one reads ${reads} and writes ${writes.length}`;
-  if (size <= MAX_TRANSACTION_OPS) return size > MAX_SMALL_TRANSACTION_OPS ? found : undefined;
+  if (Math.max(reads, writes) <= MAX_TRANSACTION_OPS) return;
   throw new InvalidArgumentError(
-    `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
+    `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${describeSize(reads, writes)}, so split it`,
   );
 }
+
+const describeSize = (reads: number, writes: number): string => `this one reads ${reads} and writes ${writes}`;
 
 function incrementedKeys(writes: readonly Write[]): string[] {
   return [...new KeySet(writes.filter(isIncrement).map(([, key]) => key)).values()];

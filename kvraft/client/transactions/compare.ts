@@ -68,13 +68,18 @@ export async function compare(
   if (op === null || !isWriteOp(op)) {
     // Only a call that is refused anyway pays for finding the element at fault.
     if (areLists) {
+      const longest = Math.max(comparisons.length, then.length, otherwise.length);
+      if (longest > MAX_TRANSACTION_OPS) {
+        throw new InvalidArgumentError(
+          `each list of compare may have at most ${MAX_TRANSACTION_OPS} elements; one has ${longest}, so split the call`,
+        );
+      }
       comparisons.forEach((comparison, i) => checkComparison(comparison, `comparisons[${i}] of compare`));
       then.forEach((step, i) => checkStep(step, `then[${i}] of compare`));
       otherwise.forEach((step, i) => checkStep(step, `otherwise[${i}] of compare`));
     }
     throw new InvalidArgumentError(
-      'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]], of up to ' +
-        `${MAX_TRANSACTION_OPS} elements`,
+      'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]]',
     );
   }
   checkBytes(op);

@@ -13,7 +13,7 @@ export const NOT_DELETED = -1;
 
 /**
  * An interval map of the range deletes that a transaction has buffered. For each key it tells the position of the last
- * one that covers it. Keys are compared as bytes, as in the store.
+ * one that covers it. Keys are compared as bytes, as the store does from cluster version 2 on.
  */
 export class DeletedRanges {
   /** The intervals in the order of their keys. Each reaches up to the start of the next. */

@@ -78,7 +78,8 @@ export function incrementOnCommit(
  * bounds and rights. It counts as one write, however many keys it deletes. It reads nothing, so a concurrent change in
  * the range causes no conflict, and a key that is added there before the commit is deleted too.
  *
- * The transaction's later reads and lists do not see those keys, and its later writes stay.
+ * The transaction's later reads and lists do not see those keys, and its later writes stay. A list still reads
+ * past the keys, so it takes as long as before, and conflicts with changes among them.
  * @throws InvalidArgumentError for an unknown option, or if `tx` is not the object that a Clerk has passed.
  *
  * @example

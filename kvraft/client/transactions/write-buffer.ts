@@ -2,6 +2,7 @@
 
 import { KeyMap, type KvraftError } from "../../../runtime/index.js";
 import {
+  DeleteRangeAt,
   INCREMENT_STEP,
   IncrementStepAt,
   KEEP_LEASE,
@@ -13,6 +14,7 @@ import {
 } from "../../commands.js";
 import type { EntryResult, IncrementRefusal, IncrementStep, SimpleOp, Value } from "../../commands.js";
 import { errorOfRefusal, OutOfBoundsError } from "../../errors.js";
+import { dependsOnOrder } from "../../keys.js";
 import { boundedSumOf, sumOf } from "../../store/refusals.js";
 import { accepted } from "../calls.js";
 import { DeletedRanges, NOT_DELETED } from "./deleted-ranges.js";
@@ -25,46 +27,62 @@ export const isIncrement = (write: Write | undefined): write is IncrementStep =>
 
 export const isRangeDelete = (write: Write): write is RangeDelete => write[0] === OpKind.deleteRange;
 
+/** The writes of one key since its last put or delete, which they include. */
+interface KeyWrites {
+  /** The position of the last one among all writes. */
+  readonly last: number;
+  /** Writes that give the same value. Increments are added up, so that a read takes constant time. */
+  readonly deciding: readonly Write[];
+}
+
 export class WriteBuffer {
   /** The writes in the order in which the commit applies them. */
   readonly all: Write[] = [];
-  /** The positions in `all` of each key's last put or delete, and of the increments after it. */
-  readonly #positions = new KeyMap<number[]>();
+  readonly #byKey = new KeyMap<KeyWrites>();
   #deleted: DeletedRanges | undefined;
+  /**
+   * The position of the last range delete that may cover other keys than `#deleted` says. Cluster version 1 sorts keys
+   * by UTF-16, which some bounds can tell from the order of bytes.
+   */
+  #ambiguousAt = NOT_DELETED;
 
   /**
    * A put or delete replaces an earlier one of its key, unless a range delete of that key lies between them. An
    * increment stays, because the commit must check its bounds.
    */
   add(write: Write): void {
+    let last = this.all.length;
     if (isRangeDelete(write)) {
       const [, ...span] = write;
-      (this.#deleted ??= new DeletedRanges()).add(span, this.all.push(write) - 1);
-      return;
+      (this.#deleted ??= new DeletedRanges()).add(span, last);
+      if (dependsOnOrder(write[DeleteRangeAt.from] + write[DeleteRangeAt.to])) this.#ambiguousAt = last;
+    } else {
+      const key = write[OpAt.key];
+      const earlier = this.#writesOf(key);
+      const isReplaceable =
+        earlier !== undefined && earlier.last > this.#ambiguousAt && !isIncrement(this.all[earlier.last]);
+      if (isReplaceable && !isIncrement(write)) last = earlier.last;
+      this.#byKey.set(key, {
+        last,
+        deciding: isIncrement(write) ? withIncrement(earlier?.deciding ?? [], write) : [write],
+      });
     }
-    const key = write[OpAt.key];
-    const positions = this.#positionsOf(key);
-    const last = positions?.at(-1);
-    if (isIncrement(write) && positions !== undefined) positions.push(this.all.push(write) - 1);
-    else if (last !== undefined && !isIncrement(this.all[last])) this.all[last] = write;
-    else this.#positions.set(key, [this.all.push(write) - 1]);
+    this.all[last] = write;
   }
 
   /** Returns the keys that a write names. A range delete names none. */
   keys(): Iterable<string> {
-    return this.#positions.keys();
+    return this.#byKey.keys();
   }
 
   /** Returns a key's last write. A range delete counts as a delete of the key. */
   lastOf(key: string): Write | undefined {
-    const last = this.#positionsOf(key)?.at(-1);
-    if (last !== undefined) return this.all[last];
-    return this.#deletedAt(key) === NOT_DELETED ? undefined : [OpKind.delete, key];
+    return this.deciding(key).at(-1);
   }
 
-  /** Returns the writes that decide a key's value so far. Later writes do not change the returned list. */
-  deciding(key: string): Write[] {
-    const writes = this.#positionsOf(key)?.map((position) => this.all[position] as Write) ?? [];
+  /** Returns writes that decide a key's value so far. Later writes do not change the returned list. */
+  deciding(key: string): readonly Write[] {
+    const writes = this.#writesOf(key)?.deciding ?? [];
     return this.#deletedAt(key) === NOT_DELETED ? writes : [[OpKind.delete, key], ...writes];
   }
 
@@ -75,14 +93,22 @@ export class WriteBuffer {
   }
 
   /** Returns undefined if the key has no writes, or if a range delete has followed them. */
-  #positionsOf(key: string): number[] | undefined {
-    const positions = this.#positions.get(key);
-    return positions !== undefined && (positions[0] as number) > this.#deletedAt(key) ? positions : undefined;
+  #writesOf(key: string): KeyWrites | undefined {
+    const writes = this.#byKey.get(key);
+    return writes !== undefined && writes.last > this.#deletedAt(key) ? writes : undefined;
   }
 
   #deletedAt(key: string): number {
     return this.#deleted?.positionOf(key) ?? NOT_DELETED;
   }
+}
+
+/** Appends an increment to a key's writes. It joins the last one if that is an increment, and their sum is exact. */
+function withIncrement(writes: readonly Write[], increment: IncrementStep): readonly Write[] {
+  const last = writes.at(-1);
+  const by = isIncrement(last) ? last[IncrementStepAt.by] + increment[IncrementStepAt.by] : NaN;
+  if (!Number.isSafeInteger(by)) return [...writes, increment];
+  return [...writes.slice(0, -1), [INCREMENT_STEP, increment[OpAt.key], by, null, null]];
 }
 
 /**

@@ -122,7 +122,7 @@ test.each<[string, (clerk: Clerk) => unknown]>([
   ['must be a non-negative integer, not "1"', (clerk) => clerk.compare([["k", "version", "=", "1"]], [])],
   ["a value in comparisons[0]", (clerk) => clerk.compare([["k", "value", "=", nothing]], [])],
   [
-    "up to 10000 elements",
+    "at most 10000 elements",
     (clerk) =>
       clerk.compare(
         [],

@@ -64,7 +64,7 @@ test.each([
         [],
         keysOf(MAX + 1).map((key) => ["put", key, ""]),
       ),
-    /up to 10000 elements/,
+    /at most 10000 elements; one has 10001/,
   ],
   [
     "bytes",

@@ -3,7 +3,10 @@
 
 import { describe, expect, test } from "vitest";
 
-import { countKeys, deleteRangeOnCommit, incrementOnCommit, makeClerk } from "../../../kvraft/index.js";
+import { valueAfter, WriteBuffer } from "../../../kvraft/client/transactions/write-buffer.js";
+import { countKeys, deleteRangeOnCommit, incrementOnCommit, makeClerk, OpKind } from "../../../kvraft/index.js";
+import { INCREMENT_STEP } from "../../../kvraft/internal.js";
+import { dryOpsOf } from "../../../kvraft/store/dry-run.js";
 import { clerkStory } from "../../harness/sim/clerk-story.js";
 import { onEveryClerk } from "./clerks.js";
 
@@ -109,6 +112,27 @@ describe("random transactions equal those on a plain Map", () => {
       }
     }),
   );
+});
+
+test("a later put stays at cluster version 1, whose order of keys differs", () =>
+  clerkStory(1, { size: 1, maxClusterVersion: 1 }, async ({ clerk }) => {
+    await clerk.transaction((tx) => {
+      tx.put("a/😀", "first");
+      deleteRangeOnCommit(tx, "a/", { before: "a/～" });
+      tx.put("a/😀", "second");
+    });
+    expect(await clerk.get("a/😀")).toBe("second");
+  }));
+
+test("the work of a transaction grows with its steps, and not with their square", () => {
+  const steps = times(5000, (i) => [
+    [OpKind.deleteRange, "a/", "", ""],
+    [OpKind.put, `a/${i}`, ""],
+  ]).flat();
+  expect([...dryOpsOf(steps)].length).toBeLessThanOrEqual(2 * steps.length);
+  const buffer = new WriteBuffer();
+  for (let i = 0; i < 5000; i++) buffer.add([INCREMENT_STEP, "id", 1, null, null]);
+  expect([buffer.deciding("id").length, valueAfter(buffer.deciding("id"), "7")]).toEqual([1, "5007"]);
 });
 
 describe("among other calls", () => {
