@@ -11,7 +11,7 @@ import { checkStateMachine, SeedFailedError, type CheckStateMachineOptions } fro
 import { readText } from "../harness/documents.js";
 import { byDepth, SEED, seedsOf } from "../harness/runner/depth.js";
 import { Sum } from "../harness/sim/sum.js";
-import { CORRECT, MISTAKES, totalsWith } from "./state-machines.js";
+import { CORRECT, MISTAKES, totalsWith, withEpoch } from "./state-machines.js";
 
 afterEach(() => {
   vi.unstubAllEnvs();
@@ -32,6 +32,20 @@ describe("a state machine with a mistake", () => {
     expect(message).toContain(`seed ${seed} failed: ${blame}`);
     expect(message.match(/^ +\d+\. apply\(/gm) ?? [], message).toHaveLength(commands);
     expect(code).toBe("SEED_FAILED");
+  });
+
+  test.each<[string, CheckStateMachineOptions]>([
+    ["apply() uses Math.random", totalsWith({ apply: () => Math.random() })],
+    ["the constructor uses Date.now", withEpoch()],
+    ["neither an array nor Buffers", totalsWith({ restore: ([chunk]) => JSON.parse(String(chunk)) as unknown })],
+    ["on a restored replica, but", totalsWith({ restore: () => {} })],
+  ])("gets the hint: %s", async (hint, options) => {
+    expect((await failureOf(options)).message).toContain(hint);
+  });
+
+  test("fails if its query throws every time", async () => {
+    const options = totalsWith({ query: () => Promise.reject(new Error("a typo")) }, { seeds: 2 });
+    await expect(checkStateMachine(options)).rejects.toThrow(/has thrown for every query.*a typo/);
   });
 
   test("fails in the same way if the advice for a replay is followed", async () => {

@@ -3,7 +3,7 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
-import { gunzip, gzipSync } from "node:zlib";
+import { gunzip, gzip, gzipSync } from "node:zlib";
 
 import type { Random } from "../../runtime/index.js";
 import type { ApplyContext } from "../../service/index.js";
@@ -79,6 +79,20 @@ function withSharedCounter(): CheckStateMachineOptions {
   return totalsWith({ apply: () => ++lastId });
 }
 
+export function withEpoch(): CheckStateMachineOptions {
+  class Stamped extends Totals {
+    readonly #epoch = Date.now();
+    override apply(): unknown {
+      return this.#epoch;
+    }
+  }
+  return totalsWith({}, { machine: () => new Stamped() });
+}
+
+async function compressedAnswer(this: Totals, key: string): Promise<Uint8Array> {
+  return promisify(gzip)(String(this.read(key)));
+}
+
 function withOneObject(): CheckStateMachineOptions {
   const machine = new Totals();
   return totalsWith({}, { machine: () => machine });
@@ -116,18 +130,37 @@ function removeFromVersion2(this: Totals, command: Command, { rules }: ApplyCont
 type Mistake = [options: CheckStateMachineOptions, blame: string, commands: number];
 
 export const MISTAKES: Record<string, Mistake> = {
-  "Date.now in apply": [totalsWith({ apply: () => Date.now() }), "apply() is not deterministic (Date.now", 1],
-  "a clock that seldom matters": [
-    totalsWith({ apply: () => new Date().getFullYear() > 3000 }),
-    "apply() is not deterministic (new Date()",
+  "Date.now in apply": [totalsWith({ apply: () => Date.now() }), "apply() is not deterministic", 1],
+  "a deadline that apply compares with the clock": [
+    totalsWith({ apply: () => new Date() > new Date("2027-01-01") }),
+    "apply() is not deterministic",
     1,
   ],
-  "Math.random in apply": [totalsWith({ apply: () => Math.random() }), "apply() is not deterministic (Math.random", 1],
+  "a clock in the constructor": [withEpoch(), "apply() is not deterministic", 1],
+  "Math.random in apply": [totalsWith({ apply: () => Math.random() }), "apply() is not deterministic", 1],
   "a UUID in apply": [totalsWith({ apply: () => randomUUID() }), "apply() is not deterministic", 1],
-  "a timer in apply": [totalsWith({ apply: () => void setTimeout(() => {}, 9) }), "apply() is not deterministic", 1],
+  "a key that a timer expires": [
+    totalsWith({
+      apply(command) {
+        this.change(command);
+        setTimeout(() => this.totals.delete(command.key), 3_600_000);
+      },
+    }),
+    "apply() changes the state after it has returned",
+    1,
+  ],
+  "a deferred write": [
+    totalsWith({
+      apply(command) {
+        void Promise.resolve().then(() => this.change(command));
+      },
+    }),
+    "apply() changes the state after it has returned",
+    1,
+  ],
   "I/O in apply": [totalsWith({ apply: () => void readFile(import.meta.filename) }), "apply()", 1],
-  "a counter in the module": [withSharedCounter(), "apply() differs between replicas", 1],
-  "a Map in the module": [withSharedMap(), "apply() differs between replicas", 1],
+  "a counter in the module": [withSharedCounter(), "apply() is not deterministic", 1],
+  "a Map in the module": [withSharedMap(), "apply() is not deterministic", 1],
   "one object for all replicas": [withOneObject(), "machine() returned one object twice", 0],
   "a class in place of a function": [totalsWith({}, { machine: Totals }), "machine() threw TypeError", 0],
   "a throw on a command": [totalsWith({ apply: refuseRemove }), "apply() threw Error: unknown command", 1],
@@ -257,7 +290,34 @@ export const MISTAKES: Record<string, Mistake> = {
     "query() changes the state",
     0,
   ],
-  "a random answer": [totalsWith({ query: () => Math.random() }), "query() differs between replicas", 0],
+  "lost state that only a compressed answer shows": [
+    totalsWith({
+      apply(command) {
+        this.change(command);
+      },
+      query: compressedAnswer,
+      restore: () => {},
+    }),
+    "snapshot() or restore() loses state",
+    1,
+  ],
+  "one Buffer as the snapshot, restored as chunks": [
+    totalsWith({ snapshot: () => chunkOf([]) }),
+    "snapshot() returns one Uint8Array",
+    0,
+  ],
+  "a canonical snapshot in insertion order": [
+    totalsWith({
+      snapshot() {
+        return [chunkOf(byKey(this.totals))];
+      },
+      canonicalSnapshot() {
+        return [chunkOf([...this.totals])];
+      },
+    }),
+    "canonicalSnapshot() depends on the order",
+    2,
+  ],
   "a snapshot that drains the state": [
     totalsWith({
       snapshot() {
@@ -302,6 +362,29 @@ export const CORRECT: Record<string, CheckStateMachineOptions> = {
   "an async query": totalsWith({
     async query(key) {
       return this.read(key);
+    },
+  }),
+  "a query that awaits the thread pool": totalsWith({ query: compressedAnswer }),
+  "a query that picks a random key": totalsWith({
+    query() {
+      return [...this.totals.keys()][Math.floor(Math.random() * this.totals.size)];
+    },
+  }),
+  "a query that reads the clock": totalsWith({ query: () => Date.now() > Date.UTC(2027, 0) }),
+  "a statistic, a log line and an event in apply": totalsWith({
+    apply(command) {
+      this.count += performance.now();
+      this.cache.set(new Date().toISOString(), Math.random());
+      setImmediate(() => this.count++);
+      return this.change(command);
+    },
+  }),
+  "a snapshot with the day on which it was saved": totalsWith({
+    snapshot() {
+      return [chunkOf({ savedAt: new Date().toDateString() }), chunkOf([...this.totals])];
+    },
+    restore([, ...rest]) {
+      this.totals = new Map(parse(rest));
     },
   }),
   "a query that throws": totalsWith({

@@ -8,7 +8,7 @@ import { ddmin, simulate } from "../../sim/internal.js";
 import { SeedFailedError } from "../failure.js";
 import { replayVariables, SEED_CHECKS, seedRangeOf } from "../options.js";
 import { callSync, copyOf, Fault, type Machine } from "./replica.js";
-import { findFault, show, type Finding, type Step } from "./trial.js";
+import { findFault, show, suspectOf, type Finding, type QueryTally, type Step } from "./trial.js";
 
 /** The options of `checkStateMachine`. */
 export interface CheckStateMachineOptions {
@@ -58,12 +58,14 @@ const CHECKS = {
  * Some are also queried, snapshotted or restored, and all must agree on their results, answers and snapshots.
  *
  * It finds a clock, randomness or shared state in `apply`, a snapshot that loses state, a `restore` that merges, a
- * query that writes, a result that is not plain data, and a method that throws, is missing or is wrongly async. It does
- * not know which results are right for your application.
+ * query that writes, a result that is not plain data, and a method that throws, is missing or is wrongly async. A
+ * clock, randomness or a timer counts only if it shows in a result, an answer or a snapshot. An answer that varies on
+ * one replica is not compared. It does not know which results are right for your application.
  *
  * @throws SeedFailedError at the first seed that fails. Its message names the method, and has the fewest commands that
  * cause the failure and the environment variable that replays it.
- * @throws InvalidArgumentError if an option is unknown or invalid, or if every command is refused.
+ * @throws InvalidArgumentError if an option is unknown or invalid, if every command is refused, or if every query
+ * throws.
  * @throws EncodeError if a command or a query is not plain data.
  * @example
  * await checkStateMachine({
@@ -79,9 +81,10 @@ export async function checkStateMachine(options: CheckStateMachineOptions): Prom
   checkFunction(given.command, "command");
   const { firstSeed, seeds } = seedRangeOf("checkStateMachine", given, process.env, DEFAULT_SEEDS);
   const make = options.machine as () => Machine;
+  const queries: QueryTally = { hasWorked: false };
   const tryOut = (steps: Step[], seed: number): Promise<Finding | undefined> => {
     const aborted = refusal("checkStateMachine", given);
-    return aborted === undefined ? findFault(make, steps, seed) : Promise.reject(aborted);
+    return aborted === undefined ? findFault(make, steps, seed, queries) : Promise.reject(aborted);
   };
   let hasApplied = false;
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
@@ -92,13 +95,19 @@ export async function checkStateMachine(options: CheckStateMachineOptions): Prom
     const found = await tryOut(steps, seed);
     if (found !== undefined) {
       const shrunk = await shrink(found, (kept) => tryOut(kept, seed));
-      throw failureOf(seed, shrunk.fault, shrunk.steps);
+      // The first life has no other to differ from.
+      const suspect = shrunk.rank > 0 ? await suspectOf(make, shrunk.steps) : undefined;
+      throw failureOf(seed, shrunk.fault, shrunk.steps, suspect);
     }
     hasApplied ||= steps.some(({ method }) => method === "apply");
   }
-  if (hasApplied) return;
-  const remedy = "let command() return valid commands, and pass the newest version as rules";
-  throw new InvalidArgumentError(`isCommand or minRules has refused every command; ${remedy}`, "command");
+  if (!hasApplied) {
+    const remedy = "let command() return valid commands, and pass the newest version as rules";
+    throw new InvalidArgumentError(`isCommand or minRules has refused every command; ${remedy}`, "command");
+  }
+  if (queries.hasWorked || !("firstError" in queries)) return;
+  const problem = `the state machine's query() has thrown for every query, at first ${String(queries.firstError)}`;
+  throw new InvalidArgumentError(`${problem}; fix it, or let the option query return valid queries`, "query");
 }
 
 function checkedMachine(options: CheckStateMachineOptions): Machine {
@@ -170,13 +179,14 @@ async function shrink(found: Finding, tryOut: (steps: Step[]) => Promise<Finding
   return best;
 }
 
-function failureOf(seed: number, fault: Fault, steps: readonly Step[]): SeedFailedError {
+function failureOf(seed: number, fault: Fault, steps: readonly Step[], suspect?: string): SeedFailedError {
   const listed = steps.map(({ method, value, context: { index, term, rules } }, at) => {
     const position = method === "apply" ? `, ${show({ index, term, rules })}` : "";
     return `  ${at + 1}. ${method}(${show(value)}${position})`;
   });
   const lines = [
     `seed ${seed} failed: ${fault.message}`,
+    ...(suspect === undefined ? [] : [`  The cause may be that ${suspect}.`]),
     "",
     steps.length === 0 ? "It fails without any command." : "The fewest steps that still cause it:",
     ...listed,

@@ -3,7 +3,7 @@
 
 import { types } from "node:util";
 
-import { concatBytes, decode, encode, KvraftError, SnapshotBlob, type Clock } from "../../runtime/index.js";
+import { concatBytes, decode, encode, isBytes, KvraftError, SnapshotBlob } from "../../runtime/index.js";
 import { extendChecksum, joinChunks, restoreInto, SnapshotChunks, snapshotOf } from "../../service/internal.js";
 import { splitChunks, type ApplyContext, type StateMachine } from "../../service/internal.js";
 
@@ -26,10 +26,7 @@ export function callSync<T>(method: string, call: () => T): T {
   try {
     result = call();
   } catch (error) {
-    if (error instanceof Fault) throw error;
-    if ((error as Partial<KvraftError> | null)?.code !== "NOT_DETERMINISTIC") throw threw(method, error);
-    const [used] = (error as Error).message.split(" inside a simulation");
-    throw new Fault(method, `is not deterministic (${used}); put times and random values into the command`, error);
+    throw error instanceof Fault ? error : threw(method, error);
   }
   if (!types.isPromise(result)) return result;
   result.catch(() => {});
@@ -39,6 +36,8 @@ export function callSync<T>(method: string, call: () => T): T {
 const REMEDIES: Readonly<Record<string, string>> = {
   apply: "refuse such a command in isCommand, or return the error as plain data",
   machine: "pass a function such as () => new Ledger()",
+  restore:
+    "its chunks are an iterable of Uint8Array, neither an array nor Buffers, so read them with Buffer.concat([...chunks])",
 };
 
 function threw(method: string, error: unknown): Fault {
@@ -64,8 +63,6 @@ export function digestOf(chunks: readonly Uint8Array[], isUnordered = false): st
 
 export class Replica {
   readonly machine: Machine;
-  /** The answers of waiting queries, which may arrive after later commands. */
-  readonly lateAnswers: Promise<unknown>[] = [];
   #rules = 0;
 
   constructor(machine: Machine) {
@@ -82,19 +79,18 @@ export class Replica {
     return copyResult("apply", result);
   }
 
-  /** Returns the answer, or whether the query waits or throws. Neither is a fault. */
-  async query(query: unknown, clock: Clock): Promise<unknown> {
-    const answered = (answer: unknown): unknown => ({ answer: copyResult("query", answer ?? null) });
+  /** Resolves to the answer, or to "an error" after a call of `onError`. A query that throws is no fault. */
+  async query(query: unknown, onError: (error: unknown) => void): Promise<unknown> {
     let answer: unknown;
     try {
       answer = this.machine.query(copyOf(query));
-    } catch {
+      // An answer may be part of the state, so it is copied before anything else runs.
+      if (types.isPromise(answer)) answer = await answer;
+    } catch (error) {
+      onError(error);
       return "an error";
     }
-    if (!types.isPromise(answer)) return answered(answer);
-    const late = answer.then(answered, () => "an error");
-    this.lateAnswers.push(late);
-    return Promise.race([late, clock.sleep(0).then(() => "no answer yet")]);
+    return { answer: copyResult("query", answer ?? null) };
   }
 
   /** Begins a snapshot, and returns the function that reads its chunks. */
@@ -117,7 +113,9 @@ export class Replica {
   async restore(source: Replica, wait: (work: () => Promise<void>) => Promise<void>): Promise<void> {
     const chunks = new SnapshotChunks(new SnapshotBlob(joinChunks(source.capture("snapshot")())));
     await wait(async () => restoreInto(this.machine, chunks)).catch((error: unknown) => {
-      throw threw("restore", error);
+      if (!isBytes(source.machine.snapshot())) throw threw("restore", error);
+      const problem = `returns one Uint8Array, so restore() got one in place of chunks, and threw ${String(error)}`;
+      throw new Fault("snapshot", `${problem}; return [bytes]`);
     });
     this.#rules = 0;
     this.setRules(source.#rules);

@@ -1,15 +1,15 @@
 // One trial of `checkStateMachine`: differential testing of replicas that get the same commands.
 //
 // Each replica lives one of the `LIVES`, which differs from the life before it in one way, such as being queried. So
-// the first replica that disagrees with its predecessor shows which method is at fault.
+// the first replica that disagrees with its predecessor shows which method is at fault. Each life has its own date
+// and its own random numbers.
 
 import { inspect, isDeepStrictEqual, types } from "node:util";
 
-import type { Clock } from "../../runtime/index.js";
 import { FIRST_RULES, type ApplyContext } from "../../service/internal.js";
-import { runningScopes, simulate, SimulationGuardError, type Scopes } from "../../sim/internal.js";
-import { RealWork } from "../network/index.js";
-import { digestOf, Fault, Replica, type Machine } from "./replica.js";
+import { simulate, SimulationGuardError } from "../../sim/internal.js";
+import { copyOf, digestOf, Fault, Replica, type Machine } from "./replica.js";
+import { Surroundings } from "./surroundings.js";
 
 /** A command or a query. Neighbouring commands with one index form a log entry. */
 export interface Step {
@@ -26,10 +26,21 @@ export interface Finding {
   readonly rank: number;
 }
 
+/** What the generated queries have done in all trials. */
+export interface QueryTally {
+  /** Whether a query has answered or waited. */
+  hasWorked: boolean;
+  firstError?: unknown;
+}
+
 interface Life {
+  /** Names the replica in a report. */
+  readonly replica: string;
   /** The method to blame if this life goes differently, and what is then wrong with that method. */
   readonly method: string;
   readonly problem: string;
+  /** Whether timers and promises run after each command. */
+  readonly pauses?: boolean;
   readonly isQueried?: boolean;
   /** Whether the life may change how a correct snapshot is laid out, so that only a canonical one can be compared. */
   readonly changesLayout?: boolean;
@@ -37,13 +48,26 @@ interface Life {
   readonly between?: "snapshot" | "restore fresh" | "restore older";
 }
 
-const SHARED = "differs between replicas; use no randomness, and keep all state in the object, not in its module";
+const DIFFERS =
+  "is not deterministic; put times and random values into the command, and keep all state in the object, not in its module";
 
 const LIVES: readonly Life[] = [
-  { method: "apply", problem: SHARED },
-  { method: "apply", problem: SHARED },
-  { method: "query", problem: "changes the state, or answers from a stale cache; let it only read", isQueried: true },
+  { replica: "the first replica", method: "apply", problem: DIFFERS },
+  { replica: "a replica that has started later", method: "apply", problem: DIFFERS },
   {
+    replica: "a replica that pauses after each command",
+    method: "apply",
+    problem: "changes the state after it has returned; make every change at once, without a timer or a promise",
+    pauses: true,
+  },
+  {
+    replica: "a replica that is queried between commands",
+    method: "query",
+    problem: "changes the state, or answers from a stale cache; let it only read",
+    isQueried: true,
+  },
+  {
+    replica: "a replica that takes snapshots",
     method: "snapshot",
     problem: "changes the state; let it only read",
     isQueried: true,
@@ -51,6 +75,7 @@ const LIVES: readonly Life[] = [
     between: "snapshot",
   },
   {
+    replica: "a restored replica",
     method: "snapshot",
     problem: "or restore() loses state; save and restore every field, with its type and any order that matters",
     isQueried: true,
@@ -58,6 +83,7 @@ const LIVES: readonly Life[] = [
     between: "restore fresh",
   },
   {
+    replica: "a replica restored over older state",
     method: "restore",
     problem: "keeps some of the older state; replace all of it, including caches",
     isQueried: true,
@@ -65,14 +91,46 @@ const LIVES: readonly Life[] = [
   },
 ];
 
+const ORDER = {
+  method: "canonicalSnapshot",
+  problem:
+    "depends on the order of entries; sort them, or if their order matters, let snapshot() and restore() keep it",
+};
+
+/** How often a replica is asked again before its answer counts as constant. */
+const REPEATED_QUERIES = 50;
+
 export const show = (value: unknown): string =>
   inspect(value, { depth: 5, breakLength: Infinity, compact: true, maxArrayLength: 20, maxStringLength: 100 });
 
 /** Returns the first fault that the steps bring out, if any. */
-export async function findFault(make: () => Machine, steps: Step[], seed: number): Promise<Finding | undefined> {
-  // The lives come first, because they need module state that no replica has touched yet.
-  const compared = await new Trial(make, steps).run(seed, "virtual");
-  return (await new Trial(make, steps).run(seed, "strict")) ?? compared;
+export async function findFault(
+  make: () => Machine,
+  steps: Step[],
+  seed: number,
+  tally: QueryTally,
+): Promise<Finding | undefined> {
+  let trial: Trial | undefined;
+  try {
+    await simulate({ seed, globals: "virtual" }, () => (trial = new Trial(make, steps, tally)).run());
+    return undefined;
+  } catch (error) {
+    if (trial === undefined) throw error;
+    return trial.findingOf(error);
+  }
+}
+
+/** Names the first clock, timer or randomness that the steps use. The simulator's strict guard throws at it. */
+export async function suspectOf(make: () => Machine, steps: readonly Step[]): Promise<string | undefined> {
+  const usedBy = (who: string, act: () => unknown): Promise<string | undefined> =>
+    simulate({ seed: 1 }, async () => void act()).catch((error: unknown) =>
+      error instanceof SimulationGuardError ? `${who} uses ${error.message.split(" inside a")[0]}` : undefined,
+    );
+  const machine = make();
+  const applyAll = (): void => {
+    for (const { method, value, context } of steps) if (method === "apply") machine.apply(copyOf(value), context);
+  };
+  return (await usedBy("apply()", applyAll)) ?? usedBy("the constructor", make);
 }
 
 /** If a method throws that has worked in an earlier life, this life has broken the state, and gets the blame. */
@@ -90,65 +148,42 @@ function traced(fault: Fault, life: Life): Fault {
 class Trial {
   readonly #make: () => Machine;
   readonly #steps: readonly Step[];
+  readonly #tally: QueryTally;
+  readonly #around = new Surroundings();
   /** What the latest life has shown of each result, answer and snapshot. */
-  readonly #seen = new Map<string, unknown>();
+  readonly #seen = new Map<string, { readonly value: unknown; readonly replica: string }>();
   #rank = -1;
   #stepsTaken = 0;
   /** False if even equal states give different snapshots, as they do with encryption. */
   #hasRepeatableSnapshots = true;
 
-  constructor(make: () => Machine, steps: readonly Step[]) {
+  constructor(make: () => Machine, steps: readonly Step[], tally: QueryTally) {
     this.#make = make;
     this.#steps = steps;
+    this.#tally = tally;
   }
 
-  /**
-   * With virtual globals, the replicas live their lives. In strict mode one replica only applies, and the simulator's
-   * guard finds a clock or randomness even if it has had no effect.
-   */
-  async run(seed: number, globals: "virtual" | "strict"): Promise<Finding | undefined> {
-    // A constructor may read the clock, so the guard must not see it.
-    const guarded = globals === "strict" ? new Replica(this.#make()) : undefined;
-    let fault: unknown;
-    await simulate({ seed, globals }, async ({ clock }) => {
-      try {
-        if (guarded === undefined) await this.#liveAll(clock);
-        else this.#applyAll(guarded);
-      } catch (error) {
-        fault = error;
-        // The simulator warns if the guard's error does not end the run.
-        if (error instanceof Fault && error.cause instanceof SimulationGuardError) throw error.cause;
-      }
-    }).catch((error: unknown) => {
-      fault ??= new Fault(
-        LIVES[this.#rank]?.method ?? "apply",
-        `has failed in the background: ${String(error)}`,
-        error,
-      );
+  async run(): Promise<void> {
+    const digests = LIVES.map((_, date) => {
+      this.#around.date = date;
+      return digestOf(this.#start().capture("snapshot")(), true);
     });
-    if (fault === undefined) return undefined;
-    if (!(fault instanceof Fault)) throw fault;
-    return { fault, steps: this.#steps.slice(0, this.#stepsTaken), rank: this.#rank };
-  }
-
-  #applyAll(replica: Replica): void {
-    for (const { method, value, context } of this.#steps) {
-      this.#stepsTaken++;
-      replica.setRules(context.rules);
-      if (method === "apply") replica.apply(value, context);
-    }
-  }
-
-  async #liveAll(clock: Clock): Promise<void> {
-    const idle = this.#start();
-    const digests = [idle, idle, this.#start()].map((replica) => digestOf(replica.capture("snapshot")(), true));
     this.#hasRepeatableSnapshots = new Set(digests).size === 1;
     for (const life of LIVES) {
-      this.#rank++;
-      await this.#live(life, clock).catch((error: unknown) => {
+      this.#around.date = ++this.#rank;
+      const live = (): Promise<void> => this.#live(life);
+      await (life.pauses ? this.#around.withShortTimers(live) : live()).catch((error: unknown) => {
         throw error instanceof Fault ? traced(error, life) : error;
       });
     }
+  }
+
+  /** Turns the error with which the simulation has ended into a finding. */
+  findingOf(error: unknown): Finding {
+    const method = LIVES[this.#rank]?.method ?? "apply";
+    const fault =
+      error instanceof Fault ? error : new Fault(method, `has failed in the background: ${String(error)}`, error);
+    return { fault, steps: this.#steps.slice(0, this.#stepsTaken), rank: this.#rank };
   }
 
   #start(): Replica {
@@ -157,43 +192,65 @@ class Trial {
     return replica;
   }
 
-  async #live(life: Life, clock: Clock): Promise<void> {
-    const realWork = new RealWork(runningScopes() as Scopes, []);
+  async #live(life: Life): Promise<void> {
     let replica = this.#start();
     let older = this.#start();
     let finishSnapshots: (() => void) | undefined;
     const betweenEntries = async (): Promise<void> => {
-      if (this.#rank === 0) this.#compareState(life, this.#start(), "a new machine");
       if (life.between === "snapshot") {
         finishSnapshots?.();
         finishSnapshots = this.#beginSnapshots(replica);
-      } else if (life.between !== undefined) {
+      } else {
         const target = life.between === "restore fresh" ? new Replica(this.#make()) : older;
-        await target.restore(replica, (work) => realWork.run(work));
+        await target.restore(replica, this.#around.runReally);
         older = replica;
         replica = target;
       }
     };
 
+    // State that is kept in a module shows in a machine that has got no command.
+    const compareNewMachine = (name: string): void => {
+      if (this.#rank === 0) this.#compareState({ ...life, replica: name }, this.#start(), "a new machine");
+    };
+
     this.#stepsTaken = 0;
-    await betweenEntries();
+    compareNewMachine("a replica created before step 1");
+    // The first lives await nothing here, so a change that `apply` defers is missing from their state.
+    if (life.between !== undefined) await betweenEntries();
     for (const [at, { method, value, context }] of this.#steps.entries()) {
       const number = ++this.#stepsTaken;
       replica.setRules(context.rules);
       if (method === "apply") this.#compare(life, `the result of step ${number}`, replica.apply(value, context));
-      else if (life.isQueried) this.#compare(life, `the outcome of step ${number}`, await replica.query(value, clock));
-      if (context.index !== this.#steps[at + 1]?.context.index) await betweenEntries();
+      else if (life.isQueried) await this.#query(life, replica, `the outcome of step ${number}`, value);
+      compareNewMachine(`a replica created after step ${number}`);
+      if (life.pauses) await this.#around.sleep(2);
+      if (life.between !== undefined && context.index !== this.#steps[at + 1]?.context.index) await betweenEntries();
     }
 
     this.#compareState(life, replica, "the final state");
-    const asking = life.method === "apply" ? { ...life, method: "query" } : life;
     for (const [at, { method, value }] of this.#steps.entries()) {
-      if (method !== "query") continue;
-      this.#compare(asking, `the outcome of step ${at + 1}, repeated at the end,`, await replica.query(value, clock));
+      if (method === "query") await this.#query(life, replica, `the outcome of step ${at + 1} at the end`, value);
     }
-    await Promise.race([Promise.all(replica.lateAnswers), clock.sleep(0)]);
-    // This lets the simulator report real I/O or an unhandled rejection before the next life begins.
-    await clock.sleep(0);
+    // This lets the simulator report real I/O or an unhandled rejection before the next life begins, and moves the
+    // monotonic clock.
+    await this.#around.sleep(1);
+  }
+
+  /** Compares a query's outcome, unless it varies on this very replica, by chance or with the date. */
+  async #query(life: Life, replica: Replica, what: string, query: unknown): Promise<void> {
+    const onError = (error: unknown): void => void (this.#tally.firstError ??= error);
+    const ask = (): Promise<unknown> => this.#around.ask(() => replica.query(query, onError));
+    const outcome = await ask();
+    this.#tally.hasWorked ||= outcome !== "an error";
+    let isConstant = outcome !== undefined;
+    for (let i = 0; isConstant && this.#differs(what, outcome) && i < REPEATED_QUERIES; i++) {
+      this.#around.date = i % LIVES.length;
+      await this.#around.sleep(1);
+      isConstant = isDeepStrictEqual(await ask(), outcome);
+    }
+    this.#around.date = this.#rank;
+    if (isConstant) this.#compare(life, what, outcome);
+    else this.#seen.delete(what);
   }
 
   /** Takes snapshots. The returned function checks after later commands that stable ones have not changed. */
@@ -215,7 +272,9 @@ class Trial {
 
   #compareState(life: Life, replica: Replica, state: string): void {
     if (replica.machine.canonicalSnapshot !== undefined) {
-      this.#compare(life, `canonicalSnapshot() of ${state}`, digestOf(replica.capture("canonicalSnapshot")()));
+      const chunks = replica.capture("canonicalSnapshot")();
+      this.#compare(life, `the content of canonicalSnapshot() of ${state}`, digestOf(chunks, true));
+      this.#compare({ ...life, ...ORDER }, `canonicalSnapshot() of ${state}`, digestOf(chunks));
     } else if (this.#hasRepeatableSnapshots) {
       const what = `the snapshot of ${state}`;
       if (life.changesLayout) this.#seen.delete(what);
@@ -223,11 +282,16 @@ class Trial {
     }
   }
 
-  #compare({ method, problem }: Life, what: string, value: unknown): void {
-    const expected = this.#seen.get(what);
-    if (this.#seen.has(what) && !isDeepStrictEqual(value, expected)) {
-      throw new Fault(method, `${problem}\n  Here ${what} is ${show(value)}, but was ${show(expected)}.`);
+  #differs(what: string, value: unknown): boolean {
+    return this.#seen.has(what) && !isDeepStrictEqual(value, this.#seen.get(what)?.value);
+  }
+
+  #compare({ replica, method, problem }: Life, what: string, value: unknown): void {
+    const seen = this.#seen.get(what);
+    if (seen !== undefined && this.#differs(what, value)) {
+      const values = `${show(value)} on ${replica}, but ${show(seen.value)} on ${seen.replica}`;
+      throw new Fault(method, `${problem}\n  Here ${what} is ${values}.`);
     }
-    this.#seen.set(what, value);
+    this.#seen.set(what, { value, replica });
   }
 }

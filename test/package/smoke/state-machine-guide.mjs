@@ -53,7 +53,9 @@ assert.deepEqual(await Promise.all([1, 2, 3].map(start)), ["Ada has 0", "Ada has
 const expected = Array.from(printed["client.mjs"].matchAll(/^console\.log\(.*\); \/\/ (.*)/gm), ([, line]) => line);
 assert.deepEqual(linesOf("client.mjs"), expected);
 
-for (const file of ["ledger.test.mjs", "server.mjs", "client.mjs"]) edit(file, "./ledger.mjs", "./ledger-2.mjs");
+for (const file of ["ledger.test.mjs", "server.mjs"]) edit(file, "./ledger.mjs", "./ledger-2.mjs");
+edit("client.mjs", "const runtime", 'import { Ledger } from "./ledger-2.mjs";\nconst runtime');
+edit("client.mjs", "servers, runtime }", "servers, runtime, gate: new Ledger() }");
 linesOf("ledger.test.mjs");
 
 edit("server.mjs", "isOpen: true", "isOpen: true, maxRules: 1");
