@@ -8,6 +8,7 @@ export const stepsOf = Symbol.for("kvraft.key.stepsOf");
 export const applyInSteps = Symbol.for("kvraft.key.applyInSteps");
 export const prepareRules = Symbol.for("kvraft.key.prepareRules");
 export const onClusterVersion = Symbol.for("kvraft.key.onClusterVersion");
+export const wrapped = Symbol.for("kvraft.key.wrapped");
 export const streamsRestore = Symbol.for("kvraft.key.streamsRestore");
 export const isQuick = Symbol.for("kvraft.key.isQuick");
 export const beginRestore = Symbol.for("kvraft.key.beginRestore");

@@ -15,6 +15,10 @@ const REASONS_AT = 4;
 
 const IS_ASYNC = "apply() returned a promise; make it synchronous, without async or await";
 
+/** Most errors of the codec have their own remedy, after a semicolon. */
+const withRemedy = (problem: string): string =>
+  problem.includes("; ") ? problem : `${problem}; return plain data from apply()`;
+
 export class LostResults {
   /** The reasons by session and sequence number, oldest first. */
   readonly #reasons = new Map<string, string>();
@@ -25,10 +29,9 @@ export class LostResults {
       return encodeForCache(result);
     } catch (error) {
       if (!(error instanceof EncodeError)) throw error;
-      this.#note(
-        `${session} ${seq}`,
-        result instanceof Promise ? IS_ASYNC : `${error.message}; return plain data from apply()`,
-      );
+      // Nothing awaits the promise of an async `apply`, and its rejection must not end the process.
+      if (result instanceof Promise) result.catch(() => {});
+      this.#note(`${session} ${seq}`, result instanceof Promise ? IS_ASYNC : withRemedy(error.message));
       return null;
     }
   }

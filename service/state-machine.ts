@@ -177,6 +177,8 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
   restore(chunks: Iterable<Uint8Array>): void | Promise<void>;
   /** @internal Whether `restore` uses `for await` if the chunks `areMany`, so that they can be streamed from disk. */
   readonly [Internal.streamsRestore]?: boolean;
+  /** @internal If this state machine is an adapter, the program's object that holds the state. */
+  readonly [Internal.wrapped]?: object | null;
 }
 
 /** The state that an `Rsm` replicates: a plain state machine, or one wrapped in client sessions. */

@@ -130,7 +130,7 @@ function findProblem(value: unknown, at: string, inside: object[]): string | nul
     case "bigint":
       return fits64Bits(value) ? null : `${at} is a bigint that does not fit into 64 bits`;
     case "undefined":
-      return `${at} is undefined; leave it out, or send null`;
+      return `${at} is undefined; leave it out, or use null`;
     case "object":
       return value === null ? null : findContainerProblem(value, at, inside);
     default:

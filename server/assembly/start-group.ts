@@ -15,7 +15,7 @@ import type { AdmissionFilter } from "../identity/admission.js";
 import { needsListing } from "../identity/member-state.js";
 import type { System } from "../membership/system.js";
 import type { NodeParts } from "../parts/node-parts.js";
-import { warnOfMachine } from "./machine-warnings.js";
+import { warnOfMachine, watchedSettingsOf } from "./machine-warnings.js";
 
 interface GroupParts extends NodeParts {
   readonly system: System;
@@ -89,7 +89,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
     state:
       stateMachine === undefined
         ? { kind: "kv", guard: node.users === null ? undefined : guard, audit, settings: config }
-        : { kind: "custom", stateMachine, settings: options.groupSettings?.[group] ?? {} },
+        : { kind: "custom", stateMachine, settings: watchedSettingsOf(node, group) },
   });
   started.raft[Internal.preferredLeaders] = config.preferredLeaders ?? [];
   if (options.awaitsShards === true) started.kv?.awaitShards();

@@ -74,6 +74,11 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
     this.#apply = typeof user === "function" ? user : (bytes) => user.apply(bytes);
   }
 
+  /** @internal */
+  get [Internal.wrapped](): object | null {
+    return this.#user;
+  }
+
   /** Whether the user supplied snapshots, so that the log can be compacted. */
   get hasSnapshots(): boolean {
     return this.#user !== null;

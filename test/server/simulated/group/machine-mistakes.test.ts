@@ -109,3 +109,16 @@ test.each([
     expect(replicas.filter(({ group }) => group === "sum")).toMatchObject([expected, expected, expected]);
   }),
 );
+
+test("an async apply that rejects fails its call, and leaves no unhandled rejection", () =>
+  withNodes(async (net) => {
+    await start(net, { apply: () => Promise.reject(new Error("late")) });
+    await expect(net.node(1).rsm("sum").submit(1)).rejects.toMatchObject(failure("BAD_REPLY", "make it synchronous"));
+    await net.runtime.clock.sleep(1000);
+  }));
+
+test("a result with an undefined field gets one remedy", () =>
+  withNodes(async (net) => {
+    await start(net, { apply: () => ({ a: undefined }) });
+    await expect(net.node(1).rsm("sum").submit(1)).rejects.toThrow(/is undefined; leave it out, or use null$/);
+  }));

@@ -66,3 +66,18 @@ test("a start that fails before it applies a command leaves its objects as they 
     await expect(warningsOf(net, 1, { stateMachines, services: { sum: fail } })).rejects.toThrow("no service");
     expect(await warningsOf(net, 1, { stateMachines })).toEqual([expect.stringMatching(/^stateMachines\.used /)]);
   }));
+
+test("an async isCommand admits every command, with one warning", () =>
+  withNodes(async (net) => {
+    const isCommand = (command: number) => (command === 1 ? Promise.resolve(false) : Promise.reject(new Error("no")));
+    const settings = () => ({ stateMachines: { sum: new Sum() }, groupSettings: { sum: { isCommand } } });
+    const lines = new Map<number, string[]>(net.ids.map((id) => [id, []]));
+    const loggerOf = (id: number) => {
+      const warn = (_: unknown, line: string) => void lines.get(id)!.push(line);
+      return { debug() {}, info() {}, error() {}, warn };
+    };
+    await Promise.all(net.ids.map((id) => net.start(id, { ...(settings() as object), logger: loggerOf(id) })));
+    const leader = await net.leader("sum");
+    expect([await leader.rsm("sum").submit(1), await leader.rsm("sum").submit(2)]).toEqual([1, 3]);
+    expect(lines.get(leader.id)!.filter((line) => line.includes("isCommand returned a promise"))).toHaveLength(1);
+  }));
