@@ -23,7 +23,7 @@ export { ASK_AGAIN, type Host, type Permit } from "./server/host.js";
 export { DEFAULT_MAX_SESSIONS, REPLICA_OPTIONS } from "./server/options.js";
 export { HANDLERS } from "./server/server.js";
 export type { SharedStep, Step, Write } from "./server/steps.js";
-export { Sessions } from "./server/sessions.js";
+export { Sessions, UPGRADE_ADVICE } from "./server/sessions.js";
 export { SnapshotChunks, joinChunks, splitChunks } from "./snapshot-chunks.js";
 export { splitSessions } from "./snapshot-sessions.js";
 export { NO_LIMITS, stepsOfEntry } from "./state-machine.js";

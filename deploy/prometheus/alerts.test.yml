@@ -203,7 +203,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kvraft, group: kv }
             exp_annotations:
-              summary: "Group kv has no leader and serves nothing. Bring a majority of the voters back."
+              summary: "Group kv has no leader and serves nothing. Run kvraft status, which says whether voters are down or the state machine has stopped."
   - name: KvraftQuorumAtRisk
     interval: 1m
     input_series:
@@ -332,7 +332,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
             exp_annotations:
-              summary: "The state of a has differed from the majority's. It rebuilds by itself; check its memory."
+              summary: "The state of a has differed from the majority's. Run kvraft verify, which says whether it was repaired and what to check."
   - name: KvraftRepeatedRebuilds
     interval: 1m
     input_series:
@@ -345,7 +345,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kvraft, instance: a, group: kv }
             exp_annotations:
-              summary: "The state of a has been rebuilt repeatedly within a day. Replace the machine, or look for a bug in your state machine."
+              summary: "The state of a has differed repeatedly within a day. If the group has a custom state machine, look for a bug in it; otherwise replace the machine."
   - name: KvraftReplicasConflict
     interval: 1m
     input_series:

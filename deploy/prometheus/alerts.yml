@@ -36,7 +36,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Group {{ $labels.group }} has no leader and serves nothing. Bring a majority of the voters back."
+          summary: "Group {{ $labels.group }} has no leader and serves nothing. Run kvraft status, which says whether voters are down or the state machine has stopped."
       - alert: KvraftQuorumAtRisk
         expr: |
           max by (job) (kvraft_failures_tolerated) == 0 and max by (job) (kvraft_voters) > 2
@@ -104,13 +104,13 @@ groups:
         expr: kvraft_rebuilds > 0
         labels: { severity: warning }
         annotations:
-          summary: "The state of {{ $labels.instance }} has differed from the majority's. It rebuilds by itself; check its memory."
+          summary: "The state of {{ $labels.instance }} has differed from the majority's. Run kvraft verify, which says whether it was repaired and what to check."
       - alert: KvraftRepeatedRebuilds
         # The count starts over at a restart, which increase() allows for. It extrapolates, so one rebuild may count a little more.
         expr: increase(kvraft_rebuilds[1d]) > 1.5
         labels: { severity: critical }
         annotations:
-          summary: "The state of {{ $labels.instance }} has been rebuilt repeatedly within a day. Replace the machine, or look for a bug in your state machine."
+          summary: "The state of {{ $labels.instance }} has differed repeatedly within a day. If the group has a custom state machine, look for a bug in it; otherwise replace the machine."
       - alert: KvraftReplicasConflict
         expr: kvraft_replicas_conflict == 1
         labels: { severity: critical }

@@ -5,7 +5,8 @@
 import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
-import { DIFFERS_AGAIN, type Verdict } from "../protocol/comparison.js";
+import { USERS_GROUP } from "../config/settings.js";
+import { CHECK_CUSTOM, DIFFERS_AGAIN, type Verdict } from "../protocol/comparison.js";
 import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
 
 /** The options of `KvClient.verify`. By default it takes as long as the replicas make progress. */
@@ -21,7 +22,7 @@ export interface ReplicaVerification {
   /**
    * Besides a `Verdict`, this is `incomparable` for a state machine without `canonicalSnapshot`, whose files are still
    * checked. It is `unchecked` if the replica took no part, and `reason` then says why. A replica that `differs` has a
-   * `reason` if a rebuild has not repaired it.
+   * `reason` if its state machine is a custom one.
    */
   readonly outcome: Verdict | "incomparable" | "unchecked";
   readonly reason: string | null;
@@ -140,7 +141,7 @@ class ReplicaWatch {
     return this.#unchecked(`it has made no progress for ${STALL_MS / 1000} s`);
   }
 
-  #outcomeOf({ appliedIndex, comparison, isCaughtUp, isRebuilding }: GroupStatus): ReplicaVerification | null {
+  #outcomeOf({ appliedIndex, comparison, isCaughtUp, isRebuilding, kind }: GroupStatus): ReplicaVerification | null {
     if (!comparison || comparison.index < this.#index) {
       if (isRebuilding) return this.#unchecked("it had diverged, and is being rebuilt");
       const hasPassed = appliedIndex >= this.#index && isCaughtUp;
@@ -151,7 +152,10 @@ class ReplicaWatch {
     if (failure !== null) return this.#unchecked(failure);
     const outcome = digest === null ? "incomparable" : verdict;
     if (!isDone || outcome === null) return null;
-    const reason = comparison.differsAgain ? `${DIFFERS_AGAIN.text}; ${DIFFERS_AGAIN.advice}` : null;
+    let reason: string | null = null;
+    if (comparison.differsAgain) reason = `${DIFFERS_AGAIN.text}; ${DIFFERS_AGAIN.advice}`;
+    else if (outcome === "differs" && kind === "custom" && this.#group !== USERS_GROUP)
+      reason = `its state differs from the majority's, so it copies theirs by itself; ${CHECK_CUSTOM}`;
     const found = { node: this.#node, group: this.#group, outcome, reason, index, digest, damagedFiles } as const;
     if (outcome !== "conflict" && outcome !== "unconfirmed") return (this.#final = found);
     return comparison.isCopy ? { ...found, isCopy: true } : found;

@@ -8,7 +8,7 @@ import { poll, type Clock } from "../../runtime/index.js";
 import { Method, NEVER_OPENED, supports } from "../../service/internal.js";
 import type { StoredSnapshot } from "../../storage/index.js";
 import { reportTo } from "../../transport/index.js";
-import { DIFFERS_AGAIN } from "../protocol/comparison.js";
+import { CHECK_CUSTOM, DIFFERS_AGAIN } from "../protocol/comparison.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Comparer, type ComparerOptions } from "./comparer.js";
@@ -154,12 +154,13 @@ export class Integrity {
   }
 
   #onConfirmed(index: number): void {
-    const { group, logger } = this.#options;
+    const { group, isCustom, logger } = this.#options;
     this.#lineage.confirm(index);
     this.#saveLineage();
     if (this.#unconfirmedRebuilds === 0) return;
     this.#unconfirmedRebuilds = 0;
-    logger.warn({ group, index }, "the rebuilt replica agrees with the majority; check this machine's memory");
+    const advice = isCustom ? CHECK_CUSTOM : "check this machine's memory";
+    logger.warn({ group, index }, `the rebuilt replica agrees with the majority; ${advice}`);
   }
 
   /**

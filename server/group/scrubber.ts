@@ -75,7 +75,7 @@ export class Scrubber {
    */
   replaceAll(): Promise<void> {
     this.#options.storage.condemn();
-    return this.#startRepair();
+    return this.#startRepair("the files of the diverged state");
   }
 
   async scrubSlowly(): Promise<void> {
@@ -90,11 +90,11 @@ export class Scrubber {
     });
   }
 
-  #startRepair(): Promise<void> {
-    return (this.#repairing ??= this.#repair());
+  #startRepair(files = "the damaged files"): Promise<void> {
+    return (this.#repairing ??= this.#repair(files));
   }
 
-  async #repair(): Promise<void> {
+  async #repair(files: string): Promise<void> {
     const { clock, group, logger, storage } = this.#options;
     const { signal } = this.#stopped;
     // Let the caller store this promise first, because it may be over at once.
@@ -109,7 +109,7 @@ export class Scrubber {
     this.#repairing = undefined;
     logger.warn(
       { group },
-      'the damaged files are replaced, and kept under names that begin with "damaged-" while there is room',
+      `${files} are replaced, and kept under names that begin with "damaged-" while there is room`,
     );
   }
 

@@ -17,7 +17,7 @@ import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
 import { MORE_OF, oldLimitWarnings, smallNodeWarnings } from "./memory-findings.js";
 import { describeSlowness, slowMsOf } from "./slowness.js";
-import { nodesStoppedIn, stoppedMachinesOf } from "./stopped-machines.js";
+import { needsUpgrade, nodesStoppedIn, stoppedMachinesOf } from "./stopped-machines.js";
 import { problemLines } from "./verdict.js";
 
 export interface Finding {
@@ -110,12 +110,15 @@ const NO_LEADER: Finding = {
 };
 
 function stoppedGroupFinding(group: string, samples: readonly Sample[]): Finding {
-  const ids = nodesStoppedIn(group, samples).join(", ");
+  const stopped = nodesStoppedIn(group, samples);
+  const ids = stopped.join(", ");
+  const isOutdated = samples.every(({ id, status }) => !stopped.includes(id) || needsUpgrade(status, group));
   return {
     severity: "error",
     text: `group ${group} serves no calls, because its state machine has stopped on node ${ids}; this affects no other group`,
-    advice:
-      "fix the state machine, and restart each node with the new code; a restart alone applies the same commands again",
+    advice: isOutdated
+      ? "restart each of these nodes with the newer code"
+      : "fix the state machine, and restart each node with the new code; a restart alone applies the same commands again",
   };
 }
 
@@ -271,10 +274,13 @@ function adviceFor({ status }: Sample, problems: readonly string[], isOutage: bo
   if (status?.filesGone !== undefined) return null;
   if (has(DISK_IS_FULL)) return "enlarge its disk, remove other files from it, or delete keys";
   if (has("the disk hangs")) return "check its disk";
-  const stopped = stoppedMachinesOf(status).length;
-  if (status !== null && notHealthy(status).length > stopped) return "read its log, remove the cause, and restart it";
+  const stopped = stoppedMachinesOf(status);
+  if (status !== null && notHealthy(status).length > stopped.length)
+    return "read its log, remove the cause, and restart it";
   if (isOutage) return null;
-  if (stopped > 0) return "read its log, fix the state machine, and restart the node";
+  if (stopped.some((group) => !needsUpgrade(status, group)))
+    return "read its log, fix the state machine, and restart the node";
+  if (stopped.length > 0) return "restart it with the newer code";
   if (status === null)
     return "start it, or check its log and its network; if it is gone for good, replace it (docs/operate/members.md)";
   if (status.isRemoved) return "stop it";

@@ -1,6 +1,7 @@
 // Tells a program's state machine that has stopped from other failures. Its node is up and serves its other groups, so
 // the remedy is to fix the program, and not to bring back a node.
 
+import { UPGRADE_ADVICE } from "../../service/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { NodeStatus, Sample } from "../protocol/status.js";
 
@@ -12,6 +13,11 @@ export function stoppedMachinesOf(status: NodeStatus | null): string[] {
   return Object.entries(status?.groups ?? {}).flatMap(([name, { kind, failure }]) =>
     kind === "custom" && name !== USERS_GROUP && failure?.startsWith(MACHINE_FAILURE) ? name : [],
   );
+}
+
+/** Returns whether a group has stopped because its log needs newer code. That failure names its own remedy. */
+export function needsUpgrade(status: NodeStatus | null, group: string): boolean {
+  return status?.groups[group]?.failure?.endsWith(UPGRADE_ADVICE) === true;
 }
 
 /** Returns the nodes on which the state machine of `group` has stopped. */

@@ -46,6 +46,10 @@ export interface ComparisonStatus {
   readonly differsAgain?: true;
 }
 
+/** What to do if a replica of a custom state machine has differed. Its code is a likelier cause than the hardware. */
+export const CHECK_CUSTOM =
+  "test that the state machine is deterministic with checkStateMachine, and if it is, check this machine's memory";
+
 /** What a replica with `differsAgain` means, and the remedy. */
 export const DIFFERS_AGAIN = {
   text: "its state differs from the majority's again after a rebuild, and it goes on serving that state",

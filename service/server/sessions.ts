@@ -447,7 +447,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 }
 
-const UPGRADE_ADVICE = "run the release that the others run";
+export const UPGRADE_ADVICE = "run the release that the others run";
 
 /** The header in the first chunk of a snapshot: the fields that follow the cluster version tag. */
 type Header = [rules: number, sessionChunks: number, timeMs: number, ...limits: WrittenLimits];

@@ -36,7 +36,9 @@ async function diverge(net: NodeCluster, isLossy: boolean) {
   await net.until(() => machine.total === 5);
   machine.total = 6;
   const client = net.connect();
-  expect((await client.verify()).isIntact).toBe(false);
+  const { isIntact, replicas } = await client.verify();
+  expect(isIntact).toBe(false);
+  expect(replicas.find(({ outcome }) => outcome === "differs")?.reason).toContain("checkStateMachine");
   return { machine, client, count: (text: string) => lines.filter((line) => line.includes(text)).length };
 }
 
@@ -47,6 +49,7 @@ test.each([0, 600_000])("a rebuild succeeds only once a comparison agrees (verif
       await net.until(() => count("serves again") === 1);
       expect(count("memory")).toBe(0);
       await net.until(() => count("the rebuilt replica agrees") === 1);
+      expect([count("the damaged files"), count("the files of the diverged state are replaced")]).toEqual([0, 1]);
       // A slow client of `verify` can still learn of the difference.
       expect(net.node(3).status().groups["sum"]!.comparison!.verdict).toBe("differs");
       machine.total = 7;

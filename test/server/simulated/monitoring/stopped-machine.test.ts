@@ -83,3 +83,20 @@ test("a custom group that has stopped for another reason does not blame its stat
     for (const id of [1, 2]) net.node(id).groupOf("sum").fail(new Error("the disk has failed"));
     expect(JSON.stringify(await diagnosisOf(net))).not.toContain("state machine");
   }));
+
+test("a node with old code is told to upgrade, and not to fix its state machine", () =>
+  withNodes(async (net) => {
+    const start = (id: number, rules: number) =>
+      net.start(id, { stateMachines: { sum: new Sum() }, groupSettings: { sum: { rules } } });
+    await Promise.all(net.ids.map((id) => start(id, 2)));
+    await net.node(3).rsm("sum").submit(1);
+    await net.until(() => net.node(3).status().groups["sum"]!.rules === 2);
+    for (const id of [3, 2]) {
+      net.crash(id);
+      await start(id, 1);
+      await net.runtime.clock.sleep(5000);
+      const findings = JSON.stringify((await diagnosisOf(net)).findings);
+      expect(findings).toContain("run the release that the others run");
+      expect(findings).not.toContain("fix the state machine");
+    }
+  }));
