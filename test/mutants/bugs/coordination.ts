@@ -186,8 +186,8 @@ const bulkMutants: readonly Mutant[] = [
   ),
   seen("put-overtakes-range-delete", "a transaction's second put of a key is moved ahead of a range delete", 200, [
     "kvraft/client/transactions/write-buffer.ts",
-    "const positions = this.#positionsOf(key);",
-    "const positions = isIncrement(write) ? this.#positionsOf(key) : this.#positions.get(key);",
+    "const earlier = this.#writesOf(key);",
+    "const earlier = isIncrement(write) ? this.#writesOf(key) : this.#byKey.get(key);",
   ]),
 ];
 
