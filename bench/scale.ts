@@ -1,7 +1,7 @@
 /**
  * Shows whether the cost of an operation depends on how much else the store holds. Each load runs on three real nodes
  * at a usual size and at ten times that. The tables give the CPU time per operation, the longest pause, and the speed
- * of mass expiry. See --help.
+ * of mass expiry. The part `streams` shows whether the largest transactions disturb a cluster. See --help.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -11,6 +11,7 @@ import { beginBenchmark } from "./lib/command.js";
 import { grouped, markdownTable, rateOf } from "./lib/figures.js";
 import { SMALL_VALUE } from "./lib/fill.js";
 import { ask } from "./lib/goals.js";
+import { streamLargest } from "./lib/large-transactions.js";
 import { Meter, type Cost } from "./lib/meter.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
 import { PROGRAM } from "./lib/package.js";
@@ -24,12 +25,16 @@ const GROWTH = 10;
 const MIN_SIZE = 10;
 const MAX_RATIO = 1.5;
 const MAX_PAUSE_MS = 50;
+/** A stream outlasts the default TTL of a lock three times. */
+const STREAM_MS = 30_000;
+const PARTS = [...Object.keys(SCALE_LOADS), "streams"];
 
 const HELP = `npm run bench -- scale [options]
 
-  --parts ${Object.keys(SCALE_LOADS).join()}   which loads; ttl includes mass expiry
+  --parts ${PARTS.join()}
+                      which loads; ttl includes mass expiry, and streams commits the largest transactions
   --engine raft       or paxos
-  --scale 1           multiplies all sizes
+  --scale 1           multiplies all sizes, and the length of a stream; a transaction takes at most 1
   --seconds 1         measured for each steady load, after a quarter of that to warm up
   --warm-up 5         seconds of single calls before each part, and at least as long of the part itself
   --timeout 240       seconds after which a part fails
@@ -38,7 +43,7 @@ const HELP = `npm run bench -- scale [options]
 
 const { values: options } = parseArgs({
   options: {
-    parts: { type: "string", default: Object.keys(SCALE_LOADS).join() },
+    parts: { type: "string", default: PARTS.join() },
     engine: { type: "string", default: "raft" },
     scale: { type: "string", default: "1" },
     seconds: { type: "string", default: "1" },
@@ -59,6 +64,7 @@ const costRows = [["size", "operation", "nodes, CPU µs", "ratio", "client, CPU 
 const expiryRows = [
   ["keys due together", "keys a second", "elections", "puts of another client", "its longest call, ms"],
 ];
+const streamRows = [["a stream of transactions with", "commits", "elections", "locks lost", "longest pause, ms"]];
 const misses: string[] = [];
 
 async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): Promise<void> {
@@ -91,10 +97,27 @@ async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): 
   while (performance.now() < until);
   // ask => Reading each node's longest pause resets it, which discards the pauses of the warm-up.
   await Promise.all(nodes.ids.map((id) => ask(nodes, id, "pause")));
-  addRows(load.unit, usual, await run(usual), await run(usual * GROWTH));
+  addRows(load, usual, await run(usual), await run(usual * GROWTH));
 }
 
-function addRows(unit: string, size: number, usual: ReadonlyMap<string, Cost>, large: ReadonlyMap<string, Cost>): void {
+async function stream(engine: (typeof ENGINE_NAMES)[number]): Promise<void> {
+  await using nodes = await Nodes.prepare(PROGRAM, options.dir, NODES, serving({ engine }), ["--import", PROBE]);
+  await nodes.startAll();
+  await using client = nodes.connect();
+  await nodes.until(client, isLeader);
+  for await (const result of streamLargest(nodes, client, STREAM_MS * positive("scale"))) {
+    const { name, commits, elections, lostLocks, pauseMs } = result;
+    streamRows.push([name, ...[commits, elections, lostLocks, pauseMs].map(grouped)]);
+    if (elections + lostLocks > 0) misses.push(`${name}: a stream caused an election, or ended a lock`);
+  }
+}
+
+function addRows(
+  { unit, maxRatio = MAX_RATIO }: ScaleLoad,
+  size: number,
+  usual: ReadonlyMap<string, Cost>,
+  large: ReadonlyMap<string, Cost>,
+): void {
   let label = `${grouped(size)} / ${grouped(size * GROWTH)} ${unit}`;
   const micros = (value: number): string => (value < 10 ? value.toFixed(value < 1 ? 2 : 1) : grouped(value));
   for (const [operation, before] of usual) {
@@ -106,8 +129,8 @@ function addRows(unit: string, size: number, usual: ReadonlyMap<string, Cost>, l
     ]);
     costRows.push([label, operation, ...cells, `${grouped(before.pauseMs)} / ${grouped(after.pauseMs)}`]);
     label = "";
-    const isCostly = fields.some((field) => after[field] > MAX_RATIO * before[field]);
-    if (isCostly) misses.push(`${unit}, ${operation}: a ratio is above ${MAX_RATIO}`);
+    const isCostly = fields.some((field) => after[field] > maxRatio * before[field]);
+    if (isCostly) misses.push(`${unit}, ${operation}: a ratio is above ${maxRatio}`);
     if (Math.max(before.pauseMs, after.pauseMs) > MAX_PAUSE_MS) {
       misses.push(`${unit}, ${operation}: a pause is above ${MAX_PAUSE_MS} ms`);
     }
@@ -118,20 +141,21 @@ async function main(): Promise<void> {
   const engine = ENGINE_NAMES.find((name) => name === options.engine);
   if (engine === undefined) throw new Error(`there is no engine "${options.engine}"; see --help`);
   const names = options.parts.split(",");
-  const unknown = names.find((name) => !Object.hasOwn(SCALE_LOADS, name));
+  const unknown = names.find((name) => !PARTS.includes(name));
   if (unknown !== undefined) throw new Error(`there is no part "${unknown}"; see --help`);
   for (const name of ["scale", "seconds", "warm-up", "timeout"] as const) positive(name);
   const describeHost = watchHost();
   for (const name of names) {
     const begun = performance.now();
     // If one part fails, the others still report their figures.
-    await measure(SCALE_LOADS[name] as ScaleLoad, engine).catch((error: unknown) => {
+    const part = name === "streams" ? stream(engine) : measure(SCALE_LOADS[name] as ScaleLoad, engine);
+    await part.catch((error: unknown) => {
       misses.push(`${name} failed: ${String(error)}`);
       process.exitCode = 1;
     });
     console.error(`${name}: ${grouped((performance.now() - begun) / 1000)} s`);
   }
-  for (const rows of [costRows, expiryRows]) if (rows.length > 1) console.log(`${markdownTable(rows)}\n`);
+  for (const rows of [costRows, expiryRows, streamRows]) if (rows.length > 1) console.log(`${markdownTable(rows)}\n`);
   console.log([...misses, `${engine}; ${describeHost()}`].join("\n"));
 }
 

@@ -7,6 +7,7 @@ import type { KvClient, NodeConfig } from "../../server/index.js";
 import { awaitExpiry, putDueTogether, type Expiry } from "./expiry.js";
 import { numberedKey, putAll, SMALL_VALUE } from "./fill.js";
 import { countElections } from "./goals.js";
+import { measureWrites } from "./large-transactions.js";
 import type { Meter } from "./meter.js";
 import type { Nodes } from "./nodes.js";
 import { LockQueue, Watchers } from "./waiters.js";
@@ -24,6 +25,8 @@ export interface ScaleLoad {
   /** The name of the things that the size counts. */
   readonly unit: string;
   readonly usualSize: number;
+  /** How many times the CPU time of an operation may grow, if that is less than for other loads. */
+  readonly maxRatio?: number;
   readonly settings?: Partial<NodeConfig>;
   run(context: LoadContext, size: number): Promise<void>;
 }
@@ -138,4 +141,10 @@ export const SCALE_LOADS: Readonly<Record<string, ScaleLoad>> = {
   watchers: { unit: "watchers", usualSize: 10_000, run: watchers },
   locks: { unit: "waiters", usualSize: 1000, run: lockWaiters },
   history: { unit: "changes in the history", usualSize: 20_000, settings: { maxHistoryBytes: 2 ** 28 }, run: history },
+  transactions: {
+    unit: "writes in a transaction",
+    usualSize: 1000,
+    maxRatio: 1.2,
+    run: ({ client, meter }, size) => measureWrites(client.clerk, meter, size),
+  },
 };
