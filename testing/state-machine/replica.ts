@@ -12,6 +12,8 @@ type SnapshotMethod = "snapshot" | "canonicalSnapshot";
 
 /** A mistake of a state machine. The message begins with the method that has made it. */
 export class Fault extends KvraftError {
+  static override kvraftName = "Fault";
+
   readonly method: string;
 
   constructor(method: string, problem: string, cause?: unknown) {
