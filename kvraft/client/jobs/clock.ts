@@ -8,6 +8,8 @@
 // still shows 12:00. A jump of an hour is ignored for an hour, so at 13:00 the filtered clock moves to 14:00. If the
 // process is alone, the job follows. If two other processes still show 13:00, the next poll overrules it.
 //
+// A suspend that the runtime reports is no jump: the monotonic clock has stood still, so all offsets move with it.
+//
 // A jump of the clock is ignored for as long as its size, but for a day at most. If the job's last run lies in the
 // future, a majority trusts its clocks and resumes from the present, while a lone process continues after that run.
 
@@ -65,8 +67,8 @@ const majorityOf = (votes: readonly number[]): number | undefined =>
 
 export class JobClock {
   /**
-   * Counts the jumps of the wall clock and of the filtered clock. After each one the other processes' clocks are polled
-   * again.
+   * Counts the jumps of the wall clock and of the filtered clock, and the suspends. After each one the other processes'
+   * clocks are polled again.
    */
   jumps = 0;
   /** Whether a majority has confirmed the time that `now` returns. */
@@ -80,6 +82,8 @@ export class JobClock {
    * show whether the job is old or was created by a clock that was behind.
    */
   origin: Origin | undefined;
+  /** The total of the suspends that the offsets include. */
+  suspendedMs: number;
   #hasPolled = false;
   readonly #runtime: Runtime;
   readonly #report: (what: string) => void;
@@ -97,6 +101,7 @@ export class JobClock {
   constructor(runtime: Runtime, report: (what: string) => void) {
     this.#runtime = runtime;
     this.#report = report;
+    this.suspendedMs = this.#readSuspended();
     this.#wall = this.#steady = this.#readWall();
     this.#matchedAt = runtime.clock.now();
   }
@@ -127,6 +132,7 @@ export class JobClock {
   /** Reads the wall clock: follows its drift, and reports a jump. */
   check(): void {
     if (this.isFake) return;
+    this.#followSuspend();
     const now = this.#runtime.clock.now();
     const wall = this.#readWall();
     const jumpMs = wall - this.#wall;
@@ -210,8 +216,8 @@ export class JobClock {
 
   /**
    * Returns the job's true creation time if its creator's clock was behind, so that earlier periods are not run.
-   * `storedMs` is an earlier lock holder's estimate of that time. A resume from suspend looks the same as a corrected
-   * clock, so a process without peers returns undefined, and runs the missed periods.
+   * `storedMs` is an earlier lock holder's estimate of that time. A suspend that the runtime does not report looks the
+   * same as a corrected clock, so a process without peers returns undefined, and runs the missed periods.
    */
   correctedCreation(storedMs: number | undefined): number | undefined {
     if (this.origin === undefined) {
@@ -232,6 +238,25 @@ export class JobClock {
 
   dropShift(): void {
     this.#shiftMs = 0;
+  }
+
+  /** Accounts for the time that has passed while the monotonic clock stood still. */
+  #followSuspend(): void {
+    const sleptMs = this.#readSuspended() - this.suspendedMs;
+    if (sleptMs === 0) return;
+    this.suspendedMs += sleptMs;
+    this.#wall += sleptMs;
+    this.#steady += sleptMs;
+    this.#matchedAt -= sleptMs;
+    this.#overruled &&= { offset: this.#overruled.offset + sleptMs, at: this.#overruled.at - sleptMs };
+    // Otherwise the job would seem to have begun after the periods that it has missed.
+    this.origin &&= { ...this.origin, at: this.origin.at - sleptMs };
+    this.jumps++;
+  }
+
+  /** Without a wall clock, the job runs by the monotonic one, for which a suspend takes no time. */
+  #readSuspended(): number {
+    return this.#runtime.timeOfDay === undefined ? 0 : (this.#runtime.suspendedMs?.() ?? 0);
   }
 
   #followWall(): void {

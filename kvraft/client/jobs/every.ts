@@ -108,8 +108,8 @@ export class JobRunner implements Job {
   readonly #closing = new AbortController();
   readonly #graceOver = new AbortController();
   /**
-   * The job clock's offset from the monotonic clock when this process chose the job's first period, if no majority had
-   * confirmed that time. A later majority may show that the choice was wrong.
+   * The job clock's offset from the monotonic clock, less all suspends, when this process chose the job's first period,
+   * if no majority had confirmed that time. A later majority may show that the choice was wrong.
    */
   #guessedAt: number | undefined;
   /**
@@ -190,7 +190,11 @@ export class JobRunner implements Job {
     const { signal } = this.#closing;
     while (!signal.aborted) {
       try {
-        const lock = (await queue.acquire("", { signal, ...(ttlMs !== undefined && { ttlMs }) }, true)) as Waiter;
+        const lock = (await queue.acquire(
+          "",
+          { signal, ...(ttlMs !== undefined && { ttlMs }) },
+          "untilHeld",
+        )) as Waiter;
         try {
           await this.#lead(lock, () => backoff.reset());
         } finally {
@@ -300,8 +304,8 @@ export class JobRunner implements Job {
     let { lastMs } = progress;
     let nextMs: number;
     // The first period was chosen by a clock that, as a majority now shows, was more than a period ahead.
-    const wasWrongGuess =
-      clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
+    const aheadMs = this.#guessedAt === undefined ? 0 : this.#guessedAt + clock.suspendedMs - clock.offset;
+    const wasWrongGuess = clock.isConfirmed && aheadMs > periodMs + TOLERANCE_MS;
     if (clock.isConfirmed) this.#guessedAt = undefined;
     // A forward jump of the wall clock suggests that the job was created later than it seemed. Store that later time
     // until a majority confirms the clock, because this process may exit before another one joins.
@@ -316,7 +320,7 @@ export class JobRunner implements Job {
       // began before the job existed.
       clock.dropShift();
       if (lastMs === undefined) clock.markOrigin();
-      if (!clock.isConfirmed) this.#guessedAt = clock.offset;
+      if (!clock.isConfirmed) this.#guessedAt = clock.offset - clock.suspendedMs;
       // Fake timers may have skipped periods between the call to `every` and this moment.
       const startMs = clock.isFake ? this.#startedAt + clock.offset : clock.now();
       lastMs = periodStart(schedule, Math.min(startMs, predatesJob ? beganMs : Infinity));
@@ -356,7 +360,7 @@ export class JobRunner implements Job {
     // Such a client stores no `nextMs`.
     const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
     if (rewinds && !clock.isConfirmed) {
-      this.#guessedAt = clock.offset;
+      this.#guessedAt = clock.offset - clock.suspendedMs;
       clock.markOrigin();
     }
     if (!rewinds) clock.advanceTo(lastMs, this.#schedule.periodMs);

@@ -39,7 +39,7 @@ export class ClockPoll {
   #seenJumps = 0;
   #polls = 0;
   /** The last poll that this process has replied to, and the monotonic time of that reply. */
-  #replied: { readonly poll: string; readonly at: number } | undefined;
+  #replied: { readonly poll: string; readonly at: number; readonly suspendedMs: number } | undefined;
 
   constructor(store: JobStore, clock: JobClock) {
     this.#store = store;
@@ -155,6 +155,8 @@ export class ClockPoll {
     const { poll, timeMs, isConfirmed, voters } = fieldsOf(entry);
     if (typeof poll !== "string" || poll.startsWith(`${id}.`)) return;
     this.#clock.check();
+    // A suspend since the reply has made its monotonic time meaningless.
+    if (this.#replied?.suspendedMs !== this.#clock.suspendedMs) this.#replied = undefined;
     if (isTime(timeMs)) {
       // Only a process whose reply was counted can adopt a poll's result, because only it knows when the poll took
       // place.
@@ -164,7 +166,7 @@ export class ClockPoll {
     }
     const at = runtime.clock.now();
     const { steady, wall } = this.#clock.reading;
-    this.#replied = { poll, at };
+    this.#replied = { poll, at, suspendedMs: this.#clock.suspendedMs };
     const reply = JSON.stringify({
       poll,
       steady: Math.round(at + steady),

@@ -8,6 +8,7 @@ export interface ProcessOptions {
   /** The round-trip time to the server. Default 2 ms. */
   readonly delayMs?: number;
   readonly timeOfDay?: () => number;
+  readonly suspendedMs?: () => number;
   readonly warn?: (message: string) => void;
 }
 

@@ -29,6 +29,8 @@ class Scene {
   readonly runtime: Runtime;
   /** Lets the true time pass while no process is running. */
   skippedMs = 0;
+  /** The time for which all processes were suspended, and their monotonic clocks stood still. */
+  suspendedMs = 0;
 
   constructor(runtime: Runtime) {
     this.runtime = runtime;
@@ -37,12 +39,15 @@ class Scene {
   }
 
   now(): number {
-    return START + this.runtime.clock.now() + this.skippedMs;
+    return START + this.runtime.clock.now() + this.skippedMs + this.suspendedMs;
   }
 
   async join(wrongMs = 0, options: EveryOptions = {}, periodMs = PERIOD): Promise<Process> {
     const state = { wrongMs };
-    const clerk = this.server.clerk({ timeOfDay: () => this.now() + state.wrongMs });
+    const clerk = this.server.clerk({
+      timeOfDay: () => this.now() + state.wrongMs,
+      suspendedMs: () => this.suspendedMs,
+    });
     const record = ({ dueMs }: JobRun): void => void this.runs.push({ dueMs, atMs: this.now() });
     const onError = (error: unknown): void => void this.reports.push(String(error));
     const job = clerk.every("job", periodMs, record, { onError, ...options });
@@ -72,6 +77,29 @@ const scene = (tell: (scene: Scene) => Promise<void>): Promise<void> =>
     await made.clerk.put("warm", "");
     await tell(made);
   });
+
+describe.each([1, 2, 3])("after a suspend that the runtime reports, a job of %d Clerks", (clerks) => {
+  const sleepFor = async (s: Scene, sleptMs: number): Promise<void> => {
+    for (let i = 0; i < clerks; i++) await s.join(0, {}, DAY);
+    await s.runtime.clock.sleep(HOUR);
+    s.suspendedMs += sleptMs;
+    await s.runtime.clock.sleep(120_000);
+  };
+
+  test("runs on time, and blames no clock", () =>
+    scene(async (s) => {
+      await sleepFor(s, 23 * HOUR - 60_000);
+      expect(s.runs).toEqual([{ dueMs: START + DAY, atMs: expect.closeTo(START + DAY, -3) }]);
+      expect(s.reports).toEqual([]);
+    }));
+
+  test("runs the periods that it has missed", () =>
+    scene(async (s) => {
+      await sleepFor(s, 3 * DAY);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / DAY)).toEqual([1, 2, 3]);
+      expect(s.reports).toEqual([]);
+    }));
+});
 
 describe.each([30 * DAY, -30 * DAY])("a job with one wall clock that is wrong by %d ms", (wrongMs) => {
   test.each([0, 1, 2])("keeps its time through a jump, beside %d other processes", (others) =>
