@@ -161,8 +161,10 @@ export class Dial implements ChannelOwner {
 
   /** Adds the likely cause to the error of a connection that ended before the server's challenge. */
   #explain(error: Error, vacancy: Vacancy | undefined): Error {
-    // After a handshake with this server, a proxy whose node is down is far more likely than a mistake about TLS.
-    if (this.#target.past?.hasHandshaken === true) {
+    // After a handshake with this server, a proxy whose node is down is far more likely than a mistake about TLS. But
+    // such a proxy cannot complete TLS, while a node that rejects an expired certificate does.
+    const hasCompletedTls = this.#target.keyring.tls !== undefined && this.#channel !== null;
+    if (this.#target.past?.hasHandshaken === true && !hasCompletedTls) {
       if (vacancy !== "hung up") return error;
       const message = "cannot connect: the other side hung up before the server identified itself";
       return new DisconnectedError(message, { cause: error });

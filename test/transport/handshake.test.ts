@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { Server } from "node:net";
+import { connect, createServer, Server } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -302,6 +302,30 @@ describe("with TLS", () => {
     const end = world.connect(silent.address().port, options);
     await until(() => end.state().error?.message !== undefined, "a timeout");
     expect(end.state().error.message).toBe("no connection within 300 ms");
+  });
+
+  test("a server that rejects the certificate of a client that it has served before is said to do so", async () => {
+    await using world = new World();
+    const { address } = await world.listen({ tls: n1 });
+    // From the second connection on, TLS completes and the server hangs up, as it does once a certificate has expired.
+    const rejecting = createTlsServer({ cert: n1.cert, key: n1.key }, (socket) =>
+      socket
+        .on("error", () => {})
+        .resume()
+        .end(),
+    );
+    const fronts = [];
+    const proxy = createServer((front) => {
+      if (fronts.push(front.on("error", () => {})) > 1) return void rejecting.emit("connection", front);
+      front.pipe(connect(address.port, "127.0.0.1").on("error", () => {})).pipe(front);
+    });
+    onTestFinished(() => void proxy.close());
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    const end = world.connect(proxy.address().port, { tls: authority.issue("web") });
+    await end.ready();
+    fronts[0].end();
+    await until(() => /before the server identified/.test(end.state().error?.message ?? ""), "a rejection");
+    expect(end.state().error.message).toContain("does its ca accept our certificate?");
   });
 
   test("refuses another authority, no certificate and no TLS, and keeps serving", async () => {
