@@ -301,13 +301,6 @@ describe("a flood of bad frames", () => {
       other.finish(new Error("enough"));
     },
   );
-});
-
-describe("a flood of bad frames", () => {
-  // Each connection ends in an error that nobody reads; vitest asks for stacks of a hundred frames.
-  const { stackTraceLimit } = Error;
-  beforeAll(() => void (Error.stackTraceLimit = 0));
-  afterAll(() => void (Error.stackTraceLimit = stackTraceLimit));
 
   test("from a caller that never reads: the server stops reading from it", async () => {
     const feeder = makeFeeder();

@@ -49,25 +49,33 @@ describe("transaction", () => {
       const owner = make();
       const accounts = ["a", "b", "c"];
       for (const account of accounts) await owner.put(account, "100");
+      const balances = { a: 100, b: 100, c: 100 };
+      let transfers = 0;
       await Promise.all(
         Array.from({ length: 5 }, async (_, i) => {
           const clerk = make();
           for (let round = 0; round < 5; round++) {
-            await clerk.transaction(async (tx) => {
-              const from = accounts[(i + round) % 3]!;
-              const to = accounts[(i + 2 * round + 1) % 3]!;
+            const from = accounts[(i + round) % 3]!;
+            const to = accounts[(i + 2 * round + 1) % 3]!;
+            const isMade = await clerk.transaction(async (tx) => {
               const mine = Number(await tx.get(from));
               const theirs = Number(await tx.get(to));
-              if (from === to || mine < 10) return;
+              if (from === to || mine < 10) return false;
               tx.put(from, String(mine - 10));
               tx.put(to, String(theirs + 10));
+              return true;
             });
+            if (!isMade) continue;
+            transfers++;
+            balances[from] -= 10;
+            balances[to] += 10;
           }
         }),
       );
       const { entries } = await owner.list("");
       expect(entries.reduce((sum, { value }) => sum + Number(value), 0)).toBe(300);
-      expect(new Set(entries.map(({ value }) => value)).size).toBeGreaterThan(0);
+      expect(Object.fromEntries(entries.map(({ key, value }) => [key, Number(value)]))).toEqual(balances);
+      expect(transfers).toBe(20);
     }),
   );
 
@@ -307,7 +315,7 @@ describe("lock", () => {
   test(
     "passes on when a dead holder's lease expires; a partitioned holder is notified before that",
     { tags: "slow" },
-    story(async ({ runtime, cluster, clerk: make, mortal }) => {
+    story(async ({ runtime, clerk: make, mortal }) => {
       const { clerk, die } = mortal();
       const first = await clerk.lock("job", { ttlMs: 2000 });
       expect(await make().tryLock("job")).toBeNull();
@@ -323,7 +331,7 @@ describe("lock", () => {
       expect(first.signal.reason).toMatchObject({ code: "LOCK_LOST" });
       expect(second.token).toBeGreaterThan(first.token);
       await second.release();
-      expect(cluster.nodes.length).toBe(3);
+      expect(await make().tryLock("job")).not.toBeNull();
     }),
   );
 
