@@ -249,7 +249,7 @@ export class PlainClerk implements Clerk {
       finalCommits: new FinalCommits(this.client),
       contention: new Contention({
         runtime: this.runtime,
-        lock: (lockName, passed) => this.#queue(LOCKS, lockName).acquire("", passed, true, false),
+        lock: (lockName, passed) => this.#queue(LOCKS, lockName).acquire("", passed, "untilLeaseIsLost"),
         count: async (prefix, limit, callOptions) =>
           (await this.#self().list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
       }),
@@ -285,14 +285,14 @@ export class PlainClerk implements Clerk {
 
   async tryLock(name: string, passed?: LockOptions & { value?: string }): Promise<Lock | null> {
     const { value = "", ...options } = passed ?? {};
-    return this.#queue(LOCKS, name).acquire(value, options, false);
+    return this.#queue(LOCKS, name).acquire(value, options, "never");
   }
 
   async semaphore(name: string, permits: number, options: LockOptions = {}): Promise<Lock> {
     if (!isCount(permits) || permits === 0) {
       throw new InvalidArgumentError(`permits must be a positive integer, not ${String(permits)}`);
     }
-    return (await this.#queue(LOCKS, name, permits).acquire("", options, true)) as Lock;
+    return (await this.#queue(LOCKS, name, permits).acquire("", options, "untilHeld")) as Lock;
   }
 
   async elect(name: string, value = "", options: LockOptions = {}): Promise<Lock> {
@@ -300,7 +300,7 @@ export class PlainClerk implements Clerk {
   }
 
   #acquire(name: string, value: string, options: LockOptions): Promise<Waiter> {
-    return this.#queue(LOCKS, name).acquire(value, options, true) as Promise<Waiter>;
+    return this.#queue(LOCKS, name).acquire(value, options, "untilHeld") as Promise<Waiter>;
   }
 
   observe(name: string, passed?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null> {

@@ -1,6 +1,6 @@
-// Classifies an error message by its wording. This is the only place where a node or a client does so.
+// Classifies the reasons that a node reports by their wording.
 //
-// All other decisions read error codes. The reasons below have none on the wire, because released nodes send only their
+// Prefer an error code. The reasons below have none on the wire, because released nodes send only their
 // text. Released clients match that text too, so its wording is a part of the protocol: keep it, and give any new
 // reason a code.
 

@@ -95,6 +95,9 @@ function ignoreDenial(error: unknown): false {
   throw error;
 }
 
+/** How long a caller waits for a permit. With "untilHeld", it joins the queue again if its lease is lost meanwhile. */
+type Wait = "never" | "untilLeaseIsLost" | "untilHeld";
+
 /**
  * The FIFO wait queue of a lock or semaphore, like etcd's `concurrency.Mutex`. Each client puts a leased key under the
  * prefix. The keys are ordered by creation revision, and the first `permits` of them hold the lock. A key is deleted
@@ -112,16 +115,13 @@ export class LockQueue {
     this.#permits = permits;
   }
 
-  /**
-   * Joins the queue and waits for a permit. Returns null instead if `shouldWait` is false and no permit is free, or if
-   * `shouldRejoin` is false and the lease is lost first.
-   */
-  async acquire(value: string, options: LockOptions, shouldWait: boolean, shouldRejoin = true): Promise<Waiter | null> {
+  /** Joins the queue and waits for a permit. Returns null if the wait ends without one. */
+  async acquire(value: string, options: LockOptions, wait: Wait): Promise<Waiter | null> {
     const { ttlMs = DEFAULT_TTL_MS } = options;
     checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     const store = this.#store;
     const joinAndWait = async (callOptions: CallOptions): Promise<Waiter | null> => {
-      if (!shouldWait && (await this.#isFull(callOptions).catch(ignoreDenial))) return null;
+      if (wait === "never" && (await this.#isFull(callOptions).catch(ignoreDenial))) return null;
       for (;;) {
         const key = `${this.#prefix}${store.unique(this.#permits)}`;
         const waiter = new Waiter(store, key, ttlMs);
@@ -130,7 +130,7 @@ export class LockQueue {
         );
         try {
           const hasPermit = ahead < this.#permits;
-          if (!hasPermit && !shouldWait) {
+          if (!hasPermit && wait === "never") {
             await waiter.release();
             return null;
           }
@@ -146,7 +146,7 @@ export class LockQueue {
         // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join
         // again.
         void waiter.release();
-        if (!shouldRejoin) return null;
+        if (wait === "untilLeaseIsLost") return null;
       }
     };
     return await within(store.clock, "lock", options, joinAndWait, (timeoutMs) =>

@@ -9,11 +9,11 @@ import {
   KeyValueAt,
   OpAt,
   OpKind,
-  OUT_OF_BOUNDS,
   PutAt,
+  Refused,
 } from "../../commands.js";
 import type { EntryResult, IncrementRefusal, IncrementStep, SimpleOp, Value } from "../../commands.js";
-import { errorOfRefusal, OutOfBoundsError } from "../../errors.js";
+import { NotIntegerError, OutOfBoundsError, OverflowError } from "../../errors.js";
 import { dependsOnOrder } from "../../keys.js";
 import { boundedSumOf, sumOf } from "../../store/refusals.js";
 import { accepted } from "../calls.js";
@@ -166,7 +166,8 @@ export function withSums(
 
 export function errorOfIncrement(writes: readonly Write[], [why, position, found]: IncrementRefusal): KvraftError {
   const [, key, by, atLeast, atMost] = writes[position] as IncrementStep;
-  if (why !== OUT_OF_BOUNDS) return errorOfRefusal("transaction", key, [why, 0, 0]);
+  if (why === Refused.notInteger) return new NotIntegerError("transaction", key);
+  if (why === Refused.overflow) return new OverflowError("transaction", key);
   const bound = atLeast !== null && found + by < atLeast ? atLeast : (atMost as number);
   return new OutOfBoundsError("transaction", key, found, by, bound);
 }

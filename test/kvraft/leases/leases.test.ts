@@ -143,7 +143,7 @@ test("a waiter that is admitted late confirms its lease before it takes the lock
       },
       unique: () => `${keys.length}`,
     };
-    const lock = await new LockQueue(store, "locks/job/").acquire("", { ttlMs }, true);
+    const lock = await new LockQueue(store, "locks/job/").acquire("", { ttlMs }, "untilHeld");
     expect(lock?.token).toBe(2);
     await lock?.release();
   }));
