@@ -82,6 +82,7 @@ export const reach = Symbol.for("kvraft.key.reach");
 export const config = Symbol.for("kvraft.key.config");
 export const describeStall = Symbol.for("kvraft.key.describeStall");
 export const isTakingSnapshot = Symbol.for("kvraft.key.isTakingSnapshot");
+export const owesSnapshot = Symbol.for("kvraft.key.owesSnapshot");
 export const compactIfTight = Symbol.for("kvraft.key.compactIfTight");
 export const hurrySnapshots = Symbol.for("kvraft.key.hurrySnapshots");
 export const progress = Symbol.for("kvraft.key.progress");

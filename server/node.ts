@@ -229,7 +229,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal See `NodeFiles.owesSnapshot`. */
-  get [Internal.isTakingSnapshot](): boolean {
+  get [Internal.owesSnapshot](): boolean {
     return this.#parts.files.owesSnapshot;
   }
 

@@ -11,7 +11,7 @@ import { MEMORY_POLL_MS, type MemoryReports } from "../membership/memory-reports
 import type { System } from "../membership/system.js";
 import { SLOWNESS_CHECK_MS } from "../monitoring/slowness.js";
 import { logLoopbackWarning } from "../peers/loopback-name.js";
-import { SHRINK_CHECK_MS } from "../space/shrinker.js";
+import { SHRINK_CHECK_MS } from "../space/snapshot-planner.js";
 import { startMovers } from "../shard-duties/node-shards.js";
 import { confirmUsers } from "../users/native-port.js";
 import { EXPIRY_CHECK_MS } from "../users/node-credentials.js";

@@ -42,14 +42,11 @@ import { isOutdated } from "../peers/outdated.js";
 import { timedDisk, type GroupObserver } from "../group/observer.js";
 import type { Peers } from "../peers/peers.js";
 import { diskHangTimeoutMs } from "../protocol/status.js";
-import { awaitReplaySnapshot, compactBeforeClose } from "../space/closing-snapshot.js";
-import { EarlySnapshots } from "../space/early-snapshots.js";
 import { SpaceGate } from "../space/gate.js";
-import { GroupSpace } from "../space/group-space.js";
+import { GroupSpace, liveBytesOf } from "../space/group-space.js";
 import { KeptFiles } from "../space/kept-files.js";
 import { MemoryRelease } from "../space/memory-release.js";
-import { ReplaySnapshot } from "../space/replay-snapshot.js";
-import { liveBytesOf, Shrinker } from "../space/shrinker.js";
+import { SnapshotPlanner } from "../space/snapshot-planner.js";
 
 export interface NodeFilesOptions {
   readonly config: ResolvedNode;
@@ -84,10 +81,8 @@ export class NodeFiles {
   readonly #options: NodeFilesOptions;
   readonly #storages = new Map<string, GroupStorage>();
   readonly #groups: Group[] = [];
-  readonly #earlySnapshots: EarlySnapshots[] = [];
-  readonly #replaySnapshots: ReplaySnapshot[] = [];
+  readonly #planners: SnapshotPlanner[] = [];
   readonly #closed = new AbortController();
-  readonly #shrinkers: Shrinker[] = [];
   readonly #memoryRelease: MemoryRelease;
 
   constructor(options: NodeFilesOptions) {
@@ -151,25 +146,23 @@ export class NodeFiles {
 
   /** Makes the node keep space for a group's snapshots, and free the space of the data that the group deletes. */
   adopt(group: Group, takesSnapshots: boolean, takesEarlySnapshots: boolean): Group {
-    const { clock } = this.#options.runtime;
-    const { logger } = this.#options;
+    const { logger, runtime } = this.#options;
+    const { clock } = runtime;
     const storage = this.#storages.get(group.name);
     const warn = (message: string): void => this.#warn(message);
     const files = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, warn);
     this.#groups.push(group);
-    if (takesSnapshots && group.kv !== null) this.#shrinkers.push(new Shrinker(group, files, clock));
     const { keeper } = this.space;
-    if (takesEarlySnapshots && group.kv !== null) {
-      const report = reportTo({ logger, group: group.name }, "an early snapshot has failed");
-      const early = new EarlySnapshots({ group, files, keeper, clock, report, signal: this.#closed.signal });
-      group.onWrite = early.onWrite;
-      this.#earlySnapshots.push(early);
+    if (files !== undefined) keeper.groups.push(files);
+    if (group.kv !== null) {
+      const report = reportTo({ logger, group: group.name }, "an optional snapshot has failed");
+      const parts = { group, kv: group.kv, files, keeper, runtime, report, signal: this.#closed.signal };
+      const planner = new SnapshotPlanner({ ...parts, takesSnapshots, takesEarlySnapshots });
+      if (takesEarlySnapshots) group.onWrite = planner.onWrite;
+      this.#planners.push(planner);
     }
-    if (storage === undefined || files === undefined) return group;
+    if (storage === undefined) return group;
     const replica = { group, storage: storage.durable };
-    keeper.groups.push(files);
-    const report = reportTo({ logger, group: group.name }, "the snapshot after the replay has failed");
-    this.#replaySnapshots.push(new ReplaySnapshot({ files, keeper, clock, report, signal: this.#closed.signal }));
     keeper.kept.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
     return group;
   }
@@ -181,15 +174,15 @@ export class NodeFiles {
 
   /** Whether the snapshot that follows a long replay is still to be written. */
   get owesSnapshot(): boolean {
-    return this.#replaySnapshots.some(({ isPending }) => isPending);
+    return this.#planners.some(({ owesSnapshot }) => owesSnapshot);
   }
 
   /** Frees the memory and the disk space of deleted data. Call it periodically. @throws what a snapshot throws */
   async shrink(signal: AbortSignal): Promise<void> {
     this.#memoryRelease.check(this.#groups.reduce((sum, group) => sum + liveBytesOf(group), 0));
-    for (const early of this.#earlySnapshots) early.check();
+    for (const planner of this.#planners) planner.checkEarly();
     // A node that is short of space replaces its logs anyway, in the order that frees the most.
-    for (const shrinker of this.#shrinkers) if (this.space.keeper.state === "ok") await shrinker.check(signal);
+    for (const planner of this.#planners) if (this.space.keeper.state === "ok") await planner.checkOversized(signal);
   }
 
   /** Returns the path of a file that is missing now. It does not wait long for a disk that hangs. */
@@ -227,11 +220,10 @@ export class NodeFiles {
 
   /** Leaves files that are small and quick to load. It never rejects, because the log has all data anyway. */
   async prepareToClose(limits: CallOptions): Promise<void> {
-    const { logger, runtime } = this.#options;
+    const { logger } = this.#options;
     if (await this.missingFile()) return;
     try {
-      const left = await awaitReplaySnapshot(this.#replaySnapshots[0], runtime, limits);
-      await compactBeforeClose(this.space.keeper, this.#shrinkers[0], runtime.clock, left);
+      await this.#planners[0]?.beforeClose(limits);
     } catch (err) {
       logger.warn({ err }, "the log was not compacted before closing, so the next start may take longer");
     }

@@ -174,7 +174,7 @@ function servicesOf({ runtime, limits }: Sharing, node: KvNode, resign: () => vo
       }),
       HandOver: () => {
         // A backup cannot go on with another owner, and without the snapshot that owner would repeat a long replay.
-        const isDone = (): boolean => node.backups.size === 0 && !node[Internal.isTakingSnapshot];
+        const isDone = (): boolean => node.backups.size === 0 && !node[Internal.owesSnapshot];
         void poll(runtime.clock, { intervalMs: BACKUP_POLL_MS }, isDone).then(resign);
         return { isDeferred: !isDone() };
       },

@@ -1,7 +1,6 @@
 // Estimates the disk space that one group's next snapshot needs and would free, and compacts the group's log on
 // request. A compaction closes the current log segment, waits until it is applied, and takes the snapshot that lets the
-// segment be deleted. keeper.ts, shrinker.ts, early-snapshots.ts, replay-snapshot.ts and closing-snapshot.ts decide
-// when.
+// segment be deleted. keeper.ts and snapshot-planner.ts decide when.
 //
 // On a nearly full disk, a due snapshot waits until it can free 64 KiB, or about 3 % of the state if that is more.
 //
@@ -14,11 +13,10 @@ import { DiskFullError, type DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { ReplayCheck } from "./replay-check.js";
+import { LONG_LOG_BYTES } from "./snapshot-rules.js";
 
 /** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
 const OVERHEAD_BYTES = 16 << 10;
-/** A smaller log is replayed quickly, or is left to early-snapshots.ts and closing-snapshot.ts. */
-export const LONG_LOG_BYTES: number = 4 << 20;
 const POLL_MS = 10;
 /** A compaction waits for each step this long, not counting the time in which the disk works. */
 const STEP_TIMEOUT_MS = 1000;
@@ -36,6 +34,11 @@ export function stateBytesOf({ kv }: Group): number {
   let bytes = kv.status().bytes + (kv.group.slots.get(MAP_SHARD)?.store?.bytes ?? 0);
   for (const { arrival } of kv.group.slots.values()) bytes += arrival?.received ?? 0;
   return bytes;
+}
+
+/** Returns the size of a group's state and history. It is 0 for a custom state machine, whose size is unknown. */
+export function liveBytesOf(group: Group): number {
+  return stateBytesOf(group) + (group.kv?.status().historyBytes ?? 0);
 }
 
 /**

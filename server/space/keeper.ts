@@ -17,7 +17,7 @@ import { reportTo, type Logger } from "../../transport/index.js";
 import type { DiskSpace } from "../protocol/status.js";
 import type { GroupSpace } from "./group-space.js";
 import type { KeptFiles } from "./kept-files.js";
-import { MIN_FREED_BYTES } from "./shrinker.js";
+import { MIN_FREED_BYTES } from "./snapshot-rules.js";
 
 export const TICK_MS = 500;
 /**

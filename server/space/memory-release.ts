@@ -6,7 +6,7 @@ import { Internal, type Runtime } from "../../runtime/index.js";
 /** A collection follows once the state has fallen this far below its peak, in bytes and as a fraction. */
 const MIN_DROP_BYTES = 32 << 20;
 const MIN_DROP_FRACTION = 1 / 4;
-/** By then a snapshot has usually freed the log too (shrinker.ts). */
+/** By then a snapshot has usually freed the log too (snapshot-rules.ts). */
 const DELAY_MS = 10_000;
 /** The first collection frees the data, and the second the pages of the heap that it has emptied. */
 const COLLECTIONS = 2;

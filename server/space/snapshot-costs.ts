@@ -1,5 +1,5 @@
 // Estimates how long a key/value group needs to replay its log or to load a snapshot, and how large that snapshot is.
-// early-snapshots.ts and closing-snapshot.ts decide by them whether a snapshot pays off. Only their ratios and the
+// The rules of snapshot-rules.ts decide by them whether a snapshot pays off. Only their ratios and the
 // order of magnitude matter.
 
 import { ITEM_BYTES, type KVServerStatus } from "../../kvraft/internal.js";

@@ -36,7 +36,7 @@ const UNTHROTTLED_GAIN = 1 / 4;
  */
 const MAX_GAIN = 1 / 2;
 /** A smaller log is replayed within milliseconds, so no snapshot waits for that. */
-const LONG_LOG_BYTES = 64 << 10;
+const NOTICEABLE_LOG_BYTES = 64 << 10;
 
 /** The settings are those of `ServerOptions`. */
 interface CompactionOptions {
@@ -188,7 +188,7 @@ export class Compaction {
 
   /** Call this once the log exists, before any entry is applied. */
   onStart(): void {
-    if (this.#options.maxRaftState > 0 && this.#log.stateSize() >= LONG_LOG_BYTES)
+    if (this.#options.maxRaftState > 0 && this.#log.stateSize() >= NOTICEABLE_LOG_BYTES)
       this.#replayEnd = this.#log.status().lastIndex;
   }
 

@@ -9,7 +9,7 @@ import { History } from "../../../kvraft/store/history/history.js";
 import { Internal, SeededRandom, type Runtime } from "../../../runtime/index.js";
 import { openStore } from "../../../server/index.js";
 import { LocalReads } from "../../../server/local-reads.js";
-import { isWorthSnapshot } from "../../../server/space/closing-snapshot.js";
+import { RULES } from "../../../server/space/snapshot-rules.js";
 import { HANDLERS } from "../../../service/internal.js";
 import { SimDisk, simulate } from "../../../sim/internal.js";
 import { byDepth, SEED } from "../../harness/runner/depth.js";
@@ -332,6 +332,7 @@ test.each([
   ["a store that was emptied", 12e6, storeOf(0, 0), true],
   ["a store that takes long to write", 2e9, storeOf(20e6, 100), false],
 ])("the snapshot before closing, after %s", (_, bytes, store, isWorth) => {
-  expect(isWorthSnapshot({ bytes, commands: 1 }, store)).toBe(isWorth);
-  expect(isWorthSnapshot({ bytes, commands: 1 }, { ...store, historyBytes: 1e6 }, 1)).toBe(false);
+  const facts = { log: { bytes, commands: 1 }, sizes: store, disk: { fitsHistory: true }, fileBytes: 0, nextBytes: 0 };
+  expect(RULES.closing(facts, 3000) !== null).toBe(isWorth);
+  expect(RULES.closing({ ...facts, sizes: { ...store, historyBytes: 1e6 } }, 1)).toBeNull();
 });

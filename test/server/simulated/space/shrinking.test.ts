@@ -8,7 +8,7 @@ import type { Clerk } from "../../../../kvraft/index.js";
 import { Internal } from "../../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../../server/config/settings.js";
 import { MemoryRelease } from "../../../../server/space/memory-release.js";
-import { Shrinker } from "../../../../server/space/shrinker.js";
+import { SnapshotPlanner } from "../../../../server/space/snapshot-planner.js";
 import { Inode } from "../../../../sim/disk/file.js";
 import { simulate } from "../../../../sim/index.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
@@ -149,12 +149,16 @@ test.each([
 ])("the disk is not worn if %s", (_, { appliedIndex, isFreed }, attempts) =>
   simulate({ seed: SEED }, async ({ clock }) => {
     const status = { appliedIndex, lastIndex: 1, lastIncludedIndex: 0 };
-    const raft = { status: () => ({ ...status }) };
-    const group = { kv: null, failure: null, snapshotBytes: 50 * MIB, raft, service: { lastApplied: Infinity } };
+    const raft = { status: () => ({ ...status }), stateSize: () => 0, members: () => ({ latest: { members: [1] } }) };
+    const empty = { group: { slots: new Map() }, store: {}, status: () => ({ keys: 0, bytes: 0, historyBytes: 0 }) };
+    const kv = { ...empty, lastApplied: Infinity, versions: { cluster: 1 } };
+    const group = { kv, failure: null, suspension: { cause: null }, snapshotBytes: 50 * MIB, raft };
     const compactEarly = vi.fn<() => Promise<void>>(async () => void (isFreed && status.lastIncludedIndex++));
-    const shrinker = new Shrinker(group as never, { fileBytes: 50 * MIB, compactEarly }, clock);
-    for (let second = 0; second < 3600; second++, await clock.sleep(1000))
-      await shrinker.check(new AbortController().signal);
+    const files = { fileBytes: 50 * MIB, compactEarly, replay: { loading: null, keepsLog: false } };
+    const keeper = { state: "ok", fitsHistory: () => true };
+    const { signal } = new AbortController();
+    const planner = new SnapshotPlanner({ group, kv, files, keeper, takesSnapshots: true, runtime: { clock }, signal });
+    for (let second = 0; second < 3600; second++, await clock.sleep(1000)) await planner.checkOversized(signal);
     expect(compactEarly).toHaveBeenCalledTimes(attempts);
   }),
 );

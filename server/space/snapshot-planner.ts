@@ -1,0 +1,272 @@
+// Takes the optional snapshots of one key/value group. It gathers the facts, asks the rules of snapshot-rules.ts at
+// their moments, and carries out their plans. So it alone drops the throttle, and logs the no-op that a plan needs.
+//
+// - `early` is asked as the log grows.
+// - `replay` is asked once, when the group has applied the log that it started with.
+// - `oversized` is asked every second, and must hold for five.
+// - `closing` is asked by the `close()` of an `openStore`, after that has waited for the replay's snapshot.
+
+import { remainingOf, type KVServer } from "../../kvraft/internal.js";
+import { ignoreExpected, Internal, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
+import type { CallOptions, Runtime } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
+import type { Group } from "../group/group.js";
+import { liveBytesOf, stateBytesOf, type GroupSpace } from "./group-space.js";
+import type { SpaceKeeper } from "./keeper.js";
+import { LONG_LOG_BYTES, RULES, type Facts, type Plan } from "./snapshot-rules.js";
+
+export const SHRINK_CHECK_MS = 1000;
+/** The files must stay oversized for this long, because a store that was emptied is often filled again at once. */
+const SETTLE_MS = 5000;
+const CHECK_AFTER_BYTES = 32 << 10;
+/** The minimum time between two early snapshots on disk, because each takes several syncs, however small it is. */
+const MIN_INTERVAL_MS = 200;
+/** A log of this fraction of its snapshot's size always gets a new snapshot. */
+const CERTAIN_FRACTION = 1 / 2;
+/** Smaller files hold too few commands and keys for the rule `replay`. */
+const MIN_FILE_BYTES = 512 << 10;
+const POLL_MS = 10;
+const NOOP_WAIT_MS = 1000;
+/** A closing store stops waiting for the replay's snapshot if its disk has allowed no progress for this long. */
+const STALL_MS = 30_000;
+/** A slow disk can make the snapshot before closing take far longer than the estimate, so it is given up after this. */
+const MAX_CLOSING_MS = 3000;
+const CLOSED_TOO_EARLY =
+  "close() has timed out before the store had loaded its data and written a snapshot, so the next start is as slow " +
+  "as this one. To wait for the snapshot, call close({ timeoutMs: Infinity })";
+
+export interface PlannerOptions {
+  readonly group: Group;
+  readonly kv: KVServer;
+  /** Without `files`, the group keeps its snapshot and log in memory. */
+  readonly files: GroupSpace | undefined;
+  readonly keeper: SpaceKeeper;
+  readonly takesSnapshots: boolean;
+  readonly takesEarlySnapshots: boolean;
+  readonly runtime: Runtime;
+  readonly signal: AbortSignal;
+  readonly report: (error: unknown) => void;
+}
+
+export class SnapshotPlanner {
+  /** Whether the snapshot after the replay is being written, or may still begin. */
+  owesSnapshot = false;
+  readonly #options: PlannerOptions;
+  readonly #hadLongLog: boolean;
+  /** The number of running plans that hurry. */
+  #hurrying = 0;
+  #checkedBytes = 0;
+  /** When the next early snapshot may begin. It is Infinity while one runs. */
+  #earlyAtMs = -Infinity;
+  /** Set while the files are oversized: when they are due, and where the log ended when that began. */
+  #oversized: { dueAtMs: number; waitMs: number; readonly lastIndex: number } | undefined;
+  /** By how much the last snapshot exceeded `liveBytesOf`, which omits, for example, the results that sessions hold. */
+  #uncountedBytes = 0;
+
+  /** Create it when the group starts. */
+  constructor(options: PlannerOptions) {
+    const { files, group, takesSnapshots } = options;
+    const logBytes = group.raft.stateSize();
+    this.#options = options;
+    this.#hadLongLog = logBytes >= Math.max(LONG_LOG_BYTES, CERTAIN_FRACTION * group.snapshotBytes);
+    if (files === undefined || !takesSnapshots || logBytes + group.snapshotBytes < MIN_FILE_BYTES) return;
+    this.owesSnapshot = true;
+    const done = this.#inBackground(this.#afterReplay(files)).finally(() => {
+      this.owesSnapshot = false;
+      files.plannedCompaction = undefined;
+    });
+    if (this.#hadLongLog && this.#isAlone) files.plannedCompaction = done;
+  }
+
+  /** Call it after each write to the log. A timer would miss a burst, and never fire under a test's fake timers. */
+  readonly onWrite = (): void => {
+    const bytes = this.#options.group.raft.stateSize();
+    if (Math.abs(bytes - this.#checkedBytes) < CHECK_AFTER_BYTES) return;
+    this.#checkedBytes = bytes;
+    // Check in a microtask, because the engine is in the middle of a step.
+    void Promise.resolve().then(() => this.checkEarly());
+  };
+
+  /** Begins an early snapshot if one is due. Also call it periodically, for a log that is applied late. */
+  checkEarly(): void {
+    const { files, runtime, signal, takesEarlySnapshots } = this.#options;
+    const nowMs = runtime.clock.now();
+    const plan = takesEarlySnapshots && !signal.aborted && nowMs >= this.#earlyAtMs ? this.#ask(RULES.early) : null;
+    if (plan === null) return;
+    this.#earlyAtMs = Infinity;
+    const nextMs = files === undefined ? -Infinity : nowMs + MIN_INTERVAL_MS;
+    void this.#inBackground(this.#take(plan, signal).finally(() => (this.#earlyAtMs = nextMs)));
+  }
+
+  /** Call it periodically. @throws the signal's reason, or what the snapshot throws */
+  async checkOversized(signal: AbortSignal): Promise<void> {
+    const { files, group, runtime } = this.#options;
+    const plan = this.#ask(RULES.oversized);
+    if (plan === null) return void (this.#oversized = undefined);
+    const { appliedIndex, lastIndex } = group.raft.status();
+    const nowMs = runtime.clock.now();
+    const oversized = (this.#oversized ??= { dueAtMs: nowMs + SETTLE_MS, waitMs: SETTLE_MS, lastIndex });
+    // A state looks small until its log has been applied, which after a restart needs a leader.
+    if (nowMs < oversized.dueAtMs || appliedIndex < Math.min(oversized.lastIndex, lastIndex)) return;
+    if (files?.replay.keepsLog) return;
+    // Attempts that do not help back off exponentially.
+    oversized.waitMs *= 2;
+    oversized.dueAtMs = nowMs + oversized.waitMs;
+    const liveBytes = liveBytesOf(group);
+    const { lastIncludedIndex } = group.raft.status();
+    await this.#take(plan, signal);
+    if (group.raft.status().lastIncludedIndex > lastIncludedIndex)
+      this.#uncountedBytes = Math.max(0, group.snapshotBytes - Math.max(liveBytes, liveBytesOf(group)));
+    if (this.#ask(RULES.oversized) === null) this.#oversized = undefined;
+  }
+
+  /**
+   * Waits for the replay's snapshot within `limits`, and then spends at most three seconds on the snapshot before
+   * closing. It then trims the reserve of preallocated disk space. A crash at any moment leaves that snapshot or the
+   * log.
+   * @throws TimeoutError, AbortError, or what the snapshot throws
+   */
+  async beforeClose(limits: CallOptions): Promise<void> {
+    const { files, keeper, runtime } = this.#options;
+    if (files === undefined) return;
+    const { clock } = runtime;
+    const beganAt = clock.now();
+    const gaveUp = new AbortController();
+    try {
+      if (this.owesSnapshot && limits.timeoutMs !== 0) await this.#awaitOwed(files, limits, gaveUp.signal);
+      const timeoutMs = Math.min(remainingOf(clock, beganAt, limits).timeoutMs ?? Infinity, MAX_CLOSING_MS);
+      if (keeper.state !== "ok" || timeoutMs <= 0) return;
+      const compacted = this.#takeClosing(files, timeoutMs, gaveUp.signal).then(() => keeper.rest());
+      await withDeadline(clock, "the snapshot before closing", { ...limits, timeoutMs }, compacted);
+    } finally {
+      gaveUp.abort();
+    }
+  }
+
+  /** It also waits for the rest of the replay if a snapshot is certain to follow. */
+  async #awaitOwed(files: GroupSpace, limits: CallOptions, signal: AbortSignal): Promise<void> {
+    const { keeper, kv, runtime } = this.#options;
+    const { clock, warn } = runtime;
+    if (files.replay.loading !== null && !this.#hadLongLog) return;
+    let last = { work: NaN, atMs: 0 };
+    const isOver = (): boolean => {
+      const work = files.replay.loading?.fraction ?? kv[Internal.progress].savedBytes;
+      if (work !== last.work) last = { work, atMs: clock.now() };
+      return !this.owesSnapshot || keeper.state !== "ok" || files.isBlocked || clock.now() - last.atMs >= STALL_MS;
+    };
+    try {
+      await withDeadline(clock, "the snapshot after the replay", limits, this.#until(isOver, signal));
+    } catch (error) {
+      // The limit may be the store's default timeout, which the program never meant for this wait.
+      if (error instanceof TimeoutError) warn?.(CLOSED_TOO_EARLY);
+      throw error;
+    }
+  }
+
+  async #takeClosing(files: GroupSpace, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const { group, kv, runtime } = this.#options;
+    if (!files.takesSnapshots || group.failure !== null || kv.isRestoring) return;
+    // Wait for an early snapshot in progress, and then decide again, because it lacks the latest writes and deletes.
+    if (files.isCompacting) await files.compactEarly(signal);
+    // A state that is still being replayed looks smaller than it is.
+    const { appliedIndex, lastIndex } = group.raft.status();
+    if (appliedIndex < lastIndex || files.replay.keepsLog) return;
+    // The keys of a large delete count until they have been collected, one slice at a time.
+    const isCollected = (): boolean => kv.isReadable && !kv.store.work();
+    if (!isCollected()) await poll(runtime.clock, { intervalMs: 1, timeoutMs: timeoutMs / 2, signal }, isCollected);
+    const plan = this.#ask((facts) => RULES.closing(facts, timeoutMs));
+    if (plan !== null) await this.#take(plan, signal);
+  }
+
+  async #afterReplay(files: GroupSpace): Promise<void> {
+    const { signal } = this.#options;
+    await this.#until(() => this.#hasStopped || files.replay.loading === null, signal);
+    const plan = this.#ask(RULES.replay);
+    if (plan !== null) await this.#take(plan, signal);
+  }
+
+  /** No rule is asked about a state that has failed, or is being replaced. */
+  #ask(rule: (facts: Facts) => Plan | null): Plan | null {
+    const { files, group, keeper, kv, takesSnapshots } = this.#options;
+    if (!takesSnapshots || group.failure !== null || kv.isRestoring) return null;
+    const { raft, snapshotBytes, suspension } = group;
+    const { lastIncludedIndex, lastIndex } = raft.status();
+    const log = { bytes: raft.stateSize(), commands: kv[Internal.newCommands] };
+    const sizes = kv.status();
+    this.#uncountedBytes = Math.min(this.#uncountedBytes, snapshotBytes);
+    return rule({
+      isAlone: this.#isAlone,
+      isSuspended: suspension.cause !== null,
+      isTakingSnapshot: kv[Internal.isTakingSnapshot],
+      keepsLog: files?.replay.keepsLog === true,
+      hadLongLog: this.#hadLongLog,
+      log,
+      entries: lastIndex - lastIncludedIndex,
+      unapplied: lastIndex - kv.lastApplied,
+      sizes,
+      stateBytes: stateBytesOf(group),
+      keysToPage: supports(kv.versions.cluster, "packedPages") ? kv.store[Internal.unpagedKeys] : 0,
+      snapshotBytes,
+      nextBytes: liveBytesOf(group) + this.#uncountedBytes,
+      fileBytes: files?.fileBytes ?? snapshotBytes + log.bytes,
+      disk:
+        files === undefined
+          ? null
+          : {
+              isOk: keeper.state === "ok",
+              isBusy: files.isSaving || keeper.isTight,
+              fitsHistory: keeper.fitsHistory(sizes.historyBytes),
+              maxResidentBytes: files.maxResidentBytes,
+            },
+    });
+  }
+
+  async #take({ hurry, method, coversLog = false }: Plan, signal: AbortSignal): Promise<void> {
+    const { files, group, kv } = this.#options;
+    if (hurry && this.#hurrying++ === 0) kv[Internal.hurrySnapshots](true);
+    try {
+      if (method === "join") return await this.#until(() => !kv[Internal.isTakingSnapshot], signal);
+      if (method === "plain") return await group.snapshot();
+      // A snapshot needs a later entry than the last one, which a restore or a released history does not bring.
+      const { lastIncludedIndex, lastIndex } = group.raft.status();
+      if (kv.lastApplied <= lastIncludedIndex || (coversLog && kv.lastApplied < lastIndex)) await this.#logNoop(signal);
+      await (files?.compactEarly(signal) ?? group.snapshot());
+    } finally {
+      if (hurry && --this.#hurrying === 0) kv[Internal.hurrySnapshots](false);
+    }
+  }
+
+  async #logNoop(signal: AbortSignal): Promise<void> {
+    const { group, kv, runtime } = this.#options;
+    const logNoop = (): Promise<unknown> => group.integrity.logNoop().catch(ignoreExpected);
+    if (this.#isAlone) {
+      await this.#until(() => this.#hasStopped || group.raft.getState().isLeader, signal);
+      return void (await logNoop());
+    }
+    // The call may hang without a leader, so only its effect is awaited, unless it fails unexpectedly.
+    const before = kv.lastApplied;
+    const waiting = { intervalMs: POLL_MS, timeoutMs: NOOP_WAIT_MS, signal };
+    const advanced = poll(runtime.clock, waiting, () => kv.lastApplied > before);
+    await Promise.race([advanced, logNoop().then(() => advanced)]);
+  }
+
+  get #isAlone(): boolean {
+    return this.#options.group.raft.members().latest.members.length === 1;
+  }
+
+  get #hasStopped(): boolean {
+    const { failure, suspension } = this.#options.group;
+    return failure !== null || suspension.cause !== null;
+  }
+
+  async #until(isDone: () => boolean, signal: AbortSignal): Promise<void> {
+    await poll(this.#options.runtime.clock, { intervalMs: POLL_MS, signal }, isDone);
+  }
+
+  #inBackground(work: Promise<void>): Promise<void> {
+    const { report, signal } = this.#options;
+    return work.catch(ignoreExpected).catch((error: unknown) => {
+      if (!signal.aborted) report(error);
+    });
+  }
+}
