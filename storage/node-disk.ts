@@ -10,7 +10,7 @@ import { diagnose } from "./directory/diagnosis.js";
 import { lockDirectory, type DirectoryLock } from "./directory/directory-lock.js";
 import { isAbsence, isDiskFull, NO_DIRECTORY_SYNC, noteDiagnosis } from "./errors.js";
 import { inheritOwner, isOfOtherUser } from "./directory/file-owner.js";
-import { isTakenOver } from "./directory/lock-record.js";
+import { isTakenOver, type OnWait } from "./directory/lock-record.js";
 import { freeBytesOf } from "./directory/free-space.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
@@ -298,8 +298,8 @@ class NodeDisk implements Disk {
     return freeBytesOf(await call<fs.StatsFs>((callback) => fs.statfs(directory, callback)));
   }
 
-  lock(directory: string): Promise<DiskLock> {
-    return lockDirectory(directory);
+  lock(directory: string, onWait?: OnWait): Promise<DiskLock> {
+    return lockDirectory(directory, onWait);
   }
 }
 

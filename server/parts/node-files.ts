@@ -92,6 +92,7 @@ export class NodeFiles {
     this.#memoryRelease = new MemoryRelease(runtime);
     this.watch = new FileWatch(disk, runtime.clock);
     this.watch.onRelock = (path) => this.#warn(`the lock of ${path} was deleted, and is taken again; never delete it`);
+    this.watch.onLockWait = (message) => this.#warn(message);
     this.reserve = new Reserve(dir, this.watch.disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
     this.space.keeper.kept.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));

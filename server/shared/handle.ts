@@ -91,13 +91,16 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
   throw failure;
 }
 
-function sharingOf({ node, limits, isCommand }: SharedOptions, directory: SharedDirectory): Sharing {
+function sharingOf(
+  { node, limits, isCommand, warn = emitWarning }: SharedOptions,
+  directory: SharedDirectory,
+): Sharing {
   const runtime = {
     ...backgroundRuntime(),
     [Internal.runningJobs]: new Map(),
     [Internal.processRef]: new ProcessRef(realRuntime()),
   };
-  return { directory, runtime, node, limits, isCommand };
+  return { directory, runtime, node, limits, isCommand, warn };
 }
 
 async function untilOpen(participant: Participant): Promise<void> {

@@ -37,6 +37,7 @@ export interface Sharing {
    * no application does.
    */
   readonly isCommand: boolean;
+  readonly warn: (message: string) => void;
 }
 
 /** A connection to the current owner, which may be this process or another. */

@@ -105,7 +105,7 @@ export class Participant {
   passingError: Error | undefined;
   /** Whether this process is starting the node. */
   isLoading = false;
-  /** Whether this process is trying the lock, which takes seconds if its last owner ran under another kernel. */
+  /** Whether this process is trying the lock, which takes seconds if it has to ask the last owner. */
   isLocking = false;
   readonly #clock: Clock;
   /** The process that holds the directory, as far as this one knows. */
@@ -313,12 +313,13 @@ export class Participant {
    */
   async #tryLock(signal: AbortSignal): Promise<DiskLock | undefined> {
     const { path } = this.sharing.directory;
+    const { warn } = this.sharing;
     let lock: DiskLock | undefined;
     try {
-      await checkUnlocked(path);
+      await checkUnlocked(path, warn);
       if (!this.#wantsToOwn()) return undefined;
       lock = await this.sharing.directory.lock();
-      if (existsSync(join(path, DEFAULT_GROUP))) await checkUnlocked(join(path, DEFAULT_GROUP));
+      if (existsSync(join(path, DEFAULT_GROUP))) await checkUnlocked(join(path, DEFAULT_GROUP), warn);
       this.#unsharedSinceMs = undefined;
       return lock;
     } catch (error) {

@@ -7,17 +7,11 @@ import type { Server } from "node:net";
 import { tmpdir } from "node:os";
 import { resolve as absolute } from "node:path";
 
-import {
-  DirectoryLockedError,
-  InvalidArgumentError,
-  onAbort,
-  processWide,
-  type DiskLock,
-} from "../../runtime/index.js";
+import { DirectoryLockedError, InvalidArgumentError, onAbort, type Disk, type DiskLock } from "../../runtime/index.js";
 import { diagnose } from "./diagnosis.js";
 import { diagnosisOf, DiskFullError, isDiskFull } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
-import { BESIDE_LOCK, foreignLocksIn, LockRecord, removeForeignLocks } from "./lock-record.js";
+import { BESIDE_LOCK, doubtfulLocksIn, LockRecord, ownNames, removeSilentLocks, type OnWait } from "./lock-record.js";
 
 /**
  * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the
@@ -30,7 +24,7 @@ import { BESIDE_LOCK, foreignLocksIn, LockRecord, removeForeignLocks } from "./l
  *
  * On Windows a contender listens on a named pipe, and an empty file in the directory gives that pipe's name.
  *
- * Sockets do not cross kernels. lock-record.ts covers an owner that runs under another one.
+ * Sockets do not cross kernels, sandboxes or FUSE layers. lock-record.ts covers an owner behind one of those.
  */
 const NAME = /^lock-(\d+)-[0-9a-f]{12}\.sock$/;
 /** macOS allows 103 bytes for a socket's path, of which a contender's name takes up to 35. */
@@ -38,18 +32,17 @@ const MAX_PREFIX_BYTES = 68;
 /** The bytes that a symbolic link adds to the path of the temporary directory. */
 const LINK_BYTES = "/kvraft-XXXXXX/d/".length;
 
-/**
- * The names of this process's sockets. The pid in a name proves nothing, because a process in another container may
- * have it too.
- */
-const ownNames = (): Set<string> => processWide("directoryLocks", () => new Set());
+/** The real disk says when its `lock` waits for an earlier owner's answer. */
+export interface WaitingDisk extends Disk {
+  lock(directory: string, onWait?: OnWait): Promise<DiskLock>;
+}
 
 export interface DirectoryLock extends DiskLock {
   /** The name of the lock's file. */
   readonly name: string;
 }
 
-export async function lockDirectory(directory: string): Promise<DirectoryLock> {
+export async function lockDirectory(directory: string, onWait?: OnWait): Promise<DirectoryLock> {
   // The process may change its working directory before it releases the lock.
   const path = absolute(directory);
   const isPipe = process.platform === "win32";
@@ -73,7 +66,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
       else await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
       record.start();
       const others = (await fs.readdir(path)).filter((other) => !other.startsWith(name));
-      if (await probe(directory, prefix, others)) await removeForeignLocks(path);
+      if (await probe(directory, prefix, others)) await removeSilentLocks(path, accepts, onWait);
       for (const other of others) if (NAME.test(other) || BESIDE_LOCK.test(other)) await removeName(`${path}/${other}`);
     } catch (error) {
       await diagnose(error as Error);
@@ -156,21 +149,29 @@ function lockError(directory: string, cause: NodeJS.ErrnoException): Error {
 const PIPE_EXISTS = new Set(["EACCES", "EBUSY", "EPERM", "ETIMEDOUT"]);
 
 /**
- * Probes the locks among a directory's names. Resolves to whether one of them belongs to another kernel, and so may be
- * alive although it refuses.
+ * Probes the locks among a directory's names. Resolves to whether the owner of one of them may be alive although its
+ * socket refuses or is missing.
  * @throws DirectoryLockedError if a lock accepts a connection
  */
 async function probe(directory: string, prefix: string, names: readonly string[]): Promise<boolean> {
-  const foreign = foreignLocksIn(names).map(({ name }) => name);
+  const doubtful = (await doubtfulLocksIn(directory, names)).map(({ name }) => name);
   for (const name of names) {
     const [, pid] = NAME.exec(name) ?? [];
     if (pid === undefined) continue;
     const isOwn = ownNames().has(name);
     // Another kernel's socket may fail in any way, for example with ENOTSOCK on macOS.
-    const accepts = foreign.includes(name) ? isAlive(prefix + name).catch(() => false) : isAlive(prefix + name);
-    if (await accepts) throw new DirectoryLockedError(directory, Number(pid), isOwn);
+    const isHeld = doubtful.includes(name) ? isAlive(prefix + name).catch(() => false) : isAlive(prefix + name);
+    if (await isHeld) throw new DirectoryLockedError(directory, Number(pid), isOwn);
   }
-  return foreign.length > 0;
+  return doubtful.length > 0;
+}
+
+/** Probes a doubtful lock in any directory. */
+async function accepts({ directory, name }: { readonly directory: string; readonly name: string }): Promise<boolean> {
+  const { prefix, close } = await socketAddressesIn(directory);
+  return isAlive(prefix + name)
+    .catch(() => false)
+    .finally(close);
 }
 
 function isAlive(path: string): Promise<boolean> {
@@ -192,16 +193,16 @@ function isAlive(path: string): Promise<boolean> {
 }
 
 /**
- * Probes the lock without taking it. It writes only to ask an owner under another kernel, and to remove that owner's
- * lock if there is no answer. It skips both on a full or read-only disk.
+ * Probes the lock without taking it. It writes only to ask an owner that may be out of reach, and to remove that
+ * owner's lock if there is no answer. It skips both on a full or read-only disk.
  * @throws DirectoryLockedError if a running process holds the lock
  */
-export async function checkUnlocked(directory: string): Promise<void> {
+export async function checkUnlocked(directory: string, onWait?: OnWait): Promise<void> {
   const path = absolute(directory);
   const { prefix, close } = await socketAddressesIn(path);
   try {
     if (!(await probe(directory, prefix, await fs.readdir(path)))) return;
-    await removeForeignLocks(path).catch((error: unknown) => {
+    await removeSilentLocks(path, accepts, onWait).catch((error: unknown) => {
       if (error instanceof DirectoryLockedError) throw error;
     });
   } finally {

@@ -30,8 +30,9 @@ import {
   type FileProbe,
 } from "../../runtime/index.js";
 import { isAbsence } from "../errors.js";
+import type { WaitingDisk } from "./directory-lock.js";
 import { Inventory, type ChangedFile } from "./inventory.js";
-import { isTakenOver } from "./lock-record.js";
+import { isTakenOver, type OnWait } from "./lock-record.js";
 import { joinPath } from "../paths.js";
 import { WatchedLock } from "./watched-lock.js";
 import { WriteSamples } from "./write-samples.js";
@@ -78,7 +79,8 @@ export class FileWatch {
   /** Undefined on any disk but the real one. */
   readonly inventory: Inventory | undefined;
   onRelock: (directory: string) => void = () => {};
-  readonly #inner: Disk;
+  onLockWait: OnWait = () => {};
+  readonly #inner: WaitingDisk;
   readonly #clock: Pick<Clock, "now">;
   readonly #probe: FileProbe;
   readonly #realDirectories = new Map<string, string>();
@@ -305,7 +307,7 @@ export class FileWatch {
     const { inspector } = this.#probe;
     if (inspector === undefined) return this.#inner.lock(path);
     const lock = new WatchedLock(joinPath(this.realPath(path)), this.#inner, inspector);
-    await lock.adopt(await this.#inner.lock(path));
+    await lock.adopt(await this.#inner.lock(path, this.onLockWait));
     await this.inventory?.survey(lock.directory);
     this.#locks.add(lock);
     return {

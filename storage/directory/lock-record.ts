@@ -1,18 +1,28 @@
-// Makes the directory lock (directory-lock.ts) work between kernels, such as a Mac and the virtual machine of Docker
-// Desktop. They share the files, but each finds the other's sockets refusing, as if their owner had died.
+// Makes the directory lock (directory-lock.ts) work between processes that share the files but not the sockets, such as
+// a Mac and the virtual machine of Docker Desktop. Each finds the other's socket refusing or missing, as after a crash.
 //
-// So an empty file beside each lock, the record, names the owner's kernel. If a lock refuses and its record names
-// another kernel, a contender leaves a question beside it, and the owner answers by renaming that file:
+// So a file beside each lock, the record, says where the owner runs: its name gives the kernel, and its content the
+// mount. If lock-rule.ts finds that the owner may be alive, a contender leaves a question beside the lock, and the
+// owner answers by renaming that file:
 //
 //   lock-7-3fa1.sock.on-linux-<boot id>    the record
 //   lock-7-3fa1.sock.ask-<random>          a question, which the owner renames to
 //   lock-7-3fa1.sock.yes-<random>          the answer
 //
-// Without an answer the contender removes the lock, because a restart of the machine changes the boot id too. The owner
-// may only have been blocked, so after a pause it looks at its lock before it writes again (`isTakenOver`).
+// Without an answer the contender removes the lock and its record. The owner may only have been blocked, so after a
+// pause it looks at both before it writes again (`isTakenOver`).
 
 import { randomBytes } from "node:crypto";
-import { existsSync, lstatSync, readdirSync, realpathSync, renameSync, writeFileSync } from "node:fs";
+import {
+  constants,
+  existsSync,
+  lstatSync,
+  readdirSync,
+  realpathSync,
+  renameSync,
+  unlinkSync,
+  writeFileSync,
+} from "node:fs";
 import * as fs from "node:fs/promises";
 import { dirname, join } from "node:path";
 
@@ -20,15 +30,17 @@ import {
   backgroundRuntime,
   DirectoryLockedError,
   getOrMake,
-  readOrEmpty,
+  processWide,
   realRuntime,
   timeOfDay,
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
-import { isAbsence } from "../errors.js";
+import { diagnose } from "./diagnosis.js";
+import { DiskFailedError, isAbsence, isDiskFull, noteDiagnosis } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
+import { formatMount, mustAsk, parseMount, placeOf } from "./lock-rule.js";
 
 /** An owner looks for questions this often. */
 const POLL_MS = 1000;
@@ -41,13 +53,15 @@ const ANSWER_POLL_MS = 50;
 const RECORD = /^(lock-(\d+)-[0-9a-f]{12}\.sock)\.on-([\w-]+)$/;
 /** Matches records, questions and answers. */
 export const BESIDE_LOCK: RegExp = /^lock-\d+-[0-9a-f]{12}\.sock\.(on|ask|yes)-/;
-const OTHER_KERNEL = "runs on another machine, or across the boundary of a virtual machine such as Docker Desktop's";
+const ELSEWHERE =
+  "runs in a sandbox, behind another mount, on another machine, or across the boundary of a virtual machine such as " +
+  "Docker Desktop's";
 
-/** Returns the platform, and on Linux the boot id, which all containers of one kernel share. */
-function ownKernel(): string {
-  if (process.platform !== "linux") return process.platform;
-  return `linux-${readOrEmpty("/proc/sys/kernel/random/boot_id").replaceAll(/[^\w-]/g, "")}`;
-}
+/**
+ * The names of this process's sockets. The pid in a name proves nothing, because a process in another container may
+ * have it too.
+ */
+export const ownNames = (): Set<string> => processWide("directoryLocks", () => new Set());
 
 /** The records of the locks that this thread holds, by the paths of their directories. */
 const records = new Map<string, Set<LockRecord>>();
@@ -74,6 +88,9 @@ export class LockRecord {
   readonly #paths: string[];
   readonly #lock: string;
   readonly #record: string;
+  readonly #content: string;
+  /** A full disk can prevent the record, and its absence then says nothing about a contender. */
+  #hasWrittenRecord = false;
   readonly #runtime: Runtime = backgroundRuntime();
   #timer: TimerHandle | undefined;
   /** When the last look began that left no question unanswered. */
@@ -85,7 +102,9 @@ export class LockRecord {
     this.#directory = directory;
     this.#paths = [directory];
     this.#lock = lock;
-    this.#record = `${lock}.on-${ownKernel()}`;
+    const { kernel, mount } = placeOf(directory);
+    this.#record = `${lock}.on-${kernel}`;
+    this.#content = formatMount(mount);
     this.#lookedAt = this.#now();
     this.#writeRecord();
   }
@@ -98,7 +117,7 @@ export class LockRecord {
     this.#schedule();
   }
 
-  /** Whether the lock has vanished during a pause of this process that was long enough for a contender to take it. */
+  /** Whether the lock or its record has vanished during a pause that was long enough for a contender to take over. */
   isTakenOver(): boolean {
     if (this.#msSinceLook() >= OVERDUE_MS) this.#answer();
     return this.#state === "taken over";
@@ -155,27 +174,40 @@ export class LockRecord {
       for (const question of this.#questionsIn(readdirSync(this.#directory))) this.#reply(question);
       const names = readdirSync(this.#directory);
       if (!names.includes(this.#lock)) this.#onLockGone();
-      else if (!names.includes(this.#record)) this.#writeRecord();
+      else if (!names.includes(this.#record)) this.#onRecordGone();
     } catch (error) {
       // file-watch.ts reports a directory that is gone. After another error, such as EMFILE, the next write looks
       // again.
-      if (!isAbsence(error)) return this.#lookAtLockAlone();
+      if (!isAbsence(error)) return this.#lookWithoutListing();
     }
     this.#lookedAt = beganAt;
   }
 
   /** Unlike a listing, this needs no file descriptor. */
-  #lookAtLockAlone(): void {
-    try {
-      lstatSync(join(this.#directory, this.#lock));
-    } catch (error) {
-      if (isAbsence(error)) this.#onLockGone();
-    }
+  #lookWithoutListing(): void {
+    if (isMissing(join(this.#directory, this.#lock))) this.#onLockGone();
+    else if (isMissing(join(this.#directory, this.#record))) this.#onRecordGone();
+  }
+
+  #wasPausedForLong(): boolean {
+    return this.#msSinceLook() > ANSWER_MS - POLL_MS;
   }
 
   /** After a short pause, a cleaner of temporary files has removed the lock, and file-watch.ts takes it again. */
   #onLockGone(): void {
-    this.#state = this.#msSinceLook() > ANSWER_MS - POLL_MS ? "taken over" : "ended";
+    this.#state = this.#wasPausedForLong() ? "taken over" : "ended";
+  }
+
+  /** A contender outside a sandbox cannot see the socket, and so removes only the record. */
+  #onRecordGone(): void {
+    if (!this.#hasWrittenRecord || !this.#wasPausedForLong()) return this.#writeRecord();
+    this.#state = "taken over";
+    try {
+      // The owner of a shared store takes its lock again only if the socket is missing.
+      unlinkSync(join(this.#directory, this.#lock));
+    } catch {
+      // The state alone stops the writes.
+    }
   }
 
   #questionsIn(names: readonly string[]): string[] {
@@ -191,85 +223,149 @@ export class LockRecord {
   }
 
   #writeRecord(): void {
+    const file = join(this.#directory, this.#record);
     try {
-      createEmpty(join(this.#directory, this.#record));
+      create(file, this.#content);
     } catch {
-      // A full disk must not prevent a start. The next look tries again.
+      // A full disk must not prevent a start. It may leave the record empty, or else the next look tries again.
     }
+    this.#hasWrittenRecord ||= existsSync(file);
   }
 }
 
-interface ForeignLock {
+/** A lock whose owner may be alive even if its socket accepts no connection. */
+interface DoubtfulLock {
+  readonly directory: string;
   readonly name: string;
   readonly record: string;
   readonly pid: number;
   readonly platform: string;
 }
 
-/** Returns the locks among a directory's names whose record names another kernel. */
-export function foreignLocksIn(names: readonly string[]): ForeignLock[] {
-  return names.flatMap((record) => {
+/** Applies lock-rule.ts to the records among a directory's names. */
+export async function doubtfulLocksIn(directory: string, names: readonly string[]): Promise<DoubtfulLock[]> {
+  const locks: DoubtfulLock[] = [];
+  for (const record of names) {
     const [, name, pid, kernel] = RECORD.exec(record) ?? [];
-    if (name === undefined || kernel === undefined || !names.includes(name) || kernel === ownKernel()) return [];
-    return { name, record, pid: Number(pid), platform: kernel.replace(/-.*/, "") };
-  });
+    if (name === undefined || kernel === undefined || ownNames().has(name)) continue;
+    const owner = { kernel, mount: parseMount(await readRecord(join(directory, record))) };
+    if (mustAsk(owner, placeOf(directory), names.includes(name)))
+      locks.push({ directory, name, record, pid: Number(pid), platform: kernel.replace(/-.*/, "") });
+  }
+  return locks;
 }
 
-interface Question extends ForeignLock {
-  readonly directory: string;
+/** Resolves to null if the record is unreadable. Like `create` it follows no link, and it waits for no FIFO. */
+function readRecord(file: string): Promise<string | null> {
+  const flag = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+  return fs.readFile(file, { encoding: "utf8", flag }).catch((error: unknown) => (isAbsence(error) ? "" : null));
+}
+
+interface Question extends DoubtfulLock {
   readonly ask: string;
   readonly yes: string;
 }
 
+/** Receives a sentence for the log when a contender begins to wait for an answer. */
+export type OnWait = (message: string) => void;
+
+/** Whether the socket of a lock accepts a connection. */
+type Accepts = (lock: DoubtfulLock) => Promise<boolean>;
+
 /**
- * The contender's side. It asks the owners of the foreign locks, and removes those locks if none answers in time. It
+ * The contender's side. It asks the owners of the doubtful locks, and removes those locks if none answers in time. It
  * asks in all directories of a node at once, so that a start waits only once.
- * @throws DirectoryLockedError if an owner answers; the disk's error if a question cannot be written
+ * @throws DirectoryLockedError if an owner answers; DiskFailedError if a lock cannot be removed; the disk's error if
+ * a question cannot be written
  */
-export async function removeForeignLocks(directory: string): Promise<void> {
+export async function removeSilentLocks(directory: string, accepts: Accepts, onWait?: OnWait): Promise<void> {
   const { clock } = realRuntime();
-  const id = randomBytes(6).toString("hex");
-  const questions: Question[] = [];
-  for (const each of await directoriesOfNode(directory)) {
-    for (const lock of foreignLocksIn(await namesIn(each)))
-      questions.push({ ...lock, directory: each, ask: `${lock.name}.ask-${id}`, yes: `${lock.name}.yes-${id}` });
-  }
+  const questions = await questionsFor(directory, accepts);
+  const checkUnanswered = async (): Promise<void> => {
+    const answered = await findWith(questions, ["yes"]);
+    // A record precedes its socket, so an owner that was only starting may be within reach by now.
+    for (const question of questions)
+      if (await accepts(question)) throw new DirectoryLockedError(directory, question.pid);
+    if (answered !== undefined) throw lockedElsewhere(directory, answered);
+  };
   try {
-    for (const question of questions) createEmpty(join(question.directory, question.ask));
+    for (const question of questions) create(join(question.directory, question.ask));
+    if (questions[0] !== undefined) onWait?.(reasonToWait(directory, questions[0]));
     const deadlineMs = clock.now() + ANSWER_MS;
-    while (clock.now() < deadlineMs && (await findWith(questions, "name")) !== undefined) {
+    while (clock.now() < deadlineMs && (await findWith(questions, ["name", "record"])) !== undefined) {
       await clock.sleep(ANSWER_POLL_MS);
-      await checkUnanswered(questions, directory);
+      await checkUnanswered();
     }
-    for (const question of questions) await retrying.rm(join(question.directory, question.name), { force: true });
-    await checkUnanswered(questions, directory);
-    await removeAll(questions.map((each) => join(each.directory, each.record)));
+    for (const question of questions) {
+      await removeFileOf(question, question.name);
+      await removeFileOf(question, question.record);
+    }
+    await checkUnanswered();
   } finally {
     await removeAll(questions.flatMap((each) => [join(each.directory, each.ask), join(each.directory, each.yes)]));
   }
 }
 
-/** Returns the first question whose lock or answer exists. It lists the names, because a mount may cache lookups. */
-async function findWith(questions: readonly Question[], file: "name" | "yes"): Promise<Question | undefined> {
-  for (const question of questions)
-    if ((await fs.readdir(question.directory)).includes(question[file])) return question;
+async function questionsFor(directory: string, accepts: Accepts): Promise<Question[]> {
+  const id = randomBytes(6).toString("hex");
+  const questions: Question[] = [];
+  for (const each of await directoriesOfNode(directory)) {
+    for (const lock of await doubtfulLocksIn(each, await namesIn(each))) {
+      if (await accepts(lock)) continue;
+      questions.push({ ...lock, ask: `${lock.name}.ask-${id}`, yes: `${lock.name}.yes-${id}` });
+    }
+  }
+  return questions;
+}
+
+/** Returns the first question of which one of these files exists. It lists names, because a mount may cache lookups. */
+async function findWith(
+  questions: readonly Question[],
+  files: readonly ("name" | "record" | "yes")[],
+): Promise<Question | undefined> {
+  for (const question of questions) {
+    const names = await fs.readdir(question.directory);
+    if (files.some((file) => names.includes(question[file]))) return question;
+  }
   return undefined;
 }
 
-async function checkUnanswered(questions: readonly Question[], directory: string): Promise<void> {
-  const owner = await findWith(questions, "yes");
-  if (owner === undefined) return;
-  const error = new DirectoryLockedError(directory, owner.pid);
-  const message =
-    `the data directory ${directory} is in use by process ${owner.pid} on ${owner.platform}, which ${OTHER_KERNEL}; ` +
-    'not even a shared store can be opened from both sides, so run this beside that process, as with "docker exec", ' +
-    "or stop it first; never delete the lock file, because two writers destroy the data";
-  throw Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
+/** The removal is what stops an owner that was only paused, so a start must not go on without it. */
+async function removeFileOf({ directory, pid, platform }: DoubtfulLock, name: string): Promise<void> {
+  const file = join(directory, name);
+  try {
+    await retrying.rm(file, { force: true });
+  } catch (error) {
+    if (isDiskFull(error)) throw error;
+    const remedy = `make sure that it has exited, and remove the file ${file} from the system that it ran on`;
+    noteDiagnosis(
+      error as Error,
+      `process ${pid} on ${platform} has left a lock that cannot be removed here; ${remedy}`,
+    );
+    await diagnose(error as Error);
+    throw new DiskFailedError(directory, error);
+  }
 }
 
-/** Whether the lock's owner has answered from another kernel, and so cannot be reached through a socket. */
+function reasonToWait(directory: string, { pid, platform }: DoubtfulLock): string {
+  return (
+    `waiting up to ${ANSWER_MS / 1000} s for process ${pid} on ${platform} to answer, because it has not released ` +
+    `${directory}, and may still run in a sandbox, behind another mount or on another machine`
+  );
+}
+
+function lockedElsewhere(directory: string, { pid, platform }: DoubtfulLock): DirectoryLockedError {
+  const error = new DirectoryLockedError(directory, pid);
+  const message =
+    `the data directory ${directory} is in use by process ${pid} on ${platform}, which ${ELSEWHERE}; ` +
+    'not even a shared store can be opened from both sides, so run this beside that process, as with "docker exec", ' +
+    "or stop it first; never delete the lock file, because two writers destroy the data";
+  return Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
+}
+
+/** Whether the lock's owner has answered a question, and cannot be reached through a socket. */
 export function isLockedElsewhere(error: DirectoryLockedError): boolean {
-  return error.message.includes(OTHER_KERNEL);
+  return error.message.includes(ELSEWHERE);
 }
 
 /** Returns a node's directory and those of its groups, or only `directory` if it belongs to no node. */
@@ -283,9 +379,24 @@ function namesIn(directory: string): Promise<string[]> {
   return fs.readdir(directory).catch(() => []);
 }
 
+function isMissing(file: string): boolean {
+  try {
+    lstatSync(file);
+    return false;
+  } catch (error) {
+    return isAbsence(error);
+  }
+}
+
 /** It follows no symbolic link, which root might otherwise find in another user's directory. */
-function createEmpty(file: string): void {
-  writeFileSync(file, "", { flag: "wx", mode: 0o600 });
+function create(file: string, content = ""): void {
+  try {
+    writeFileSync(file, content, { flag: "wx", mode: 0o600 });
+  } catch (error) {
+    // A full disk may have room for the file, but not for its content.
+    if ((error as NodeJS.ErrnoException).syscall === "write") inheritOwner(file);
+    throw error;
+  }
   inheritOwner(file);
 }
 

@@ -1,9 +1,9 @@
 // @module-tag slow
-// A data directory that two kernels share, as a bind mount of Docker Desktop is. The model gives one process another
-// boot id, and makes the sockets of other processes refuse.
+// A data directory whose users share the files but not the sockets: across Docker Desktop's bind mounts, a sandbox or a
+// FUSE layer. Unless a test says otherwise, the owner runs under another kernel, and each side's sockets refuse.
 
 import { spawnSync } from "node:child_process";
-import fs, { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import fs, { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import { join } from "node:path";
@@ -14,25 +14,16 @@ import { realRuntime } from "../../runtime/index.js";
 import { openStore } from "../../server/index.js";
 import { checkUnlocked, FileWatch, nodeDisk } from "../../storage/index.js";
 import { Exit } from "../../tools/cli/outside.js";
+import { silentLogger } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
+import { countWaits, flagsOf, OTHER_KERNEL, OUTSIDE_SANDBOX, SANDBOX } from "../harness/process/places.js";
 import { PROGRAM } from "../harness/process/processes.js";
 import { share, sharer } from "../harness/process/sharers.js";
 
-const OTHER_KERNEL = `
-  const fs = require("node:fs");
-  const net = require("node:net");
-  const { connect } = net;
-  const isForeign = (path) => /lock-\\d/.test(path) && !path.includes("lock-" + process.pid + "-");
-  net.connect = (path, ...rest) => connect(typeof path === "string" && isForeign(path) ? __filename : path, ...rest);
-  const { readFileSync } = fs;
-  fs.readFileSync = (path, ...rest) => (String(path).endsWith("boot_id") ? "other\\n" : readFileSync(path, ...rest));
-  const timing = Object.getPrototypeOf(performance);
-  const { now } = timing;
-  timing.now = () => now.call(performance) - (globalThis.suspendedMs ?? 0);
-  require("node:module").syncBuiltinESMExports();`;
 const BLOCK = 'console.log("ready"); (await import("node:fs")).readSync(0, Buffer.alloc(1))';
-const REFUSAL = { code: "DIRECTORY_LOCKED", message: expect.stringMatching(/on linux, .*Docker Desktop.*docker exec/) };
+const REFUSAL_TEXT = /on linux, .*Docker Desktop.*docker exec/;
+const REFUSAL = { code: "DIRECTORY_LOCKED", message: expect.stringMatching(REFUSAL_TEXT) };
 
 let dataDir: string;
 let flags: string[];
@@ -40,17 +31,17 @@ let refusals: ReturnType<typeof vi.spyOn>;
 
 beforeEach(() => {
   needs("linux");
-  const folder = scratch();
-  const preload = join(folder, "other-kernel.cjs");
-  writeFileSync(preload, OTHER_KERNEL);
-  dataDir = join(folder, "data");
-  flags = ["--require", preload];
+  dataDir = join(scratch(), "data");
+  flags = flagsOf(OTHER_KERNEL);
   const { connect } = net;
   refusals = vi.spyOn(net, "connect").mockImplementation((path, ...rest) => {
     const isForeign = typeof path === "string" && !path.includes(`lock-${process.pid}-`);
-    return connect(isForeign ? preload : path, ...rest);
+    return connect(isForeign ? PROGRAM : path, ...rest);
   });
   onTestFinished(() => refusals.mockRestore());
+  // Each wait is announced, which one test checks with a logger.
+  const warnings = vi.spyOn(process, "emitWarning").mockReturnValue();
+  onTestFinished(() => warnings.mockRestore());
 });
 
 const pathsIn = (pattern: RegExp) =>
@@ -58,15 +49,8 @@ const pathsIn = (pattern: RegExp) =>
     .filter((name) => pattern.test(name))
     .map((name) => join(dataDir, name));
 
-/** Returns the flags of a process whose kernel is neither this one nor that of `flags`. */
-function thirdKernel(): string[] {
-  const preload = join(scratch(), "third-kernel.cjs");
-  writeFileSync(preload, OTHER_KERNEL.replace('"other', '"third'));
-  return ["--require", preload];
-}
-
-function failNextListing(code: string): void {
-  const spy = vi.spyOn(fs, "readdirSync").mockImplementationOnce(() => {
+function failNext(operation: "readdirSync" | "writeFileSync", code: string): void {
+  const spy = vi.spyOn(fs, operation).mockImplementationOnce(() => {
     throw Object.assign(new Error(code), { code });
   });
   syncBuiltinESMExports();
@@ -74,14 +58,6 @@ function failNextListing(code: string): void {
     spy.mockRestore();
     syncBuiltinESMExports();
   });
-}
-
-/** Counts the rounds of questions. Each round has its own random id, and lasts for as long as a start waits. */
-function countWaits(): () => number {
-  const ids = new Set<string>();
-  const timer = setInterval(() => pathsIn(/\.ask-/).forEach((path) => ids.add(path.slice(-12))), 20);
-  onTestFinished(() => clearInterval(timer));
-  return () => ids.size;
 }
 
 test.for([false, true])("an owner (shared: %s) answers, and every kind of contender refuses", async (shared) => {
@@ -117,8 +93,13 @@ test("an owner answers although a cleaner has removed its record", async () => {
 
 test.for([false, true])("after a crash under another kernel, a start (shared: %s) waits once", async (shared) => {
   await (await sharer(dataDir, 'await kv.put("a", "1"); stay()', { flags })).kill();
-  const waits = countWaits();
-  const kv = await openStore({ dataDir, shared });
+  const waits = countWaits(dataDir);
+  const logger = { ...silentLogger, warn: vi.fn<() => void>() };
+  const kv = await openStore({ dataDir, shared, logger });
+  const reason = expect.stringMatching(
+    /^waiting up to 4 s for process \d+ on linux to answer, because it has not released/,
+  );
+  expect(logger.warn).toHaveBeenCalledWith(expect.anything(), reason);
   // The wait is over when the store has opened, so it does not use up the timeout of the first call.
   expect(pathsIn(/\.ask-|-other$/)).toEqual([]);
   expect(await kv.get("a")).toBe("1");
@@ -136,11 +117,11 @@ test("workers that start together after a crash all get the store", async () => 
 
 test.for([
   ["the same kernel", () => {}],
+  ["a release that writes an empty record", () => pathsIn(/\.on-/).forEach((path) => writeFileSync(path, ""))],
   ["a release that writes no record", () => pathsIn(/\.on-/).forEach((path) => rmSync(path))],
   [
-    "another kernel, whose lock an older release has removed since",
+    "the same kernel, whose socket an older release has removed since",
     () => {
-      for (const path of pathsIn(/\.on-/)) renameSync(path, `${path}-other`);
       for (const path of pathsIn(/\.sock$/)) rmSync(path);
     },
   ],
@@ -148,9 +129,57 @@ test.for([
   const owner = await sharer(dataDir);
   await owner.kill();
   change();
-  const waits = countWaits();
+  const waits = countWaits(dataDir);
   await share(dataDir);
   expect([waits(), pathsIn(new RegExp(`lock-${owner.pid}-`))]).toEqual([0, []]);
+});
+
+const fuse = (device: number) => ({ type: "fuse", device, sockets: "refusing" }) as const;
+
+test.for([
+  ["in a sandbox", SANDBOX, OUTSIDE_SANDBOX],
+  ["outside the contender's sandbox", OUTSIDE_SANDBOX, SANDBOX],
+  ["in a sandbox like the contender's", SANDBOX, SANDBOX],
+  ["behind a FUSE layer", fuse(51), { sockets: "refusing" }],
+  ["behind another FUSE mount", fuse(51), fuse(52)],
+] as const)("an owner %s answers, and goes on", async ([, there, here]) => {
+  const code = 'console.log("ready"); await told(); console.log(await kv.increment("a"))';
+  const owner = await sharer(dataDir, code, { flags: flagsOf(there) });
+  await expect(sharer(dataDir, "", { flags: flagsOf(here) })).rejects.toThrow(REFUSAL_TEXT);
+  owner.tell();
+  expect(await owner.nextLine()).toBe("1");
+});
+
+test.for([
+  ["a reboot", { bootId: "earlier", type: "ext4", device: 1 }, { type: "ext4" }],
+  ["a crash of an owner without a boot id", { bootId: "", type: "xfs" }, { type: "xfs" }],
+  ["a crash in another container", { host: "other", type: "tmpfs" }, { type: "tmpfs" }],
+] as const)("a start does not wait after %s", async ([, before, after]) => {
+  await (await sharer(dataDir, "stay()", { flags: flagsOf(before) })).kill();
+  const waits = countWaits(dataDir);
+  await sharer(dataDir, "stay()", { flags: flagsOf(after) });
+  expect(waits()).toBe(0);
+});
+
+test("after a crash in a sandbox, its workers ask neither themselves nor each other", async () => {
+  await (await sharer(dataDir, "stay()", { flags: flagsOf(SANDBOX) })).kill();
+  const { sockets: _, ...within } = SANDBOX;
+  await Promise.all([1, 2, 3].map(() => sharer(dataDir, 'await kv.increment("n")', { flags: flagsOf(within) })));
+  refusals.mockRestore();
+  expect(await (await share(dataDir)).get("n")).toBe("3");
+});
+
+test.for([false, true])("a start (shared: %s) names a lock that it cannot remove", async (shared) => {
+  const owner = await sharer(dataDir, "stay()", { flags });
+  await owner.kill();
+  const before = `const { promises } = await import("node:fs");
+    promises.rm = () => Promise.reject(Object.assign(new Error("ENOTSUP"), { code: "ENOTSUP" }))`;
+  await expect(sharer(dataDir, "", { before, store: { shared } })).rejects.toThrow(
+    new RegExp(
+      `has left a lock that cannot be removed here; .* remove the file \\S+lock-${owner.pid}-.*DISK_FAILED`,
+      "s",
+    ),
+  );
 });
 
 const contents = () => pathsIn(/wal-|snapshot-|node\.json/).map((path) => [path, readFileSync(path, "base64")]);
@@ -176,16 +205,46 @@ test.for([
   expect(contents()).toEqual(before);
 });
 
-test.for([null, "EMFILE"])("the disk refuses every change after a takeover (listing fails with %s)", async (code) => {
+test("an owner in a sandbox that could not answer writes nothing more, although its socket remains", async () => {
+  const code = `await kv.put("a", "1"); ${BLOCK};
+    console.log(await kv.put("a", "late", { timeoutMs: 3000 }).then(() => "written", () => "refused"))`;
+  const owner = await sharer(dataDir, code, { flags: flagsOf(SANDBOX), store: { shared: false } });
+  const successor = await sharer(dataDir, 'await kv.put("b", "2"); await kv.close()', {
+    flags: flagsOf(OUTSIDE_SANDBOX),
+  });
+  await successor.ended;
+  expect(pathsIn(new RegExp(`lock-${owner.pid}-`))).toEqual([expect.stringMatching(/\.sock$/)]);
+  const before = contents();
+  owner.tell();
+  expect(await owner.nextLine()).toBe("refused");
+  await owner.kill();
+  expect(contents()).toEqual(before);
+});
+
+test("an owner whose record a full disk has prevented goes on after a long pause", async () => {
+  await nodeDisk.makeDirectory(dataDir);
+  failNext("writeFileSync", "ENOSPC");
+  onTestFinished((await nodeDisk.lock(dataDir)).release);
+  expect(pathsIn(/\.on-/)).toEqual([]);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3100);
+  await (await nodeDisk.open(join(dataDir, "wal-1.log"), "create")).close();
+  expect(pathsIn(/\.on-/)).toHaveLength(1);
+});
+
+test.for([
+  ["socket", null, /\.sock$/],
+  ["socket", "EMFILE", /\.sock$/],
+  ["record", "EMFILE", /\.on-/],
+] as const)("the disk refuses every change after a takeover (no %s, listing fails with %s)", async ([, code, gone]) => {
   await nodeDisk.makeDirectory(dataDir);
   const path = join(dataDir, "wal-1.log");
   onTestFinished((await nodeDisk.lock(dataDir)).release);
   const file = await nodeDisk.open(path, "create");
   onTestFinished(() => file.close());
   await file.write(Buffer.from("first"), 0);
-  for (const lock of pathsIn(/\.sock$/)) rmSync(lock);
+  for (const lock of pathsIn(gone)) rmSync(lock);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);
-  if (code !== null) failNextListing(code);
+  if (code !== null) failNext("readdirSync", code);
   const changes = await Promise.allSettled([
     file.write(Buffer.from("late"), 0),
     file.writeSynced(Buffer.from("late"), 0),
@@ -234,7 +293,13 @@ test("a snapshot goes on if a cleaner has removed the lock during a long pause",
 
 test("kvraft cluster refuses a directory whose node runs under another kernel", async () => {
   await sharer(dataDir, "stay()", { flags });
-  const command = [...thirdKernel(), PROGRAM, "cluster", "--data-dir", dataDir];
+  const command = [
+    ...flagsOf({ ...OTHER_KERNEL, bootId: "third", host: "third" }),
+    PROGRAM,
+    "cluster",
+    "--data-dir",
+    dataDir,
+  ];
   const { status, stderr } = spawnSync(process.execPath, command, { encoding: "utf8", timeout: 30_000 });
   expect([status, stderr]).toEqual([Exit.node, REFUSAL.message]);
 });

@@ -22,16 +22,18 @@ interface SharerOptions {
   readonly starter?: readonly string[];
   /** Code that runs before the store is opened. */
   readonly before?: string;
+  /** The URL of the module that exports `openStore`. */
+  readonly server?: string;
 }
 
 /** Starts a process that opens a shared store as `kv`, and runs `code`. Resolves once that has run. */
 export async function sharer(
   dataDir: string,
   code = "stay()",
-  { store, flags = [], starter = [], before = "" }: SharerOptions = {},
+  { store, flags = [], starter = [], before = "", server = BUILT_SERVER }: SharerOptions = {},
 ) {
   const program = `
-    import { openStore } from ${JSON.stringify(BUILT_SERVER)};
+    import { openStore } from ${JSON.stringify(server)};
     const stay = () => process.stdin.resume();
     const told = () => new Promise((resolve) => process.stdin.once("data", resolve));
     ${before};

@@ -1,0 +1,105 @@
+// Decides whether a lock's socket that refuses, or is missing, proves that its owner has died. It does so only if both
+// processes reach the directory through one file system of one kernel. A virtual machine, a sandbox such as gVisor and
+// a FUSE layer all share the files, but not the sockets.
+//
+// In doubt the contender asks the owner (lock-record.ts), because a needless wait costs seconds, and a wrong takeover
+// costs the data.
+
+import { realpathSync, statSync } from "node:fs";
+import { hostname } from "node:os";
+
+import { readOrEmpty } from "../../runtime/index.js";
+
+/** How a process on Linux reaches a directory. A field is empty if it is unknown. */
+export interface Mount {
+  readonly device: string;
+  readonly type: string;
+  readonly host: string;
+}
+
+/** Where a process runs, as its lock's record says. */
+export interface Place {
+  /** The platform, and on Linux the boot id, which all containers of one kernel share. */
+  readonly kernel: string;
+  /** Undefined on other platforms, and for an empty record, which 0.10.0 or a full disk leaves. */
+  readonly mount: Mount | undefined;
+}
+
+const WITHOUT_BOOT_ID = "linux-";
+const UNKNOWN_MOUNT: Mount = { device: "", type: "", host: "" };
+/** Only one kernel at a time mounts these file systems. */
+const LOCAL_TYPES: ReadonlySet<string> = new Set(["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs"]);
+
+/** Whether the owner of a lock that accepts no connection may still be alive. */
+export function mustAsk(owner: Place, contender: Place, hasSocket: boolean): boolean {
+  const isSameBoot = owner.kernel === contender.kernel && owner.kernel !== WITHOUT_BOOT_ID;
+  const theirs = owner.mount;
+  const ours = contender.mount;
+  if (theirs === undefined || ours === undefined) return hasSocket ? owner.kernel !== contender.kernel : !isSameBoot;
+
+  const isSameFileSystem = isSameBoot && ours.device !== "" && theirs.device === ours.device;
+  // This holds across a reboot, which changes the boot id, and may change the device number.
+  const isSameLocalDisk = theirs.host === ours.host && theirs.type === ours.type && LOCAL_TYPES.has(ours.type);
+  return !isSameFileSystem && !isSameLocalDisk;
+}
+
+/** Returns the place from which this process reaches a directory. */
+export function placeOf(directory: string): Place {
+  if (process.platform !== "linux") return { kernel: process.platform, mount: undefined };
+  const bootId = readOrEmpty("/proc/sys/kernel/random/boot_id").replaceAll(/[^\w-]/g, "");
+  return { kernel: `linux-${bootId}`, mount: mountOf(directory) };
+}
+
+function mountOf(directory: string): Mount {
+  try {
+    const { dev } = statSync(directory, { bigint: true });
+    // `statfs` cannot tell the type, because 9p passes on that of its server.
+    const type = mountTypeIn(readOrEmpty("/proc/self/mountinfo"), realpathSync(directory), dev);
+    // Without a type the host decides nothing, and a Deno that may not read /proc would prompt for the host's name.
+    return { device: String(dev), type, host: type === "" ? "" : hostname() };
+  } catch {
+    return UNKNOWN_MOUNT;
+  }
+}
+
+/** Returns the type of the mount that holds a real path, from the text of /proc/self/mountinfo, or "" if none does. */
+export function mountTypeIn(mountinfo: string, path: string, device: bigint): string {
+  const enclosing = mountinfo
+    .split("\n")
+    .flatMap((line) => {
+      const [, numbers, point, type] = /^\d+ \d+ (\S+) \S+ (\S+) .*? - (\S+)/.exec(line) ?? [];
+      return point === undefined || type === undefined ? [] : { numbers, point: unescaped(point), type };
+    })
+    .filter(({ point }) => point === "/" || `${path}/`.startsWith(`${point}/`))
+    .sort((a, b) => a.point.length - b.point.length);
+  // The innermost mount may be hidden by a later one above it. But the device of a Btrfs subvolume is not listed.
+  const mount = enclosing.findLast(({ numbers }) => numbers === majorAndMinor(device)) ?? enclosing.at(-1);
+  return mount?.type ?? "";
+}
+
+/** The kernel writes a space as \040. */
+function unescaped(point: string): string {
+  return point.replaceAll(/\\([0-7]{3})/g, (_, octal: string) => String.fromCodePoint(Number.parseInt(octal, 8)));
+}
+
+/** Splits a device number as major(3) and minor(3) do. */
+function majorAndMinor(device: bigint): string {
+  const major = (device >> 8n) & 0xfffn;
+  const minor = (device & 0xffn) | ((device >> 12n) & 0xf_ff00n);
+  return `${major}:${minor}`;
+}
+
+/** Returns the content of a record. */
+export function formatMount(mount: Mount | undefined): string {
+  return mount === undefined ? "" : `${JSON.stringify(mount)}\n`;
+}
+
+/** Parses the content of a record, which is null if it could not be read. A damaged record matches no mount. */
+export function parseMount(text: string | null): Mount | undefined {
+  if (text === "") return undefined;
+  try {
+    return { ...UNKNOWN_MOUNT, ...(JSON.parse(text ?? "{}") as Partial<Mount>) };
+  } catch {
+    return UNKNOWN_MOUNT;
+  }
+}
