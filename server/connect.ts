@@ -13,7 +13,6 @@ import {
   boolean,
   number,
   pausesOf,
-  poll,
   realRuntime,
   refuseIfSimulated,
   resolveSettings,
@@ -28,7 +27,7 @@ import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
-import { callDeadline, connectDeadline, DEFAULT_CONNECT_MS, reachAny, WAIT_ADVICE } from "./client/connect-deadline.js";
+import { ConnectDeadline, deadlineOf, DEFAULT_TIMEOUT_MS, untilConnected, type Deadline } from "./client/deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
@@ -60,14 +59,14 @@ export class RequestRefusedError extends KvraftError {
 
 export { UnavailableError };
 
-const DEFAULT_TIMEOUT_MS = 5000;
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
 const OWN_SETTINGS = {
-  connectTimeoutMs: setting(number(0, Infinity), DEFAULT_CONNECT_MS, "<ms>"),
+  connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>"),
   useReserve: setting(boolean, false),
 };
 const RETRY_MS = 50;
+const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
 
 /** A client of a cluster. Close it, or the process does not exit. */
 export class KvClient implements AsyncDisposable {
@@ -87,8 +86,8 @@ export class KvClient implements AsyncDisposable {
   readonly #timeoutMs: number;
   readonly #runtime: Runtime;
   readonly #onWaiting: (waiting: Waiting) => void;
-  /** Returns the time until the cluster counts as unreachable, unless a node has been reached. */
-  readonly #connectLeftMs: () => number;
+  /** Once it has passed, the cluster counts as unreachable, unless a node has been reached. */
+  readonly #connecting: Deadline;
   #wasReached = false;
   #isClosed = false;
 
@@ -118,7 +117,7 @@ export class KvClient implements AsyncDisposable {
     const link = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
     this.#discovery = new Discovery(seeds, link, identity);
     const givenMs = connectTimeoutMs === undefined ? undefined : own.connectTimeoutMs;
-    this.#connectLeftMs = connectDeadline(runtime.clock, this.#discovery.seeds, givenMs);
+    this.#connecting = new ConnectDeadline(runtime.clock, this.#discovery.seeds, givenMs);
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
     const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
@@ -143,14 +142,15 @@ export class KvClient implements AsyncDisposable {
       group,
       clock: runtime.clock,
       runtime,
-      status: async (timeoutMs) => (await this.#callAny("Status", [], timeoutMs)).status,
+      status: async (timeoutMs) => (await this.#callAny("Status", [], this.#ownDeadline(timeoutMs))).status,
       addresses: () => this.#discovery.members.map(addressText),
-      admit: async (request, timeoutMs) => (await this.#callAny("AdmitGroup", request, timeoutMs)).admission!,
+      admit: async (request, timeoutMs) =>
+        (await this.#callAny("AdmitGroup", request, this.#ownDeadline(timeoutMs))).admission!,
       connectTo: (other) => new KvClient(optionsForGroup(link, other), keyring, other.clusterIdentity),
     });
     this.members = new ClusterMembers({
       clock: runtime.clock,
-      call: (id, method, args, timeoutMs) => this.#call(id, method, args, timeoutMs),
+      call: (id, method, args, timeoutMs) => this.#call(id, method, args, this.#ownDeadline(timeoutMs)),
       statuses: (timeoutMs) => this.#statusOfCurrent(timeoutMs),
     });
     this.users = new ClusterUsers({
@@ -158,9 +158,11 @@ export class KvClient implements AsyncDisposable {
       get secret() {
         return keyring.secret;
       },
-      ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs, true),
-      [Internal.reach]: (timeoutMs) => this.#ready(timeoutMs, callDeadline(runtime.clock, timeoutMs, false)),
-      statuses: async () => (await this.#statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
+      ask: (method, args, timeoutMs) => this.#callAny(method, args, deadlineOf(runtime.clock, timeoutMs)),
+      // The default timeout of a request begins once the client is connected.
+      [Internal.ask]: (method, args) =>
+        this.#ready(this.#ownDeadline()).then(() => this.#callAny(method, args, this.#ownDeadline())),
+      statuses: async () => (await this.#statusOfAll(this.#ownDeadline())).flatMap(({ status }) => status ?? []),
       clientOf: (other) =>
         new KvClient(optionsForGroup(link, { servers: this.#discovery.addresses, group: other }), keyring),
     });
@@ -174,32 +176,35 @@ export class KvClient implements AsyncDisposable {
   async ready(options: { timeoutMs?: number } = {}): Promise<void> {
     const timeoutMs = timeoutOf("ready", options);
     const { clock } = this.#runtime;
-    const isGiven = options.timeoutMs !== undefined;
-    const leftMs = isGiven
-      ? callDeadline(clock, timeoutMs, true)
-      : connectDeadline(clock, this.#discovery.seeds, undefined);
-    await this.#ready(timeoutMs, leftMs);
+    const { seeds } = this.#discovery;
+    await this.#ready(timeoutMs === undefined ? new ConnectDeadline(clock, seeds) : deadlineOf(clock, timeoutMs));
   }
 
-  async #ready(timeoutMs: number, leftMs: () => number): Promise<void> {
-    const { clock } = this.#runtime;
+  async #ready(deadline: Deadline): Promise<void> {
     const report = (): void =>
       this.#onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), lastReplies: [], heard: [] });
-    const cancelReport = pausesOf(clock).afterRunning(WAITING_MS, report);
+    const cancelReport = pausesOf(this.#runtime.clock).afterRunning(WAITING_MS, report);
+    const refused = new AbortController();
+    const attempts = this.#discovery.trustedEnds.map((end) =>
+      untilConnected(end, [deadline], refused.signal).catch((error: unknown) => {
+        if (this.#discovery.refusal() !== null) refused.abort();
+        throw error;
+      }),
+    );
     try {
-      await reachAny(this.#discovery, timeoutMs, leftMs);
+      await Promise.any(attempts);
     } catch {
       throw this.#discovery.refusal() ?? this.#unreachable();
     } finally {
       cancelReport();
     }
-    await this.#discovered(timeoutMs);
+    await this.#discovered(deadline);
     const conflict = this.#discovery.home.refusal();
     if (conflict !== null) throw conflict;
   }
 
-  #discovered(timeoutMs: number): Promise<void> {
-    return this.#discovery.until(() => this.#discovery.isSettled, Math.min(timeoutMs, CONNECT_MS));
+  #discovered(deadline: Deadline): Promise<void> {
+    return this.#discovery.until(() => this.#discovery.isSettled, Math.min(deadline.timeoutMs, CONNECT_MS));
   }
 
   #unreachable(advice = ""): UnavailableError {
@@ -219,7 +224,7 @@ export class KvClient implements AsyncDisposable {
     return (
       this.#discovery.home.refusal() ??
       this.#discovery.refusal() ??
-      (!this.#wasReached && this.#connectLeftMs() <= 0 ? this.#unreachable(WAIT_ADVICE) : null)
+      (!this.#wasReached && this.#connecting.leftMs() <= 0 ? this.#unreachable(WAIT_ADVICE) : null)
     );
   };
 
@@ -234,43 +239,43 @@ export class KvClient implements AsyncDisposable {
    * @throws RefusedError or UnavailableError if the client has no address with an id, and reaches no node.
    */
   async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
-    const timeoutMs = timeoutOf("status", options);
-    await this.#members(timeoutMs, options.timeoutMs !== undefined);
-    return this.#statusOf(this.#discovery.reported, timeoutMs);
+    const deadline = deadlineOf(this.#runtime.clock, timeoutOf("status", options));
+    await this.#members(deadline);
+    return this.#statusOf(this.#discovery.reported, deadline.step());
   }
 
   /** @internal Returns the status of every member, also of those that the program has not named. */
   statusOfAll(timeoutMs: number): Promise<Sample[]> {
-    return this.#statusOfAll(timeoutMs);
+    return this.#statusOfAll(this.#ownDeadline(timeoutMs));
   }
 
-  async #statusOfAll(timeoutMs: number, isGiven = false): Promise<Sample[]> {
-    await this.#members(timeoutMs, isGiven);
-    return this.#statusOf(this.#discovery.members, timeoutMs);
+  async #statusOfAll(deadline: Deadline): Promise<Sample[]> {
+    await this.#members(deadline);
+    return this.#statusOf(this.#discovery.members, deadline.step());
   }
 
   /** Like `statusOfAll`, but also asks the members that the statuses name and this client has not learned of yet. */
   async #statusOfCurrent(timeoutMs: number): Promise<Sample[]> {
     const error = this.#fatalError();
     if (error !== null) throw error;
-    await this.#members(DEFAULT_TIMEOUT_MS);
-    const samples = await this.#statusOf(this.#discovery.members, timeoutMs);
+    await this.#members(this.#ownDeadline());
+    const samples = await this.#statusOf(this.#discovery.members, this.#ownDeadline(timeoutMs));
     const peers = samples.flatMap(({ status }) => status?.peers ?? []);
     const unknown = new Map(peers.map(({ id, address }) => [id, nodeOf({ id, address })]));
     for (const { id } of samples) unknown.delete(id);
     if (unknown.size > 0) this.#discovery.refresh();
-    const all = [...samples, ...(await this.#statusOf([...unknown.values()], timeoutMs))];
+    const all = [...samples, ...(await this.#statusOf([...unknown.values()], this.#ownDeadline(timeoutMs)))];
     const living = all.flatMap(({ status }) => status?.id ?? []);
     await this.#discovery.reach(living, Math.min(timeoutMs, CONNECT_MS) / 2);
     return all;
   }
 
-  #statusOf(nodes: readonly NodeAddress[], timeoutMs: number): Promise<Sample[]> {
+  #statusOf(nodes: readonly NodeAddress[], deadline: Deadline): Promise<Sample[]> {
     return Promise.all(
       nodes.map(async ({ id, host, port }): Promise<Sample> => {
         const address = `${host}:${port}`;
         try {
-          const reply = await this.#call(id, "Status", [], timeoutMs);
+          const reply = await this.#call(id, "Status", [], deadline);
           return { id, address, status: statusOf(reply), error: null };
         } catch (error) {
           return { id, address, status: null, error: (error as Error).message };
@@ -285,10 +290,10 @@ export class KvClient implements AsyncDisposable {
    */
   async canStop(node: number, options: CallOptions = {}): Promise<StopVerdict> {
     checkOptions("canStop", options, CALL_OPTIONS);
-    const { signal, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
-    const { clock } = this.#runtime;
-    const readiness = checkReadiness(() => this.#statusOfAll(timeoutMs, options.timeoutMs !== undefined), clock);
-    return stopVerdict(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
+    const { signal, timeoutMs } = options;
+    const deadline = deadlineOf(this.#runtime.clock, timeoutMs);
+    const readiness = checkReadiness(() => this.#statusOfAll(deadline.step()), deadline.clock);
+    return stopVerdict(await withDeadline(deadline.clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
   /**
@@ -297,25 +302,22 @@ export class KvClient implements AsyncDisposable {
    * @throws RequestRefusedError with the leader's code; UnavailableError; TimeoutError
    */
   async transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
-    const timeoutMs = timeoutOf("transferLeadership", options);
     const { clock } = this.#runtime;
-    const beganAtMs = clock.now();
-    const isGiven = options.timeoutMs !== undefined;
-    const { id: before, preferredLeaders = [] } = await this.#leader(beganAtMs + timeoutMs, null, isGiven);
-    const deadline = beganAtMs + timeoutMs + (isGiven ? 0 : pausesOf(clock).pausedSince(beganAtMs));
+    const deadline = deadlineOf(clock, timeoutOf("transferLeadership", options));
+    const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
     // With `preferredLeaders`, a leader must get even a request that names itself, or it would still hand over to a
     // preferred node.
     if (target === before && preferredLeaders.length === 0) return before;
     const request: TransferRoute["request"] = async (retry) => {
-      const leftMs = deadline - clock.now();
+      const leftMs = deadline.leftMs();
       const args = [this.#group, target ?? null, retry?.ageMs ?? null, leftMs];
-      const reply = await this.#call(retry?.leader ?? before, "Transfer", args, leftMs);
+      const reply = await this.#call(retry?.leader ?? before, "Transfer", args, deadline.step(leftMs));
       // Any user may ask for the leader that the group already has.
       if (!reply.ok && reply.code === "NOT_PERMITTED" && target === before) return;
       accepted(reply);
     };
     const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
-    const targets: TransferRoute["targets"] = (ms) => this.#statusOf(this.#discovery.members.filter(isTarget), ms);
+    const targets: TransferRoute["targets"] = (step) => this.#statusOf(this.#discovery.members.filter(isTarget), step);
     await transfer({ clock, group: this.#group, request, targets }, deadline);
     if (target === before) return before;
     const gaveWayAt = clock.now();
@@ -328,11 +330,11 @@ export class KvClient implements AsyncDisposable {
 
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
   async snapshot(node: number, options: { timeoutMs?: number } = {}): Promise<NodeStatus> {
-    const timeoutMs = timeoutOf("snapshot", options);
-    await this.#members(timeoutMs, options.timeoutMs !== undefined);
+    const deadline = deadlineOf(this.#runtime.clock, timeoutOf("snapshot", options));
+    await this.#members(deadline);
     const ids = this.#discovery.members.map(({ id }) => id);
     if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
-    return statusOf(await this.#call(node, "Snapshot", [this.#group], timeoutMs));
+    return statusOf(await this.#call(node, "Snapshot", [this.#group], deadline.step()));
   }
 
   /**
@@ -344,9 +346,9 @@ export class KvClient implements AsyncDisposable {
    */
   verify(options?: VerifyOptions): Promise<Verification> {
     const route: VerifyRoute = {
-      clock: this.#runtime.clock,
+      clock: deadlineOf(this.#runtime.clock, options?.timeoutMs).clock,
       statuses: () => this.#statusOfCurrent(DEFAULT_TIMEOUT_MS),
-      begin: async () => (await this.#callAny("Verify", [], 2 * DEFAULT_TIMEOUT_MS)).comparisons!,
+      begin: async () => (await this.#callAny("Verify", [], this.#ownDeadline(2 * DEFAULT_TIMEOUT_MS))).comparisons!,
     };
     return verify(route, options);
   }
@@ -396,14 +398,12 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** Polls until a node other than `not` reports that it is the leader, and returns its status. */
-  async #leader(deadline: number, not: number | null, isGiven = true): Promise<NodeStatus> {
-    const { clock } = this.#runtime;
-    const leader = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: deadline - clock.now() }, async (leftMs) => {
-      if (leftMs <= 0) return undefined;
+  async #leader(deadline: Deadline, not: number | null): Promise<NodeStatus> {
+    const leader = await deadline.poll(RETRY_MS, async (leftMs) => {
       const timeoutMs = Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5);
-      await this.#members(timeoutMs, isGiven);
+      await this.#members(deadline.step(timeoutMs));
       const answers = this.#discovery.members.map(async (node) => {
-        const [{ id, status }] = (await this.#statusOf([node], timeoutMs)) as [Sample];
+        const [{ id, status }] = (await this.#statusOf([node], deadline.step(timeoutMs))) as [Sample];
         if (status !== null && status.groups[this.#group] === undefined) this.#unknownGroup(id, status);
         return status;
       });
@@ -419,36 +419,30 @@ export class KvClient implements AsyncDisposable {
     throw new ConfigError("group", `node ${id} has no group "${this.#group}"; it has ${known}`);
   }
 
-  /**
-   * Waits for the member list. If the seeds have ids, they stand in for it while no node answers. `isGiven` says
-   * whether the timeout is the program's own.
-   */
-  async #members(timeoutMs: number, isGiven = false): Promise<void> {
-    const leftMs = callDeadline(this.#runtime.clock, timeoutMs, isGiven);
-    await (this.nodes.length === 0 ? this.#ready(timeoutMs, leftMs) : this.#discovered(timeoutMs));
+  /** Waits for the member list. If the seeds have ids, they stand in for it while no node answers. */
+  #members(deadline: Deadline): Promise<void> {
+    return this.nodes.length === 0 ? this.#ready(deadline) : this.#discovered(deadline);
+  }
+
+  /** Starts a timeout that the client has chosen, and not the program. */
+  #ownDeadline(timeoutMs?: number): Deadline {
+    return deadlineOf(this.#runtime.clock, undefined, timeoutMs);
   }
 
   /** Sends an admin RPC that any node can serve to the first connected node. */
-  async #callAny(
-    method: string,
-    args: unknown,
-    timeoutMs: number,
-    isGiven = false,
-  ): Promise<AdminReply & { ok: true }> {
-    const { clock } = this.#runtime;
-    const callLeftMs = callDeadline(clock, timeoutMs, isGiven);
-    await this.#ready(timeoutMs, callLeftMs);
-    const reply = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: callLeftMs() }, (leftMs) => {
+  async #callAny(method: string, args: unknown, deadline: Deadline): Promise<AdminReply & { ok: true }> {
+    await this.#ready(deadline);
+    const reply = await deadline.poll(RETRY_MS, async (leftMs) => {
       const ready = this.#discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved)?.nodeId;
-      return ready === undefined || leftMs <= 0 ? undefined : this.#call(ready, method, args, leftMs);
+      return ready === undefined ? undefined : this.#call(ready, method, args, deadline.step(leftMs));
     });
     if (reply !== undefined) return accepted(reply);
-    throw new UnavailableError(`no node has answered within ${timeoutMs} ms. ${this.whyNot()}`);
+    throw new UnavailableError(`no node has answered within ${deadline.timeoutMs} ms. ${this.whyNot()}`);
   }
 
-  #call(id: number, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
+  #call(id: number, method: string, args: unknown, deadline: Deadline): Promise<AdminReply> {
     const route = { router: this.#router, discovery: this.#discovery, clock: this.#runtime.clock };
-    return callAdmin(route, id, method, args, timeoutMs);
+    return callAdmin(route, id, method, args, deadline);
   }
 }
 

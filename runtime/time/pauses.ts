@@ -1,4 +1,4 @@
-// Detects pauses of this process, so that a deadline for connecting does not blame them on the server. A process pauses
+// Detects pauses of this process, so that a client's deadline does not blame them on the server. A process pauses
 // while its event loop is blocked, and while it is frozen, as a serverless function is between two requests.
 //
 // The detector has no timer of its own. It watches those that its users set anyway, and takes an overdue timer for a
@@ -31,9 +31,21 @@ export function pausesOf(clock: Clock): PauseDetector {
 export class PauseDetector {
   /** A clock with the same time and timers as the given one. The detector watches its timers. */
   readonly clock: Clock;
+  /** A clock that stands still during pauses. */
+  readonly runningClock: Clock = {
+    now: () => {
+      this.#observe();
+      return this.#seenAtMs - this.#pausedMs;
+    },
+    setTimeout: (fn, ms) => this.afterRunning(ms, fn),
+    clearTimeout: (cancel) => (cancel as () => void)(),
+    sleep: (ms, signal) => sleepOn(this.runningClock, ms, signal),
+  };
   readonly #base: Clock;
   readonly #timers = new Set<WatchedTimer>();
   readonly #pauses: { readonly fromMs: number; readonly toMs: number }[] = [];
+  /** The length of all pauses so far. */
+  #pausedMs = 0;
   /** When the process was last seen running. */
   #seenAtMs: number;
 
@@ -59,18 +71,13 @@ export class PauseDetector {
     return this.#pauses.reduce((sum, { fromMs, toMs }) => sum + Math.max(0, toMs - Math.max(fromMs, atMs)), 0);
   }
 
-  /** Returns for how many milliseconds the process has run since the clock's time `atMs`. */
-  runningSince(atMs: number): number {
-    const pausedMs = this.pausedSince(atMs);
-    return this.#seenAtMs - atMs - pausedMs;
-  }
-
   /** Calls `fn` once the process has run for `ms`. Returns the function that cancels the call. */
   afterRunning(ms: number, fn: () => void): () => void {
     const beganAtMs = this.#base.now();
     const onTimer = (): void => {
+      const pausedMs = this.pausedSince(beganAtMs);
       // A real timer may fire a millisecond early, which is not worth a second one.
-      const leftMs = this.pausedSince(beganAtMs) > 0 ? Math.floor(ms - this.runningSince(beganAtMs)) : 0;
+      const leftMs = pausedMs > 0 ? Math.floor(beganAtMs + pausedMs + ms - this.#seenAtMs) : 0;
       if (leftMs > 0) timer = this.#watch(onTimer, leftMs);
       else fn();
     };
@@ -101,6 +108,7 @@ export class PauseDetector {
     if (lateMs <= MAX_LATENESS_MS) return;
     // The pause began at an unknown time before the timer was due. That part counts too, up to the part that is known.
     const fromMs = Math.max(Math.min(seenAtMs + MIN_PROGRESS_MS, dueMs), dueMs - lateMs);
+    this.#pausedMs += nowMs - fromMs;
     if (this.#pauses.push({ fromMs, toMs: nowMs }) > MAX_KEPT_PAUSES) this.#pauses.shift();
   }
 }

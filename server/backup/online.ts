@@ -23,6 +23,7 @@ import { extendChecksum } from "../../storage/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { randomToken, type CopyStore, type StateCopy } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
+import { deadlineOf, type Deadline } from "../client/deadline.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { hasReason } from "../protocol/reasons.js";
@@ -109,7 +110,8 @@ class Download {
   readonly #onLoss: (warning: string) => void;
   /** Set if the copy rebuilds a replica. It must then come from the leader, and not from another node's memory. */
   #needsLeader = false;
-  readonly #requestTimeoutMs: number;
+  /** Each request is a step of this deadline. */
+  readonly #requests: Deadline;
   readonly #progress: ReturnType<typeof progressOf>;
   /** Aborted when the caller's deadline passes or its signal fires. The reason is the error to throw. */
   readonly #cancelled = new AbortController();
@@ -125,10 +127,11 @@ class Download {
   #totalBytes = 0;
 
   constructor(route: BackupRoute, options: BackupOptions) {
-    const { requestTimeoutMs = REQUEST_TIMEOUT_MS } = options;
+    const { requestTimeoutMs } = options;
+    if (requestTimeoutMs !== undefined) number(1, Infinity)(requestTimeoutMs, "requestTimeoutMs");
     this.#route = route;
     this.#options = options;
-    this.#requestTimeoutMs = number(1, Infinity)(requestTimeoutMs, "requestTimeoutMs");
+    this.#requests = deadlineOf(route.runtime.clock, requestTimeoutMs, REQUEST_TIMEOUT_MS);
     this.#onLoss = typeof options.onLoss === "function" ? options.onLoss : emitWarning;
     this.#progress = progressOf(options);
   }
@@ -229,7 +232,7 @@ class Download {
     });
     this.#open({ close: async () => unsubscribe() });
     const { controller } = this.#open(shards.openMap(map.name));
-    const store = this.#open(new PausedStore(controller, this.#cancelled.signal, this.#requestTimeoutMs));
+    const store = this.#open(new PausedStore(controller, this.#cancelled.signal, this.#requests.timeoutMs));
     await store.begin(map.mapInMemory).finally(() => this.#check());
     const local = new Set(plan.groups.map(({ role }) => role?.member?.[ShardMemberAt.name]));
     for (const { group, bytes } of store.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
@@ -320,19 +323,18 @@ class Download {
    * Tries the nodes in turn, a hinted leader first, until one accepts the request. Returns that node and its result.
    */
   async #find<T>(method: "Plan" | "Open", args: readonly unknown[], problem: string): Promise<[id: number, value: T]> {
-    const { clock } = this.#route.runtime;
-    const deadline = clock.now() + this.#requestTimeoutMs;
+    const deadline = this.#requests.step();
     let leader: number | null = null;
     let busy: KvraftError | null = null;
     // A refusal which says that so many nodes have lost their files that only memory may hold the data.
     let lastCopy: KvraftError | null = null;
     // The nodes whose files are gone, each with the last log index that it has applied in memory.
     const memoryIndexes = new Map<number, number>();
-    for (let oldRounds = 0; clock.now() < deadline; await this.#backOff()) {
+    for (let oldRounds = 0; deadline.leftMs() > 0; await this.#backOff()) {
       const untried = new Set(this.#route.ids());
       let old: number | null = null;
       let hasNew = false;
-      while (untried.size > 0 && clock.now() < deadline) {
+      while (untried.size > 0 && deadline.leftMs() > 0) {
         const id: number = leader !== null && untried.has(leader) ? leader : ([...untried][0] as number);
         untried.delete(id);
         const reply: BackupReply<T> | "old" | null = await this.#call<T>(id, method, args, ATTEMPT_MS);
@@ -364,18 +366,17 @@ class Download {
       throw new BackupError("UNAVAILABLE", `${LAST_COPY}; no node has sent its memory, so take the backup again`);
     const advice =
       "check `kvraft status`; if no node says that its files are gone, and the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
-    throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requestTimeoutMs} ms; ${advice}`);
+    throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requests.timeoutMs} ms; ${advice}`);
   }
 
   async #pull(id: number, piece: number): Promise<Piece> {
-    const { clock } = this.#route.runtime;
-    for (const deadline = clock.now() + this.#requestTimeoutMs; clock.now() < deadline; await this.#backOff()) {
-      const reply = await this.#call<Piece>(id, "Pull", [this.#token, piece], Math.max(deadline - clock.now(), 0));
+    for (const deadline = this.#requests.step(); deadline.leftMs() > 0; await this.#backOff()) {
+      const reply = await this.#call<Piece>(id, "Pull", [this.#token, piece], deadline.leftMs());
       if (reply === "old") throw unsupported(id);
       if (reply?.ok) return reply.value;
       if (reply !== null && !TRANSIENT.includes(reply.code)) throw new BackupError(reply.code, reply.message);
     }
-    const what = `node ${id}, which was sending the backup, has not answered for ${this.#requestTimeoutMs} ms`;
+    const what = `node ${id}, which was sending the backup, has not answered for ${this.#requests.timeoutMs} ms`;
     throw new BackupError("BACKUP_INTERRUPTED", `${what}; take the backup again`);
   }
 
@@ -386,7 +387,7 @@ class Download {
   ): Promise<[id: number, value: T] | undefined> {
     for (const [id] of [...indexes].sort(([, a], [, b]) => b - a)) {
       this.#holders.add(id);
-      const reply = await this.#call<T>(id, "Open", [token, group, format, true], this.#requestTimeoutMs);
+      const reply = await this.#call<T>(id, "Open", [token, group, format, true], this.#requests.timeoutMs);
       if (reply === "old" || reply?.ok !== true) continue;
       const what = `Since group "${group as string}" has no leader, it is read from the memory of node ${id}`;
       this.#onLoss(
@@ -403,7 +404,7 @@ class Download {
     const limits = { timeoutMs, signal: this.#cancelled.signal };
     const reply = this.#route.call<BackupReply<T>>(id, `${BACKUP_SERVICE}.${method}`, args);
     try {
-      return await withDeadline(this.#route.runtime.clock, method, limits, reply);
+      return await withDeadline(this.#requests.clock, method, limits, reply);
     } catch (error) {
       // A request that was cancelled in flight may still open a capture.
       if (method === "Open") this.#holders.add(id);
@@ -418,7 +419,7 @@ class Download {
 
   async #backOff(): Promise<void> {
     this.#check();
-    await this.#route.runtime.clock.sleep(RETRY_MS, this.#cancelled.signal);
+    await this.#requests.clock.sleep(RETRY_MS, this.#cancelled.signal);
   }
 
   #check(): void {

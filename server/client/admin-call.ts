@@ -6,7 +6,7 @@ import { RefusedError, type TcpEnd } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { UnavailableError } from "../protocol/unavailable.js";
-import { callDeadline } from "./connect-deadline.js";
+import { deadlineOf, untilConnected, type Deadline } from "./deadline.js";
 import type { Discovery } from "./discovery.js";
 import type { Router } from "./router.js";
 
@@ -30,15 +30,14 @@ export async function callAdmin(
   id: number,
   method: string,
   args: unknown,
-  timeoutMs: number,
+  deadline: Deadline,
 ): Promise<AdminReply> {
   const isRead = READS.includes(method);
-  const deadline = clock.now() + timeoutMs;
-  const left = (): number => Math.max(0, deadline - clock.now());
+  const { timeoutMs } = deadline;
   const send = (name: string, sent: unknown): Promise<AdminReply | null> => {
     const late = (): Error => new TimeoutError(`no answer within ${Math.round(timeoutMs)} ms`, !READS.includes(name));
     const reply = router.call<AdminReply>(id, `${NODE_GROUP}/${NODE_SERVICE}.${name}`, sent);
-    return withDeadline(clock, method, { timeoutMs: left() }, reply, late);
+    return withDeadline(deadline.clock, method, { timeoutMs: deadline.leftMs() }, reply, late);
   };
   // A read can be repeated, so each node that could forward it gets a try. The router stays with the one that succeeds.
   const forward = async (name: string, sent: unknown): Promise<AdminReply | null> => {
@@ -55,10 +54,10 @@ export async function callAdmin(
   const own = discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted)?.end;
   if (own !== undefined && !router.isDirect(id)) {
     if (isRead || router.gateways.length === 0) {
-      await untilConnected(own, clock, left);
+      await untilConnected(own, [deadline, deadlineOf(clock, undefined, CONNECT_MS)]);
     } else if (wasReached(own) || own.state().error === null) {
       // After a restart or a stall, the node's own link is a better bet than a forwarder that has lost the node too.
-      await discovery.until(() => router.isDirect(id), Math.min(left() / 2, CONNECT_MS));
+      await discovery.until(() => router.isDirect(id), Math.min(deadline.leftMs() / 2, CONNECT_MS));
     }
   }
   // A write is sent only once, so a read first finds a forwarder that reaches the node.
@@ -66,25 +65,11 @@ export async function callAdmin(
   const wasDirect = router.isDirect(id);
   const reply = await send(method, args);
   // The node may have closed the connection only to make this client authenticate again.
-  if (reply === null && isRead && wasDirect && !router.isDirect(id) && left() > 0) {
-    return callAdmin({ router, discovery, clock }, id, method, args, left());
+  if (reply === null && isRead && wasDirect && !router.isDirect(id) && deadline.leftMs() > 0) {
+    return callAdmin({ router, discovery, clock }, id, method, args, deadline.step(deadline.leftMs()));
   }
   if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
   return reply;
-}
-
-/** Waits for a connection while the call has time left, but only until the process has run for `CONNECT_MS`. */
-async function untilConnected(end: TcpEnd, clock: Clock, callLeftMs: () => number): Promise<void> {
-  const connectLeftMs = callDeadline(clock, CONNECT_MS, false);
-  for (let timeoutMs = Math.min(Math.ceil(callLeftMs()), CONNECT_MS); ;) {
-    try {
-      return await end.ready({ timeoutMs });
-    } catch (error) {
-      timeoutMs = Math.floor(Math.min(callLeftMs(), connectLeftMs()));
-      // A real timer may fire a millisecond early.
-      if (!(error instanceof TimeoutError) || timeoutMs <= 1) throw error;
-    }
-  }
 }
 
 /**

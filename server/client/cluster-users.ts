@@ -8,7 +8,6 @@ import {
   Internal,
   InvalidArgumentError,
   KvraftError,
-  poll,
   type Runtime,
 } from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
@@ -16,6 +15,7 @@ import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
+import { deadlineOf, DEFAULT_TIMEOUT_MS } from "./deadline.js";
 import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "./store-users.js";
 import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
 import type { UserCommand, UserTable } from "../users/users.js";
@@ -65,19 +65,18 @@ interface Cluster {
   /** The client's own secret. It is read for each call, because it can be replaced. */
   readonly secret: Secret | undefined;
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
-  /** @internal Waits for a connection, until the process has run for `timeoutMs`. */
-  readonly [Internal.reach]?: (timeoutMs: number) => Promise<void>;
+  /** @internal Replaces `ask` for a call without a timeout of its own. */
+  readonly [Internal.ask]?: (method: string, args: unknown) => Promise<AdminReply & { ok: true }>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
   /** Returns a new client of one of this cluster's key/value groups. Without it, changes reach this cluster only. */
   readonly clientOf?: (group: string) => UsersClient;
 }
 
-const DEFAULT_TIMEOUT_MS = 5000;
 const USER_SETTINGS = ["role", "read", "write", "newSecret", "overlapMs"];
 const MAX_OVERLAP_MS = 366 * 86_400_000;
 const POLL_INTERVAL_MS = 10;
-const CATCH_UP_INTERVAL_MS = 100;
+const CATCH_UP_POLL_MS = 100;
 /** A change waits at most this long for all nodes to apply it. A slower node applies it after the call has returned. */
 const PROPAGATION_TIMEOUT_MS = 1000;
 
@@ -95,16 +94,14 @@ export class ClusterUsers {
     this.#cluster = cluster;
   }
 
-  /** Connects before a default timeout starts, so that a pause of this process meanwhile does not use it up. */
-  async #reach({ timeoutMs }: Limit): Promise<void> {
-    if (timeoutMs === undefined) await this.#cluster[Internal.reach]?.(DEFAULT_TIMEOUT_MS);
+  #ask(method: string, args: unknown, timeoutMs: number | undefined): Promise<AdminReply & { ok: true }> {
+    const asked = timeoutMs === undefined ? this.#cluster[Internal.ask]?.(method, args) : undefined;
+    return asked ?? this.#cluster.ask(method, args, timeoutMs ?? DEFAULT_TIMEOUT_MS);
   }
 
   /** Lists the users, sorted by name. */
   async list(options: Limit = {}): Promise<readonly ListedUser[]> {
-    const timeoutMs = timeoutOf("users.list", options);
-    await this.#reach(options);
-    const { users, overview } = await this.read(timeoutMs);
+    const { users, overview } = await this.read(timeoutOf("users.list", options));
     const toReissue = new Set(overview?.toReissue);
     return users.map(({ previous, nodesKey: _nodesKey, ...user }) => ({
       ...user,
@@ -117,17 +114,17 @@ export class ClusterUsers {
    * @internal Returns the prefixes that this client may read. Any user may ask. @throws RemoteError from release 0.2.0.
    */
   async readable(timeoutMs: number): Promise<readonly string[]> {
-    return (await this.#cluster.ask("Rights", [], timeoutMs)).readable ?? [];
+    return (await this.#ask("Rights", [], timeoutMs)).readable ?? [];
   }
 
   /** @internal Returns whether this client is known to be an operator. Any user may ask. */
   async isOperator(timeoutMs: number): Promise<boolean> {
-    return (await this.#cluster.ask("Rights", [], timeoutMs)).isOperator === true;
+    return (await this.#ask("Rights", [], timeoutMs)).isOperator === true;
   }
 
   /** @internal Returns the users of this cluster. */
-  async read(timeoutMs: number): Promise<UsersReply> {
-    const { users = [], removed = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
+  async read(timeoutMs?: number): Promise<UsersReply> {
+    const { users = [], removed = [], overview, status } = await this.#ask("Users", [], timeoutMs);
     return { users, removed, remembersRemoved: hasDetails(status), overview, status };
   }
 
@@ -144,7 +141,6 @@ export class ClusterUsers {
     if (overlapMs > 0 && !newSecret)
       throw new InvalidArgumentError("an overlap needs a new secret; add newSecret (--new-secret)");
     const { runtime } = this.#cluster;
-    await this.#reach(options);
     const { users, overview, status } = await this.read(timeoutMs);
     if (overlapMs > 0 && !hasDetails(status)) throw tooLow(status);
     const own = this.#cluster.secret;
@@ -162,7 +158,7 @@ export class ClusterUsers {
           '"client"; and at most 100 prefixes of keys to read and to write',
       );
     }
-    const change = { name, record, timeoutMs, needsAll: false };
+    const change = { name, record, timeoutMs: timeoutMs ?? DEFAULT_TIMEOUT_MS, needsAll: false };
     // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call
     // generates another.
     if (generated !== null) await this.#spread({ ...change, needsAll: true }, [status]);
@@ -178,14 +174,14 @@ export class ClusterUsers {
    * cluster version 3 they count as those of the default user instead.
    */
   async remove(name: string, options: Limit = {}): Promise<void> {
-    const change = { name, record: null, timeoutMs: timeoutOf("users.remove", options), needsAll: false };
+    const timeoutMs = timeoutOf("users.remove", options);
+    const change = { name, record: null, timeoutMs: timeoutMs ?? DEFAULT_TIMEOUT_MS, needsAll: false };
     if (!isUserCommand(removeUser(name)))
       throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
     const { statuses, clientOf } = this.#cluster;
-    await this.#reach(options);
     let changed: readonly NodeStatus[];
     try {
-      changed = await this.apply(removeUser(name), change.timeoutMs);
+      changed = await this.apply(removeUser(name), timeoutMs);
     } catch (error) {
       // An earlier call may have missed another cluster of the store.
       const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
@@ -203,8 +199,8 @@ export class ClusterUsers {
   async #spread(change: UserChange, known: readonly NodeStatus[]): Promise<boolean> {
     const { clientOf, runtime, statuses } = this.#cluster;
     if (clientOf === undefined) return false;
-    const limits = { intervalMs: CATCH_UP_INTERVAL_MS, timeoutMs: change.timeoutMs };
-    await poll(runtime.clock, limits, async () => showsAllMaps(known) || showsAllMaps((known = await statuses())));
+    const deadline = deadlineOf(runtime.clock, change.timeoutMs);
+    await deadline.poll(CATCH_UP_POLL_MS, async () => showsAllMaps(known) || showsAllMaps((known = await statuses())));
     return spreadUser(change, known, clientOf);
   }
 
@@ -221,9 +217,9 @@ export class ClusterUsers {
   }
 
   /** Returns the command in a form that the cluster's version allows. @throws VersionError if there is none. */
-  async #fitted(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
+  async #fitted(command: UserCommand, timeoutMs?: number): Promise<UserCommand> {
     if (!supports(versionOf(command), "userDetails")) return command;
-    const { status } = await this.#cluster.ask("Status", [], timeoutMs);
+    const { status } = await this.#ask("Status", [], timeoutMs);
     const fitted = hasDetails(status) ? command : withoutDetails(command);
     if (fitted === null) throw tooLow(status);
     return fitted;
@@ -233,14 +229,13 @@ export class ClusterUsers {
    * @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their
    * statuses.
    */
-  async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
-    const { ask, statuses, runtime } = this.#cluster;
-    const { status } = await ask("ChangeUsers", await this.#fitted(command, timeoutMs), timeoutMs);
+  async apply(command: UserCommand, timeoutMs?: number): Promise<readonly NodeStatus[]> {
+    const { statuses, runtime } = this.#cluster;
+    const { status } = await this.#ask("ChangeUsers", await this.#fitted(command, timeoutMs), timeoutMs);
     let all: readonly NodeStatus[] = [];
     let index = 0;
-    const limits = { intervalMs: POLL_INTERVAL_MS, timeoutMs: Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS) };
-    await poll(runtime.clock, limits, async (leftMs) => {
-      if (leftMs <= 0) return false;
+    const deadline = deadlineOf(runtime.clock, timeoutMs);
+    await deadline.step(Math.min(deadline.timeoutMs, PROPAGATION_TIMEOUT_MS)).poll(POLL_INTERVAL_MS, async () => {
       all = await statuses();
       const groups = all.flatMap(({ groups: each }) => each[USERS_GROUP] ?? []);
       index ||= Math.max(0, ...groups.map(({ commitIndex }) => commitIndex));
@@ -270,8 +265,8 @@ function issued(
   return { verifier, nodesKey, previous: { verifier: known.verifier, untilMs: timeMs + overlapMs } };
 }
 
-/** Checks the options of an admin call, and returns its timeout. @throws InvalidArgumentError */
-export function timeoutOf(call: string, options: Limit): number {
+/** Checks the options of an admin call, and returns its timeout, if it has one. @throws InvalidArgumentError */
+export function timeoutOf(call: string, options: Limit): number | undefined {
   checkOptions(call, options, ["timeoutMs"]);
-  return options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+  return options.timeoutMs;
 }

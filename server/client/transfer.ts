@@ -1,9 +1,10 @@
 // A client's retry of a transfer of leadership that the leader has given up. A leader does that if it loses its quorum,
 // or has yet to reconnect to the target. One of release 0.6.0 or older also gives up on a target that is only stalled.
 
-import { KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { KvraftError, type Clock } from "../../runtime/index.js";
 import { allGroups, type GroupStatus, type NodeStatus, type Sample } from "../protocol/status.js";
 import { hasReason } from "../protocol/reasons.js";
+import type { Deadline } from "./deadline.js";
 
 const STALL_MS = 10_000;
 const STATUS_TIMEOUT_MS = 1000;
@@ -22,14 +23,14 @@ export interface TransferRoute {
   /** Asks the leader for the transfer. */
   readonly request: (retry?: TransferRetry) => Promise<unknown>;
   /** Returns the statuses of the nodes that may take over. */
-  readonly targets: (timeoutMs: number) => Promise<readonly Pick<Sample, "status" | "error">[]>;
+  readonly targets: (deadline: Deadline) => Promise<readonly Pick<Sample, "status" | "error">[]>;
 }
 
 /**
  * Resolves once the leader has given up leadership.
  * @throws the leader's first refusal, by `deadline` at the latest; TimeoutError if an attempt is in flight by then
  */
-export async function transfer(route: TransferRoute, deadline: number): Promise<void> {
+export async function transfer(route: TransferRoute, deadline: Deadline): Promise<void> {
   try {
     await route.request();
   } catch (error) {
@@ -39,14 +40,12 @@ export async function transfer(route: TransferRoute, deadline: number): Promise<
   }
 }
 
-async function takesOverLate({ clock, group, request, targets }: TransferRoute, deadline: number): Promise<boolean> {
+async function takesOverLate({ clock, group, request, targets }: TransferRoute, deadline: Deadline): Promise<boolean> {
   const failedAtMs = clock.now();
-  const limits = { intervalMs: POLL_MS, timeoutMs: Math.min(deadline - failedAtMs, STALL_MS) };
   let hasRetried = false;
   let backlogEnd = Infinity;
-  const outcome = await poll(clock, limits, async (leftMs) => {
-    if (leftMs <= 0) return undefined;
-    const samples = await targets(Math.min(leftMs, STATUS_TIMEOUT_MS));
+  const outcome = await deadline.step(Math.min(deadline.leftMs(), STALL_MS)).poll(POLL_MS, async (leftMs) => {
+    const samples = await targets(deadline.step(Math.min(leftMs, STATUS_TIMEOUT_MS)));
     const replicas = samples.flatMap(({ status }) => (status && voterOf(status, group)) ?? []);
     const roles = replicas.map(({ role }) => role);
     if (roles.includes("leader")) return "done";

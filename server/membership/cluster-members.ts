@@ -13,6 +13,7 @@ import {
   type Clock,
 } from "../../runtime/index.js";
 import { NotPermittedError, SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
+import { deadlineOf, type Deadline } from "../client/deadline.js";
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
@@ -93,19 +94,19 @@ export class ClusterMembers {
   /** Lists the members with their role, lag and unfinished changes. It needs no leader. @throws UnavailableError */
   async list(options: CallOptions = {}): Promise<MemberOverview> {
     checkOptions("members.list", options, CALL_OPTIONS);
-    const { clock, statuses } = this.#cluster;
+    const deadline = deadlineOf(this.#cluster.clock, options.timeoutMs, LIST_STALL_MS);
+    const { clock } = deadline;
     const timeoutMs = Math.min((options.timeoutMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
     // Each poll of a node that is down takes its whole timeout, so a short call does not wait for nodes that lag.
     const waitMs = (options.timeoutMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
     // The polls end a little before the caller's time does, so that lasting silence gives UNAVAILABLE and its reason.
     const maxStallMs = options.timeoutMs === undefined ? LIST_STALL_MS : options.timeoutMs - 4 * timeoutMs;
-    const begunAtMs = clock.now();
     const sample = async (): Promise<readonly Sample[]> => {
       for (;;) {
-        const samples = await statuses(timeoutMs);
+        const samples = await this.#cluster.statuses(timeoutMs);
         const hasAnswer = samples.some(({ status }) => status !== null);
         const stallMs = hasAnswer ? Math.min(maxStallMs, LIST_STALL_MS) : maxStallMs;
-        if (clock.now() - begunAtMs > stallMs || !hasReason(errorsOf(samples), "silent")) return samples;
+        if (deadline.elapsedMs > stallMs || !hasReason(errorsOf(samples), "silent")) return samples;
         await clock.sleep(POLL_INTERVAL_MS);
         if (options.signal?.aborted === true) return samples;
       }
@@ -155,12 +156,11 @@ export class ClusterMembers {
 
   async #change(change: Omit<MemberRequest, "dryRun">, options: MemberChangeOptions): Promise<MemberChange> {
     const { dryRun = false, wait = true, onProgress, signal, timeoutMs } = options;
-    const { clock } = this.#cluster;
+    const deadline = deadlineOf(this.#cluster.clock, timeoutMs, ACCEPT_TIMEOUT_MS);
     const call: Call = { isOver: signal?.aborted === true, maybeApplied: false, state: "no node has answered yet" };
-    call.retriesUntilMs = clock.now() + (timeoutMs ?? ACCEPT_TIMEOUT_MS);
     const run = async (): Promise<MemberChange> => {
-      const giveUpAt = timeoutMs === undefined ? clock.now() + ACCEPT_TIMEOUT_MS : Infinity;
-      const { target, isNew, warnings } = await this.#submit({ ...change, dryRun }, call, giveUpAt);
+      const giveUpMs = timeoutMs === undefined ? ACCEPT_TIMEOUT_MS : Infinity;
+      const { target, isNew, warnings } = await this.#submit({ ...change, dryRun }, call, deadline, giveUpMs);
       const members = target.members.map(({ id, address, isVoter }) => {
         return { id, address, role: isVoter ? "voter" : "learner" } as const;
       });
@@ -172,28 +172,27 @@ export class ClusterMembers {
     };
     const name = `members.${change.kind === "learner" ? "add" : change.kind}`;
     const limits = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
-    return withDeadline(clock, name, limits, run(), (limit) => {
+    return withDeadline(deadline.clock, name, limits, run(), (limit) => {
       call.isOver = true;
       return limit(call.maybeApplied, [{ server: "the cluster", said: call.state }]);
     });
   }
 
   /** Sends a request to the leader of the system group, until one accepts or refuses it. */
-  async #submit(request: MemberRequest, call: Call, giveUpAt: number): Promise<MemberReply & { warnings: string[] }> {
-    const { clock, statuses } = this.#cluster;
+  async #submit(request: MemberRequest, call: Call, deadline: Deadline, giveUpMs: number): Promise<Accepted> {
     let isTooOld = false;
     const giveUp = (): never => {
       const error = isTooOld ? new VersionError(TOO_OLD) : new UnavailableError(call.state);
       throw Object.assign(error, { maybeApplied: call.maybeApplied });
     };
-    const reply = await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: giveUpAt - clock.now() }, async () => {
-      const samples = await statuses(STATUS_TIMEOUT_MS);
+    const reply = await poll(deadline.clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: giveUpMs }, async () => {
+      const samples = await this.#cluster.statuses(STATUS_TIMEOUT_MS);
       isTooOld = checkVersion(samples);
       const answers = samples.flatMap(({ status }) => status ?? []);
       const leader = newestLeader(answers, USERS_GROUP);
       call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
       if (leader !== undefined && !isTooOld && !call.isOver) {
-        const accepted = await this.#ask(leader.id, request, call);
+        const accepted = await this.#ask(leader.id, request, call, deadline);
         if (accepted !== null) return { ...accepted, warnings: loneFounderWarnings(samples, accepted.target.members) };
       }
       return call.isOver ? giveUp() : undefined;
@@ -202,8 +201,8 @@ export class ClusterMembers {
   }
 
   /** Resolves to null if the request should be repeated. */
-  async #ask(leader: number, request: MemberRequest, call: Call): Promise<MemberReply | null> {
-    const { clock } = this.#cluster;
+  async #ask(leader: number, request: MemberRequest, call: Call, deadline: Deadline): Promise<MemberReply | null> {
+    const { clock } = deadline;
     const sentAtMs = clock.now();
     call.maybeApplied = !request.dryRun;
     call.state = `node ${leader} has not answered yet`;
@@ -217,13 +216,12 @@ export class ClusterMembers {
       // A refusal over a silent node is retried. If the node stays silent, the caller should get this refusal and not a
       // timeout, so retry only if another attempt fits into the caller's time.
       const attemptMs = clock.now() - sentAtMs + 2 * STATUS_TIMEOUT_MS;
-      call.retriesUntilMs = Math.min(call.retriesUntilMs ?? Infinity, clock.now() + STALL_MS);
       call.refusedAtMs ??= clock.now();
+      const leftMs = Math.min(deadline.leftMs(), call.refusedAtMs + STALL_MS - clock.now());
       const isUnconnected = refusal === "NO_MAJORITY" && hasReason(reply.message, "unconnected");
       const mayPass =
         hasReason(reply.message, "silent") || (isUnconnected && sentAtMs < call.refusedAtMs + RECONNECT_MS);
-      if (!mayPass || clock.now() + attemptMs > call.retriesUntilMs)
-        throw new MemberChangeError(refusal, reply.message);
+      if (!mayPass || attemptMs > leftMs) throw new MemberChangeError(refusal, reply.message);
     }
     if (reply.code === "NOT_PERMITTED") throw new NotPermittedError(reply.message);
     call.state = `node ${leader}: ${reply.message}`;
@@ -266,11 +264,11 @@ interface Call {
   maybeApplied: boolean;
   /** Describes what the call is waiting for. */
   state: string;
-  /** Until when a refusal over a silent node is retried. */
-  retriesUntilMs?: number;
   /** The time of the first refusal. */
   refusedAtMs?: number;
 }
+
+type Accepted = MemberReply & { readonly warnings: string[] };
 
 interface Goal {
   readonly target: DesiredMembers;

@@ -28,7 +28,16 @@ test("a pause shows before the overdue timer has fired", () => {
   const { state, pauses } = manualClock();
   pauses.clock.setTimeout(() => {}, 500);
   state.nowMs = 6000;
-  expect([pauses.runningSince(0), pauses.pausedSince(4000)]).toEqual([50, 2000]);
+  expect([pauses.runningClock.now(), pauses.pausedSince(4000)]).toEqual([50, 2000]);
+});
+
+test("the running clock leaves out all pauses, however many there were", () => {
+  const { fireLate, pauses } = manualClock();
+  for (let i = 0; i < 1000; i++) {
+    pauses.runningClock.setTimeout(() => {}, 10);
+    fireLate(5000);
+  }
+  expect(pauses.runningClock.now()).toBe(10_000);
 });
 
 test("a process whose timers are always late still times out", () => {
