@@ -229,17 +229,21 @@ export class SnapshotPlanner {
       if (method === "plain") return await group.snapshot();
       // A snapshot needs a later entry than the last one, which a restore or a released history does not bring.
       const { lastIncludedIndex, lastIndex } = group.raft.status();
-      if (kv.lastApplied <= lastIncludedIndex || (coversLog && kv.lastApplied < lastIndex)) await this.#logNoop(signal);
+      if (kv.lastApplied <= lastIncludedIndex || (coversLog && kv.lastApplied < lastIndex))
+        await this.#logNoop(coversLog, signal);
       await (files?.compactEarly(signal) ?? group.snapshot());
     } finally {
       if (hurry && --this.#hurrying === 0) kv[Internal.hurrySnapshots](false);
     }
   }
 
-  async #logNoop(signal: AbortSignal): Promise<void> {
+  /**
+   * With `isRequired`, it waits until this lone node leads and has logged the entry. Otherwise it waits for a second.
+   */
+  async #logNoop(isRequired: boolean, signal: AbortSignal): Promise<void> {
     const { group, kv, runtime } = this.#options;
     const logNoop = (): Promise<unknown> => group.integrity.logNoop().catch(ignoreExpected);
-    if (this.#isAlone) {
+    if (isRequired) {
       await this.#until(() => this.#hasStopped || group.raft.getState().isLeader, signal);
       return void (await logNoop());
     }

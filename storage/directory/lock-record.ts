@@ -229,7 +229,7 @@ export class LockRecord {
     } catch {
       // A full disk must not prevent a start. It may leave the record empty, or else the next look tries again.
     }
-    this.#hasWrittenRecord ||= existsSync(file);
+    this.#hasWrittenRecord = existsSync(file);
   }
 }
 
@@ -292,7 +292,8 @@ export async function removeSilentLocks(directory: string, accepts: Accepts, onW
     for (const question of questions) create(join(question.directory, question.ask));
     if (questions[0] !== undefined) onWait?.(reasonToWait(directory, questions[0]));
     const deadlineMs = clock.now() + ANSWER_MS;
-    while (clock.now() < deadlineMs && (await findWith(questions, ["name", "record"])) !== undefined) {
+    // An owner that closes removes the question too. A missing record alone may be the work of a cleaner.
+    while (clock.now() < deadlineMs && (await findWith(questions, ["name", "record", "ask"])) !== undefined) {
       await clock.sleep(ANSWER_POLL_MS);
       await checkUnanswered();
     }
@@ -311,8 +312,10 @@ async function questionsFor(directory: string, accepts: Accepts): Promise<Questi
   const questions: Question[] = [];
   for (const each of await directoriesOfNode(directory)) {
     for (const lock of await doubtfulLocksIn(each, await namesIn(each))) {
-      if (await accepts(lock)) continue;
-      questions.push({ ...lock, ask: `${lock.name}.ask-${id}`, yes: `${lock.name}.yes-${id}` });
+      const isHeld = await accepts(lock);
+      // The caller's own probe of this lock may have failed by accident, as with EMFILE.
+      if (isHeld && each === directory) throw new DirectoryLockedError(directory, lock.pid);
+      if (!isHeld) questions.push({ ...lock, ask: `${lock.name}.ask-${id}`, yes: `${lock.name}.yes-${id}` });
     }
   }
   return questions;
@@ -321,7 +324,7 @@ async function questionsFor(directory: string, accepts: Accepts): Promise<Questi
 /** Returns the first question of which one of these files exists. It lists names, because a mount may cache lookups. */
 async function findWith(
   questions: readonly Question[],
-  files: readonly ("name" | "record" | "yes")[],
+  files: readonly ("name" | "record" | "ask" | "yes")[],
 ): Promise<Question | undefined> {
   for (const question of questions) {
     const names = await fs.readdir(question.directory);

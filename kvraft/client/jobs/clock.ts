@@ -247,7 +247,6 @@ export class JobClock {
     this.suspendedMs += sleptMs;
     this.#wall += sleptMs;
     this.#steady += sleptMs;
-    this.#matchedAt -= sleptMs;
     this.#overruled &&= { offset: this.#overruled.offset + sleptMs, at: this.#overruled.at - sleptMs };
     // Otherwise the job would seem to have begun after the periods that it has missed.
     this.origin &&= { ...this.origin, at: this.origin.at - sleptMs };

@@ -88,9 +88,12 @@ export class ClockPoll {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
       const poll = `${id}.${this.#polls++}`;
       const beganAt = runtime.clock.now();
+      const { suspendedMs } = this.#clock;
       await clerk.put(this.#key, JSON.stringify({ poll }), options);
       const replies = await this.#collect(poll, beganAt, expected, signal);
-      if (runtime.clock.now() - beganAt > MAX_POLL_MS) continue;
+      this.#clock.check();
+      // After a suspend it is unknown from when the replies date.
+      if (runtime.clock.now() - beganAt > MAX_POLL_MS || this.#clock.suspendedMs !== suspendedMs) continue;
       // The replies are taken to date from the middle of the poll. `steady` is a wall clock without its jumps
       // (clock.ts).
       const at = (beganAt + runtime.clock.now()) / 2;
