@@ -73,7 +73,7 @@ export const progressMutants: readonly Mutant[] = [
   {
     name: "transaction-requeues-forever",
     bug: "a transaction joins its wait queue again each time that a slow commit costs it the lease",
-    edits: [["kvraft/client/clerk.ts", "passed, true, false)", "passed, true, true)"]],
+    edits: [["kvraft/client/clerk.ts", 'passed, "untilLeaseIsLost")', 'passed, "untilHeld")']],
     scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {
