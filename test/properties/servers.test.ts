@@ -114,9 +114,11 @@ test("the key/value service survives any request, and rejected requests do not r
         for (const { method, args } of calls) {
           const bytes = persister.raftStateSize();
           const reply = await ask(method, args).catch((error: Error) => error);
-          expect(reply instanceof Error).toBe(!isGood(method, args));
-          if (!(reply instanceof Error)) continue;
-          expect(reply).toBeInstanceOf(InvalidArgumentError);
+          // A malformed command in a well-formed request is denied alone.
+          const isDenied = !(reply instanceof Error) && reply[0] === Status.denied && /malformed/.test(String(reply));
+          expect(isDenied || reply instanceof Error).toBe(!isGood(method, args));
+          if (!isDenied && !(reply instanceof Error)) continue;
+          expect(isDenied || reply instanceof InvalidArgumentError).toBe(true);
           expect(persister.raftStateSize()).toBe(bytes);
         }
         expect(failures).toEqual([]);
