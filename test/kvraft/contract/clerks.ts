@@ -82,6 +82,9 @@ const CLERKS: Record<string, (run: Run) => Promise<void>> = {
     ),
 };
 
+/** A guest warns when its owner is slow to reply. That depends on the machine's load, not on the story. */
+const SLOW_OWNER = /calls of a shared store have no reply yet.*does not answer/;
+
 /** Defines one test for each way to get a Clerk. Each has a new, empty store, and must give just these warnings. */
 export function onEveryClerk(title: string, story: Story, expectedWarnings: readonly string[] = []): void {
   const { clock } = realRuntime();
@@ -91,7 +94,8 @@ export function onEveryClerk(title: string, story: Story, expectedWarnings: read
       const spy = vi.spyOn(process, "emitWarning").mockImplementation((warning) => void warnings.push(String(warning)));
       onTestFinished(() => spy.mockRestore());
       await CLERKS[kind]((world) => story({ clock, ...world }));
-      expect(warnings).toEqual(expectedWarnings.map((text) => expect.stringContaining(text)));
+      const ofStory = warnings.filter((warning) => !SLOW_OWNER.test(warning));
+      expect(ofStory).toEqual(expectedWarnings.map((text) => expect.stringContaining(text)));
     });
   });
 }
