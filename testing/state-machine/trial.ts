@@ -26,7 +26,7 @@ export interface Finding {
   readonly rank: number;
 }
 
-/** What the generated queries have done in all trials. */
+/** The outcomes of the generated queries, over all trials. */
 export interface QueryTally {
   /** Whether a query has answered or waited. */
   hasWorked: boolean;
@@ -44,7 +44,7 @@ interface Life {
   readonly isQueried?: boolean;
   /** Whether the life may change how a correct snapshot is laid out, so that only a canonical one can be compared. */
   readonly changesLayout?: boolean;
-  /** What happens between log entries. */
+  /** The snapshot or restore step that the trial runs between log entries. */
   readonly between?: "snapshot" | "restore fresh" | "restore older";
 }
 

@@ -68,7 +68,7 @@ export class Contender {
   readonly #locking: Locking;
   /** Undefined until the transaction has to wait for a key. */
   #waiter: KeyWaiter | undefined;
-  /** What the transaction last waited for. */
+  /** The kind of the latest wait of the transaction. */
   #waitKind: WaitKind = "key";
   /** The commit, if it was the last call that had to wait for an earlier one of this clerk. */
   #heldCommit: Call | undefined;

@@ -25,7 +25,7 @@ export function itemsAround<T>(
     }
     return seen;
   }
-  // After a failed step, the loop would wait for ever.
+  // A failed step rejects the promise, because `takeItems` would otherwise wait forever.
   return new Promise((resolve, reject) => takeItems(reject).then(resolve, reject));
 }
 
