@@ -168,9 +168,9 @@ export class SnapshotPlanner {
     if (!files.takesSnapshots || group.failure !== null || kv.isRestoring) return;
     // Wait for an early snapshot in progress, and then decide again, because it lacks the latest writes and deletes.
     if (files.isCompacting) await files.compactEarly(signal);
-    // A state that is still being replayed looks smaller than it is.
-    const { appliedIndex, lastIndex } = group.raft.status();
-    if (appliedIndex < lastIndex || files.replay.keepsLog) return;
+    // A state that is still being replayed looks smaller than it is. An entry in flight is no reason to skip the
+    // snapshot, because a key with a TTL causes checkpoints until the node stops.
+    if (files.replay.keepsLog) return;
     // The keys of a large delete count until they have been collected, one slice at a time.
     const isCollected = (): boolean => kv.isReadable && !kv.store.work();
     if (!isCollected()) await poll(runtime.clock, { intervalMs: 1, timeoutMs: timeoutMs / 2, signal }, isCollected);

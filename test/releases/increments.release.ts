@@ -64,7 +64,8 @@ describe("a directory of openStore", () => {
     const before = { note: "new", stock: "3", visits: String(visits) };
     expect(await visit(old, store)).toEqual(before);
 
-    await visit(current, store, ["sell"], ["fill", visits]);
+    // `close` gives up its snapshot after three seconds, so the log's limit asks for one too.
+    await visit(current, { ...store, maxRaftState: 64 << 10 }, ["sell"], ["fill", visits]);
     await expect(visit(old, store)).rejects.toThrow(new RegExp(`${source === "log" ? "entry" : source}.* ${TOO_NEW}`));
     const { exit, stderr } = await old.run("put", "note", "old", "--data-dir", store.dataDir);
     expect([exit === 0, stderr]).toEqual([false, expect.stringContaining(TOO_NEW)]);

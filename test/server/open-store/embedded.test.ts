@@ -161,10 +161,10 @@ test("a loop of reads lets timers run, also if the program is slow between two o
 
 describe("a durable store", { tags: "slow" }, () => {
   const WRITES = 6000;
-  const story = (tell: (world) => Promise<unknown>) =>
+  const story = (tell: (world) => Promise<unknown>, latencyMs = [1, 5]) =>
     simulate({ seed: SEED }, (simulated) => {
       const runtime = withTicks(simulated);
-      const disk = new SimDisk(runtime, { latencyMs: [1, 5] });
+      const disk = new SimDisk(runtime, { latencyMs });
       const open = (options = {}) => openStore({ runtime, dataDir: "/data", disk: disk.mount(), ...options });
       const snapshots = async () =>
         (await disk.mount().list("/data/node-1/kv")).filter((name) => name.startsWith("snap"));
@@ -201,6 +201,21 @@ describe("a durable store", { tags: "slow" }, () => {
       }
       expect(await snapshots()).toEqual(first);
     }));
+
+  // A key with a TTL makes a new leader log a checkpoint every 250 ms, so some of these closes meet one in flight.
+  test.each([0, 60, 120, 180, 240])("takes that snapshot on a slow disk beside a key with a TTL, after %i ms", (ms) =>
+    story(
+      async ({ clock, open, snapshots }) => {
+        const kv = await open();
+        await kv.put("session", "", { ttlMs: 60_000 });
+        await fill(kv);
+        await clock.sleep(ms);
+        await kv.close();
+        expect(await snapshots()).toHaveLength(1);
+      },
+      [40, 40],
+    ),
+  );
 
   test.each([
     ["snapshots are disabled", { maxRaftState: -1 }, {}],
