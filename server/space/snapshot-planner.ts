@@ -182,6 +182,8 @@ export class SnapshotPlanner {
     const { signal } = this.#options;
     await this.#until(() => this.#hasStopped || files.replay.loading === null, signal);
     const plan = this.#ask(RULES.replay);
+    // A node that has gained a member meanwhile takes a plain snapshot, which would wait for this very plan.
+    if (plan?.method === "plain") files.plannedCompaction = undefined;
     if (plan !== null) await this.#take(plan, signal);
   }
 

@@ -32,6 +32,12 @@ const afterLongLog = (logBytes: number, tell) =>
     await tell({ clock: runtime.clock, disk, open, timing });
   });
 
+/** From its next start on, the machine's node takes 50 ms for each entry. */
+function slowDownApplying(machine): void {
+  const run = machine.run.bind(machine);
+  machine.run = (process) => run(Object.assign(process, { [Internal.applySlice]: { work: 1, pauseMs: 50 } }));
+}
+
 /** Returns a function that tells the size of the first write of the last snapshot. Without a throttle it is larger. */
 function watchFirstWrite(): () => number {
   const saves = vi.spyOn(Compaction.prototype, "snapshot");
@@ -58,6 +64,31 @@ test("a node of a cluster takes it too", () =>
     const covered = net.running.map((node) => node.groupOf("kv").raft.status().lastIncludedIndex);
     expect(Math.min(...covered)).toBeGreaterThan(500);
   }));
+
+test("a lone node that gains a member during the replay takes it, and the later ones", () =>
+  withNodes(
+    async (net) => {
+      const { clock } = net.runtime;
+      const covered = () => net.node(1).groupOf("kv").raft.status().lastIncludedIndex;
+      await net.start(1, { maxRaftState: -1 });
+      await fill(net.connect().clerk, 5 * MIB);
+      net.crash(1);
+      slowDownApplying(net.machine(1));
+      await net.start(1, { maxRaftState: MIB });
+      await net.join(2);
+      const { clerk, members } = net.connect();
+      const added = members.add(net.addressOf(2), { timeoutMs: 120_000 });
+      await net.until(() => net.node(1).groupOf("kv").raft.members().latest.members.length === 2);
+      expect(net.node(1).groupOf("kv").raft.status().appliedIndex).toBeLessThan(500);
+      await added;
+      await clock.sleep(60_000);
+      expect(covered()).toBeGreaterThan(500);
+      await fill(clerk, 6 * MIB);
+      await clock.sleep(10_000);
+      expect(covered()).toBeGreaterThan(1000);
+    },
+    { nodes: 1, spares: 1 },
+  ));
 
 test("it has no throttle", () =>
   afterLongLog(5 * MIB, async ({ clock, open }) => {
