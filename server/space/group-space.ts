@@ -183,7 +183,7 @@ export class GroupSpace {
     return (this.#compacting ??= this.#compact(signal).finally(() => (this.#compacting = null)));
   }
 
-  /** Like `compactEarly`, but also replaces a snapshot that began while there was room for the history. */
+  /** `compactEarly` for a full disk. It also replaces a snapshot that began while there was room for the history. */
   async compact(signal: AbortSignal): Promise<void> {
     await this.compactEarly(signal);
     if (!this.#holdsHistory) return;
