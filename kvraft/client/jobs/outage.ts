@@ -13,9 +13,9 @@
 // Under a wrong clock those periods run early, and may run again.
 //
 // If the process that created the job had a clock that was behind, periods from before the job's creation look missed.
-// Once other processes reveal the wrong clock, the job skips those periods, and CLOCK_SKEW names them, because a long
-// suspend looks the same. They do run if the creator stays alone. They also run if it exits before it has compared
-// clocks or noticed a correction, which it checks every ten seconds.
+// Once other processes reveal the wrong clock, the job skips those periods, and CLOCK_SKEW names them, because an
+// unreported suspend looks the same. They do run if the creator stays alone. They also run if it exits before it has
+// compared clocks or noticed a correction, which it checks every ten seconds.
 
 import { isCount } from "../../../runtime/index.js";
 import { TOLERANCE_MS, type JobClock } from "./clock.js";

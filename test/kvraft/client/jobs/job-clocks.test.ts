@@ -101,6 +101,71 @@ describe.each([1, 2, 3])("after a suspend that the runtime reports, a job of %d 
     }));
 });
 
+describe("a suspend that the runtime reports", () => {
+  /** With this option, a process keeps the job's lock through a short suspend. */
+  const keepsLock = { ttlMs: HOUR };
+
+  test("moves the time of a majority that has overruled this process, and has left", () =>
+    scene(async (s) => {
+      const right = [await s.join(), await s.join()];
+      await s.join(30 * DAY);
+      await s.pass(1.5);
+      for (const { job } of right) await job.close();
+      await s.pass(1);
+      s.suspendedMs += 3 * PERIOD;
+      await s.pass(2);
+      expect(s.periods).toEqual([1, 2, 3, 4, 5, 6, 7]);
+    }));
+
+  test.each(Array.from({ length: 16 }, (_, i) => i))("does not falsify a poll that began %d ms before", (delayMs) =>
+    scene(async (s) => {
+      for (let i = 0; i < 2; i++) await s.join(0, keepsLock);
+      const { value } = await s.clerk.watch("every/job/.poll")[Symbol.asyncIterator]().next();
+      expect(JSON.parse(value.changes[0].entry.value)).not.toHaveProperty("timeMs");
+      await s.runtime.clock.sleep(delayMs);
+      s.suspendedMs += 3 * PERIOD;
+      await s.pass(2);
+      expect([s.periods, s.reports]).toEqual([[1, 2, 3, 4, 5], []]);
+    }),
+  );
+
+  test("does not hide that a clock which was ahead chose the first period", () =>
+    scene(async (s) => {
+      await s.join(3 * PERIOD, keepsLock);
+      s.suspendedMs += 4 * PERIOD;
+      await s.pass(0.75);
+      for (let i = 0; i < 2; i++) await s.join(0, keepsLock);
+      await s.pass(1.75);
+      // The creator's clock has reached period 8 when the majority forms, in period 5.
+      expect(s.periods).toEqual([4, 5, 6, 7, 8, 6]);
+      expect(s.reports).toEqual(expect.not.arrayContaining([expect.stringContaining("its last run is recorded")]));
+    }));
+
+  test("casts no doubt on a first period that was chosen after it", () =>
+    scene(async (s) => {
+      s.suspendedMs = DAY;
+      s.skippedMs = -DAY;
+      await s.join(0, keepsLock);
+      await s.join(0, keepsLock);
+      // The majority forms while three periods are pending.
+      s.suspendedMs += 3 * PERIOD;
+      await s.pass(1.5);
+      expect([s.periods, s.reports]).toEqual([[1, 2, 3, 4], []]);
+    }));
+
+  test("takes no time for a job without a wall clock", () =>
+    scene(async (s) => {
+      const due: number[] = [];
+      const onError = (error: unknown): void => void s.reports.push(String(error));
+      const clerk = s.server.clerk({ suspendedMs: () => s.suspendedMs });
+      clerk.every("job", PERIOD, ({ dueMs }) => void due.push(dueMs / PERIOD), { onError });
+      await s.pass(1.5);
+      s.suspendedMs += HOUR;
+      await s.pass(2);
+      expect([due, s.reports]).toEqual([[1, 2, 3], []]);
+    }));
+});
+
 describe.each([30 * DAY, -30 * DAY])("a job with one wall clock that is wrong by %d ms", (wrongMs) => {
   test.each([0, 1, 2])("keeps its time through a jump, beside %d other processes", (others) =>
     scene(async (s) => {
