@@ -47,7 +47,7 @@ export interface GroupSpaceGate {
   /** Returns the middleware step that refuses writes while the disk is full, except those that add no data. */
   stepFor<C>(group: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined;
   hasRoomForHistory(bytes: number): boolean;
-  compactIfTight(group: string): Promise<void> | undefined;
+  compactInstead(group: string): Promise<void> | undefined;
   refusesWrites(group: string): boolean;
   roomFor(group: string): number;
 }

@@ -100,9 +100,9 @@ export class SpaceGate {
     return this.keeper.hasRoomForHistory(bytes);
   }
 
-  compactIfTight(name: string): Promise<void> | undefined {
+  compactInstead(name: string): Promise<void> | undefined {
     const files = this.keeper.groups.find(({ group }) => group.name === name);
-    return files && this.keeper.compactIfTight(files);
+    return files && this.keeper.compactInstead(files);
   }
 
   /** Whether this node leads a group, and refuses its writes for lack of space. */

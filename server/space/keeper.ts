@@ -184,10 +184,10 @@ export class SpaceKeeper {
   /**
    * Runs a compaction in place of a plain snapshot, if the group's log is larger than the room that the disk has left.
    * A plain snapshot cannot free a log segment that holds a later entry. It would only use up the space for the
-   * snapshot that can. A compaction closes the segment first, and then takes its snapshot. Returns undefined if a plain
-   * snapshot is safe and no compaction is planned; the promise never rejects.
+   * snapshot that can. A compaction closes the segment first, and then takes its snapshot. If there is room, it returns
+   * the group's `plannedCompaction`, which is usually undefined. The promise never rejects.
    */
-  compactIfTight(group: GroupSpace): Promise<void> | undefined {
+  compactInstead(group: GroupSpace): Promise<void> | undefined {
     // A follower applies entries before it has stored them, so its files may be smaller than its log.
     const logBytes = Math.max(group.logBytes, group.group.raft.stateSize());
     if (group.allowsPlainSnapshot) return undefined;

@@ -45,10 +45,10 @@ interface CompactionOptions {
   readonly maxLogEntries?: number;
   readonly runtime: Runtime;
   /**
-   * A node adds this hook. If the disk is too full for a plain snapshot, the node compacts the log in its own way, and
-   * the hook returns a promise for that.
+   * A node adds this hook. If the node compacts the log in its own way instead of a plain snapshot, for example on a
+   * nearly full disk, the hook returns a promise for that.
    */
-  readonly [Internal.compactIfTight]?: () => Promise<void> | undefined;
+  readonly [Internal.compactInstead]?: () => Promise<void> | undefined;
 }
 
 /** The server whose log is compacted. */
@@ -129,7 +129,7 @@ export class Compaction {
   /** See `Rsm.snapshot`. */
   async snapshot(): Promise<void> {
     const index = this.#server.lastApplied;
-    const compacting = this.#options[Internal.compactIfTight]?.();
+    const compacting = this.#options[Internal.compactInstead]?.();
     if (compacting !== undefined) {
       await compacting;
       if (this.#log.status().killed) throw new StoppedError("this server was stopped");
@@ -248,6 +248,6 @@ export class Compaction {
   }
 
   #beginSnapshot(): void {
-    if (this.#saving === null && this.#options[Internal.compactIfTight]?.() === undefined) this.#begin();
+    if (this.#saving === null && this.#options[Internal.compactInstead]?.() === undefined) this.#begin();
   }
 }
