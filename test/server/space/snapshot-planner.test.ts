@@ -12,7 +12,8 @@ const MIB = 1 << 20;
 /** A lone node with an empty state, that has applied `entries` entries since its snapshot at index 1. */
 function modelOf(runtime, { entries = 0, logBytes = 0, fileBytes = 0, isLeader = true }) {
   const lastIndex = 1 + entries;
-  const model = { isInHurry: false, endCompaction: [] as (() => void)[], logNoop: vi.fn(() => new Promise(() => {})) };
+  const logNoop = vi.fn<() => Promise<never>>(() => new Promise(() => {}));
+  const model = { isInHurry: false, endCompaction: [] as (() => void)[], logNoop };
   const raft = {
     status: () => ({ appliedIndex: lastIndex, lastIndex, lastIncludedIndex: 1 }),
     stateSize: () => logBytes,
