@@ -151,17 +151,24 @@ const PIPE_EXISTS = new Set(["EACCES", "EBUSY", "EPERM", "ETIMEDOUT"]);
 /**
  * Probes the locks among a directory's names. Resolves to whether the owner of one of them may be alive although its
  * socket refuses or is missing.
- * @throws DirectoryLockedError if a lock accepts a connection
+ * @throws DirectoryLockedError if a lock accepts a connection; the socket's error if it belongs to another user
  */
 async function probe(directory: string, prefix: string, names: readonly string[]): Promise<boolean> {
-  const doubtful = (await doubtfulLocksIn(directory, names)).map(({ name }) => name);
+  const doubtful = await doubtfulLocksIn(directory, names);
   for (const name of names) {
     const [, pid] = NAME.exec(name) ?? [];
     if (pid === undefined) continue;
     const isOwn = ownNames().has(name);
-    // Another kernel's socket may fail in any way, for example with ENOTSOCK on macOS.
-    const isHeld = doubtful.includes(name) ? isAlive(prefix + name).catch(() => false) : isAlive(prefix + name);
-    if (await isHeld) throw new DirectoryLockedError(directory, Number(pid), isOwn);
+    const lock = doubtful.find((each) => each.name === name);
+    const isHeld = await isAlive(prefix + name).catch(async (error: NodeJS.ErrnoException) => {
+      // Another user's process may only be paused, and its socket would show that if this process could connect.
+      const isOfOtherUser = lock?.isOfThisKernel === true && error.code === "EACCES";
+      // A socket from elsewhere may fail in any way, for example with ENOTSOCK on macOS.
+      if (lock !== undefined && !isOfOtherUser) return false;
+      await diagnose(error, `${directory}/${name}`);
+      throw error;
+    });
+    if (isHeld) throw new DirectoryLockedError(directory, Number(pid), isOwn);
   }
   return doubtful.length > 0;
 }

@@ -79,7 +79,7 @@ export class FileWatch {
   /** Undefined on any disk but the real one. */
   readonly inventory: Inventory | undefined;
   onRelock: (directory: string) => void = () => {};
-  onLockWait: OnWait = () => {};
+  onLockWait: OnWait | undefined;
   readonly #inner: WaitingDisk;
   readonly #clock: Pick<Clock, "now">;
   readonly #probe: FileProbe;
@@ -305,9 +305,11 @@ export class FileWatch {
 
   async #lock(path: string): Promise<DiskLock> {
     const { inspector } = this.#probe;
-    if (inspector === undefined) return this.#inner.lock(path);
-    const lock = new WatchedLock(joinPath(this.realPath(path)), this.#inner, inspector);
-    await lock.adopt(await this.#inner.lock(path, this.onLockWait));
+    const take = (directory: string): Promise<DiskLock> => this.#inner.lock(directory, this.onLockWait);
+    if (inspector === undefined) return take(path);
+    const realPath = joinPath(this.realPath(path));
+    const lock = new WatchedLock(realPath, () => take(realPath), inspector);
+    await lock.adopt(await take(path));
     await this.inventory?.survey(lock.directory);
     this.#locks.add(lock);
     return {

@@ -29,6 +29,7 @@ import { dirname, join } from "node:path";
 import {
   backgroundRuntime,
   DirectoryLockedError,
+  emitWarning,
   getOrMake,
   processWide,
   realRuntime,
@@ -49,6 +50,9 @@ const OVERDUE_MS = 2000;
 /** A contender waits this long for an answer. Up to `POLL_MS` of that may pass before an owner's pause begins. */
 const ANSWER_MS = 4000;
 const ANSWER_POLL_MS = 50;
+
+/** Like `create`, an access with these flags follows no link. It also waits for no FIFO. */
+const PLAIN_FILE = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 const RECORD = /^(lock-(\d+)-[0-9a-f]{12}\.sock)\.on-([\w-]+)$/;
 /** Matches records, questions and answers. */
@@ -91,6 +95,8 @@ export class LockRecord {
   readonly #content: string;
   /** A full disk can prevent the record, and its absence then says nothing about a contender. */
   #hasWrittenRecord = false;
+  /** A full disk can also leave the record empty, and a contender behind another mount would then not ask. */
+  #hasWrittenContent = false;
   readonly #runtime: Runtime = backgroundRuntime();
   #timer: TimerHandle | undefined;
   /** When the last look began that left no question unanswered. */
@@ -149,6 +155,7 @@ export class LockRecord {
     if (this.#state !== "held") return;
     this.#timer = this.#runtime.clock.setTimeout(() => {
       void this.#poll();
+      if (!this.#hasWrittenContent) void this.#fillRecord();
       this.#schedule();
     }, POLL_MS);
   }
@@ -226,10 +233,22 @@ export class LockRecord {
     const file = join(this.#directory, this.#record);
     try {
       create(file, this.#content);
+      this.#hasWrittenContent = true;
     } catch {
-      // A full disk must not prevent a start. It may leave the record empty, or else the next look tries again.
+      // A full disk must not prevent a start. The next look tries again.
+      this.#hasWrittenContent = false;
     }
     this.#hasWrittenRecord = existsSync(file);
+  }
+
+  /** It never creates the file, because a missing record may be the only sign of a takeover. */
+  async #fillRecord(): Promise<void> {
+    try {
+      await fs.writeFile(join(this.#directory, this.#record), this.#content, { flag: constants.O_WRONLY | PLAIN_FILE });
+      this.#hasWrittenContent = true;
+    } catch {
+      // The next look tries again.
+    }
   }
 }
 
@@ -240,6 +259,7 @@ interface DoubtfulLock {
   readonly record: string;
   readonly pid: number;
   readonly platform: string;
+  readonly isOfThisKernel: boolean;
 }
 
 /** Applies lock-rule.ts to the records among a directory's names. */
@@ -249,15 +269,17 @@ export async function doubtfulLocksIn(directory: string, names: readonly string[
     const [, name, pid, kernel] = RECORD.exec(record) ?? [];
     if (name === undefined || kernel === undefined || ownNames().has(name)) continue;
     const owner = { kernel, mount: parseMount(await readRecord(join(directory, record))) };
-    if (mustAsk(owner, placeOf(directory), names.includes(name)))
-      locks.push({ directory, name, record, pid: Number(pid), platform: kernel.replace(/-.*/, "") });
+    const here = placeOf(directory);
+    if (!mustAsk(owner, here, names.includes(name))) continue;
+    const platform = kernel.replace(/-.*/, "");
+    locks.push({ directory, name, record, pid: Number(pid), platform, isOfThisKernel: kernel === here.kernel });
   }
   return locks;
 }
 
-/** Resolves to null if the record is unreadable. Like `create` it follows no link, and it waits for no FIFO. */
+/** Resolves to null if the record is unreadable, as another user's is. */
 function readRecord(file: string): Promise<string | null> {
-  const flag = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+  const flag = constants.O_RDONLY | PLAIN_FILE;
   return fs.readFile(file, { encoding: "utf8", flag }).catch((error: unknown) => (isAbsence(error) ? "" : null));
 }
 
@@ -266,7 +288,7 @@ interface Question extends DoubtfulLock {
   readonly yes: string;
 }
 
-/** Receives a sentence for the log when a contender begins to wait for an answer. */
+/** Receives a sentence for the log when a contender begins to wait for an answer. Default: a process warning. */
 export type OnWait = (message: string) => void;
 
 /** Whether the socket of a lock accepts a connection. */
@@ -278,7 +300,11 @@ type Accepts = (lock: DoubtfulLock) => Promise<boolean>;
  * @throws DirectoryLockedError if an owner answers; DiskFailedError if a lock cannot be removed; the disk's error if
  * a question cannot be written
  */
-export async function removeSilentLocks(directory: string, accepts: Accepts, onWait?: OnWait): Promise<void> {
+export async function removeSilentLocks(
+  directory: string,
+  accepts: Accepts,
+  onWait: OnWait = emitWarning,
+): Promise<void> {
   const { clock } = realRuntime();
   const questions = await questionsFor(directory, accepts);
   const checkUnanswered = async (): Promise<void> => {
@@ -290,7 +316,7 @@ export async function removeSilentLocks(directory: string, accepts: Accepts, onW
   };
   try {
     for (const question of questions) create(join(question.directory, question.ask));
-    if (questions[0] !== undefined) onWait?.(reasonToWait(directory, questions[0]));
+    if (questions[0] !== undefined) onWait(reasonToWait(directory, questions[0]));
     const deadlineMs = clock.now() + ANSWER_MS;
     // An owner that closes removes the question too. A missing record alone may be the work of a cleaner.
     while (clock.now() < deadlineMs && (await findWith(questions, ["name", "record", "ask"])) !== undefined) {

@@ -1,7 +1,7 @@
 // A running node's lock is a file in its data directory. If another program deletes that file, a second process could
 // open the directory. So file-watch.ts checks the lock periodically, and delays all writes while it is lost.
 
-import { DirectoryLockedError, type Disk, type DiskLock, type FileInspector } from "../../runtime/index.js";
+import { DirectoryLockedError, type DiskLock, type FileInspector } from "../../runtime/index.js";
 import { joinPath } from "../paths.js";
 
 const RESCUE = 'save its memory with "kvraft backup FILE" or backup() before you stop it';
@@ -15,7 +15,7 @@ export class WatchedLock implements DiskLock {
   isLost = false;
   /** Why the last attempt to take the lock again has failed, and what to do. */
   remedy: string | undefined;
-  readonly #disk: Disk;
+  readonly #take: () => Promise<DiskLock>;
   readonly #inspector: FileInspector;
   #lock: DiskLock | undefined;
   /**
@@ -26,9 +26,9 @@ export class WatchedLock implements DiskLock {
   #retaking: Promise<void> | undefined;
   #isReleased = false;
 
-  constructor(directory: string, disk: Disk, inspector: FileInspector) {
+  constructor(directory: string, take: () => Promise<DiskLock>, inspector: FileInspector) {
     this.directory = directory;
-    this.#disk = disk;
+    this.#take = take;
     this.#inspector = inspector;
   }
 
@@ -63,7 +63,7 @@ export class WatchedLock implements DiskLock {
   async #retake(isUntouched: () => Promise<boolean | undefined>): Promise<void> {
     try {
       await this.#drop();
-      const lock = await this.#disk.lock(this.directory);
+      const lock = await this.#take();
       const verdict = await isUntouched().catch(() => undefined);
       if (verdict === true) return await this.adopt(lock);
       if (verdict === false) this.remedy = OTHER_WRITER;

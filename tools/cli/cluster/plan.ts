@@ -11,7 +11,7 @@ import { existsSync } from "node:fs";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { join } from "node:path";
 
-import { DirectoryLockedError, emitWarning } from "../../../runtime/index.js";
+import { DirectoryLockedError } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import { addressText } from "../../../server/config/address-text.js";
 import { resolveCluster, resolveNode } from "../../../server/config/config.js";
@@ -108,7 +108,7 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
 
 /** A node under another kernel uses no port here, so only its lock shows that it runs. @throws DirectoryLockedError */
 async function checkNotRunElsewhere(nodeDirectory: string): Promise<void> {
-  await checkUnlocked(join(nodeDirectory, DEFAULT_GROUP), emitWarning).catch((error: unknown) => {
+  await checkUnlocked(join(nodeDirectory, DEFAULT_GROUP)).catch((error: unknown) => {
     if (error instanceof DirectoryLockedError && isLockedElsewhere(error)) throw error;
   });
 }
