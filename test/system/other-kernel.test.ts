@@ -187,38 +187,41 @@ const contents = () => pathsIn(/wal-|snapshot-|node\.json/).map((path) => [path,
 // The monotonic clock of a suspended machine stands still.
 const SUSPEND = `const beganAt = performance.now(); ${BLOCK}; globalThis.suspendedMs = performance.now() - beganAt`;
 
-test.for([
-  ["blocked", false, BLOCK],
-  ["blocked, and shares", true, BLOCK],
-  ["suspended", false, SUSPEND],
-])("an owner that could not answer writes nothing more (%s)", async ([, shared, pause]) => {
+/** Starts an owner that pauses, and tries to write once it is told to go on. */
+function pausedOwner(pause: string, options: Parameters<typeof sharer>[2]) {
   const code = `await kv.put("a", "1"); ${pause};
     console.log(await kv.put("a", "late", { timeoutMs: 3000 }).then(() => "written", () => "refused"))`;
-  const owner = await sharer(dataDir, code, { flags, store: { shared } });
-  const kv = await openStore({ dataDir });
-  await kv.put("b", "2");
-  await kv.close();
+  return sharer(dataDir, code, options);
+}
+
+async function expectNoLateWrite(owner: Awaited<ReturnType<typeof sharer>>): Promise<void> {
   const before = contents();
   owner.tell();
   expect(await owner.nextLine()).toBe("refused");
   await owner.kill();
   expect(contents()).toEqual(before);
+}
+
+test.for([
+  ["blocked", false, BLOCK],
+  ["blocked, and shares", true, BLOCK],
+  ["suspended", false, SUSPEND],
+] as const)("an owner that could not answer writes nothing more (%s)", async ([, shared, pause]) => {
+  const owner = await pausedOwner(pause, { flags, store: { shared } });
+  const kv = await openStore({ dataDir });
+  await kv.put("b", "2");
+  await kv.close();
+  await expectNoLateWrite(owner);
 });
 
 test("an owner in a sandbox that could not answer writes nothing more, although its socket remains", async () => {
-  const code = `await kv.put("a", "1"); ${BLOCK};
-    console.log(await kv.put("a", "late", { timeoutMs: 3000 }).then(() => "written", () => "refused"))`;
-  const owner = await sharer(dataDir, code, { flags: flagsOf(SANDBOX), store: { shared: false } });
+  const owner = await pausedOwner(BLOCK, { flags: flagsOf(SANDBOX), store: { shared: false } });
   const successor = await sharer(dataDir, 'await kv.put("b", "2"); await kv.close()', {
     flags: flagsOf(OUTSIDE_SANDBOX),
   });
   await successor.ended;
   expect(pathsIn(new RegExp(`lock-${owner.pid}-`))).toEqual([expect.stringMatching(/\.sock$/)]);
-  const before = contents();
-  owner.tell();
-  expect(await owner.nextLine()).toBe("refused");
-  await owner.kill();
-  expect(contents()).toEqual(before);
+  await expectNoLateWrite(owner);
 });
 
 test("an owner whose record a full disk has prevented goes on after a long pause", async () => {
