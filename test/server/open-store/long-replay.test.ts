@@ -8,7 +8,9 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { Internal, realRuntime, TimeoutError } from "../../../runtime/index.js";
 import { openStore, restore } from "../../../server/index.js";
+import { storeNodeOptions } from "../../../server/store-node.js";
 import { SharedDirectory } from "../../../server/shared/directory.js";
+import { openShared } from "../../../server/shared/handle.js";
 import { readLoading, reportLoading } from "../../../server/shared/loading-file.js";
 import { SimDisk, simulate } from "../../../sim/internal.js";
 import { scratch } from "../../harness/process/nodes.js";
@@ -155,4 +157,20 @@ test("a guest's call says how far the owner has loaded", async () => {
   expect(readdirSync(directory.path).filter((name) => name.endsWith(".loading"))).toEqual([]);
   await lock.release();
   expect((await kv.list("")).entries).toEqual([]);
+});
+
+test("a command that replays a long log hands the directory over only after its snapshot", async () => {
+  const dataDir = mkdtempSync(join(tmpdir(), "kvraft-hand-over-"));
+  onTestFinished(() => rmSync(dataDir, { recursive: true }));
+  const withoutSnapshots = { dataDir, maxRaftState: -1 };
+  const filled = await openStore(withoutSnapshots);
+  for (let i = 0; i < KEYS; i++) await filled.put(`k${i}`, VALUE);
+  await filled.close();
+  const slow = { ...realRuntime(), [Internal.applySlice]: { work: 1, pauseMs: 20 } };
+  const node = storeNodeOptions({ dataDir }, slow);
+  await using _command = (await openShared({ dataDir, node, limits: {}, isCommand: true })).clerk;
+  await using _application = await openStore({ ...withoutSnapshots, shared: true });
+  const directory = await SharedDirectory.open(dataDir, false);
+  await expect.poll(async () => (await directory.announcement())?.isCommand).toBe(false);
+  expect(readdirSync(join(dataDir, "node-1", "kv")).filter((name) => /^snapshot-.*data$/.test(name))).toHaveLength(1);
 });
