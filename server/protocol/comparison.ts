@@ -46,11 +46,11 @@ export interface ComparisonStatus {
   readonly differsAgain?: true;
 }
 
-/** What to do if a replica of a custom state machine has differed. Its code is a likelier cause than the hardware. */
+/** The advice for a differing replica of a custom state machine, whose code is a likelier cause than the hardware. */
 export const CHECK_CUSTOM =
   "test that the state machine is deterministic with checkStateMachine, and if it is, check this machine's memory";
 
-/** What a replica with `differsAgain` means, and the remedy. */
+/** The description and the advice for a replica that reports `differsAgain`. */
 export const DIFFERS_AGAIN = {
   text: "its state differs from the majority's again after a rebuild, and it goes on serving that state",
   advice:

@@ -7,7 +7,7 @@ import { addresses, freePorts } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
-import { Build, FORMAT_1 } from "./build.js";
+import { Build, current, FORMAT_1 } from "./build.js";
 
 /** Only a failing test waits this long. */
 export const WAIT_MS = 40_000;
@@ -41,6 +41,14 @@ export class MixedCluster extends ProcessCluster {
       if (task.result?.state === "fail") console.log(cluster.keep());
       await cluster.closeClients();
     });
+    return cluster;
+  }
+
+  /** Starts two nodes in the middle of an upgrade: node 1 runs the current build, and node 2 still runs `old`. */
+  static async halfUpgraded(old: Build): Promise<MixedCluster> {
+    const cluster = await MixedCluster.create({}, 2);
+    await cluster.startWith(old);
+    await cluster.restartWith(1, current);
     return cluster;
   }
 

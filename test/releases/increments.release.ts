@@ -193,9 +193,7 @@ async function expectSales(clerk: Clerk, prefix: string): Promise<void> {
 }
 
 test("sales have the same results in a mixed cluster, a held one, after a rollback, and after the rise", async () => {
-  const cluster = await MixedCluster.create({}, 2);
-  await cluster.startWith(old);
-  await cluster.restartWith(1, current);
+  const cluster = await MixedCluster.halfUpgraded(old);
   const client = cluster.clientOf(current);
   for (const id of cluster.ids) {
     await makeLeader(client, id);

@@ -50,9 +50,7 @@ async function expectRangeDeleteToWork(clerk: Clerk, prefix: string): Promise<vo
 }
 
 test("beside a node of 0.10.0, a large transaction fails alone until the upgrade, and a range delete works", async () => {
-  const cluster = await MixedCluster.create({}, 2);
-  await cluster.startWith(old);
-  await cluster.restartWith(1, current);
+  const cluster = await MixedCluster.halfUpgraded(old);
   const client = cluster.clientOf(current);
   for (const id of cluster.ids) {
     await makeLeader(client, id);

@@ -5,16 +5,14 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../server/index.js";
 import { Pipeline } from "../../service/client/pipeline.js";
 import { SendWindow } from "../../service/client/send-window.js";
-import { Build, current, RELEASE_0_5 } from "./build.js";
+import { Build, RELEASE_0_5 } from "./build.js";
 import { LIMIT, makeLeader, MixedCluster } from "./cluster.js";
 
 test("a node of 0.5.0 applies pipelined writes, and takes over from a leader that has some in flight", async () => {
   vi.spyOn(SendWindow.prototype, "isLinkLong", "get").mockReturnValue(true);
   const pushed = vi.spyOn(Pipeline.prototype, "push");
   onTestFinished(() => void vi.restoreAllMocks());
-  const cluster = await MixedCluster.create({}, 2);
-  await cluster.startWith(Build.of(RELEASE_0_5));
-  await cluster.restartWith(1, current);
+  const cluster = await MixedCluster.halfUpgraded(Build.of(RELEASE_0_5));
   await using client = connect({ nodes: cluster.nodes });
   await makeLeader(client, 1);
 

@@ -8,7 +8,7 @@ import type { WaitReport } from "./load-shedding.js";
 /** A transaction waits for its clerk's earlier calls on a key or a range, or for the lock of a key. */
 export type WaitKind = "key" | "range" | "lock";
 
-/** What has happened to a transaction by the time of its timeout. */
+/** The waits and conflicts that a transaction has met before its timeout. */
 export interface Setbacks {
   /** Its latest wait. Undefined if it has not waited, or if its own turn then took most of the time. */
   readonly wait: WaitReport | undefined;

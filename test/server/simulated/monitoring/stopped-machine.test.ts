@@ -1,6 +1,6 @@
 // @module-tag slow
 
-// What operators are told when a program's state machine has stopped, while its nodes are up.
+// The reports of a program's state machine that has stopped while its nodes are up.
 
 import { expect, test } from "vitest";
 
