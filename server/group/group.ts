@@ -140,7 +140,7 @@ export class Group {
       persister: watch?.storage(storage, durable) ?? storage,
       ...options.service,
       growsWithState: true,
-      [Internal.compactInstead]: () => space.compactInstead(name),
+      [Internal.compactInstead]: () => space.compactIfTight(name),
       maxLogEntries,
       runtime,
       engine: watch?.engine?.(makeLog) ?? makeLog,

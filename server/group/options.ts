@@ -47,7 +47,8 @@ export interface GroupSpaceGate {
   /** Returns the middleware step that refuses writes while the disk is full, except those that add no data. */
   stepFor<C>(group: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined;
   hasRoomForHistory(bytes: number): boolean;
-  compactInstead(group: string): Promise<void> | undefined;
+  /** Returns the compaction that replaces a plain snapshot, if there is one. A disk with room can have one too. */
+  compactIfTight(group: string): Promise<void> | undefined;
   refusesWrites(group: string): boolean;
   roomFor(group: string): number;
 }

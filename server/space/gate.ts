@@ -100,7 +100,7 @@ export class SpaceGate {
     return this.keeper.hasRoomForHistory(bytes);
   }
 
-  compactInstead(name: string): Promise<void> | undefined {
+  compactIfTight(name: string): Promise<void> | undefined {
     const files = this.keeper.groups.find(({ group }) => group.name === name);
     return files && this.keeper.compactInstead(files);
   }
