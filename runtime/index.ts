@@ -74,7 +74,7 @@ export { TimeSlicer, turnsOf, WorkBudget } from "./scheduling/time-slicer.js";
 export { FairSlicer, RoundRobinQueue } from "./scheduling/round-robin.js";
 export { fitsReserve, heaviestGroup, Shares } from "./scheduling/shares.js";
 export { Backoff } from "./time/backoff.js";
-export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
+export { forkRandom, hashString, randomBytes, SeededRandom, withClock } from "./random.js";
 export { Queue } from "./collections/queue.js";
 export { ChunkedArray } from "./collections/chunked-array.js";
 export { MICROTASK } from "./time/microtask.js";

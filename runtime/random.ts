@@ -2,7 +2,7 @@
 // its draws do not change the numbers of another.
 
 import { InvalidArgumentError } from "./errors.js";
-import type { Random, Runtime } from "./types.js";
+import type { Clock, Random, Runtime } from "./types.js";
 
 /** 32-bit FNV-1a over the UTF-16 units of `text`, started from `seed`. */
 export function hashString(text: string, seed = 0x811c9dc5): number {
@@ -93,4 +93,10 @@ export function randomBytes(runtime: Runtime, count: number): Uint8Array {
   if (runtime.randomBytes !== undefined) return runtime.randomBytes(count);
   const random = forkRandom(runtime.random, "bytes");
   return Uint8Array.from({ length: count }, () => random.int(0, 255));
+}
+
+/** Returns `runtime` on another clock. It names the sources of randomness, because a spread misses inherited ones. */
+export function withClock(runtime: Runtime, clock: Clock = runtime.clock): Runtime {
+  if (clock === runtime.clock) return runtime;
+  return { ...runtime, clock, random: runtime.random, randomBytes: (count) => randomBytes(runtime, count) };
 }

@@ -17,17 +17,18 @@ import {
   refuseIfSimulated,
   resolveSettings,
   setting,
+  withClock,
   withDeadline,
 } from "../runtime/index.js";
-import type { CallOptions, Runtime } from "../runtime/index.js";
+import type { CallOptions, Clock, Runtime } from "../runtime/index.js";
 import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "../service/internal.js";
 import { type Keyring, silentLogger } from "../transport/index.js";
 import { clientRoute, shardRoutes } from "./backup/client-route.js";
 import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
-import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
-import { ConnectDeadline, deadlineOf, DEFAULT_TIMEOUT_MS, untilConnected, type Deadline } from "./client/deadline.js";
+import { ClusterUsers } from "./client/cluster-users.js";
+import { ConnectDeadline, Deadline, deadlineOf, DEFAULT_TIMEOUT_MS, untilConnected } from "./client/deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
@@ -88,6 +89,8 @@ export class KvClient implements AsyncDisposable {
   readonly #onWaiting: (waiting: Waiting) => void;
   /** Once it has passed, the cluster counts as unreachable, unless a node has been reached. */
   readonly #connecting: Deadline;
+  /** Its steps are the timeouts that the client chooses, and not the program. */
+  readonly #own: Deadline;
   #wasReached = false;
   #isClosed = false;
 
@@ -115,9 +118,11 @@ export class KvClient implements AsyncDisposable {
       onWaiting?.(waiting);
     };
     const link = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
+    const linkOn = (clock?: Clock): typeof link => ({ ...link, runtime: withClock(runtime, clock) });
     this.#discovery = new Discovery(seeds, link, identity);
     const givenMs = connectTimeoutMs === undefined ? undefined : own.connectTimeoutMs;
     this.#connecting = new ConnectDeadline(runtime.clock, this.#discovery.seeds, givenMs);
+    this.#own = deadlineOf(runtime.clock, undefined);
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
     const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
@@ -142,30 +147,29 @@ export class KvClient implements AsyncDisposable {
       group,
       clock: runtime.clock,
       runtime,
-      status: async (timeoutMs) => (await this.#callAny("Status", [], this.#ownDeadline(timeoutMs))).status,
+      status: async (timeoutMs) => (await this.#callAny("Status", [], this.#own.step(timeoutMs))).status,
       addresses: () => this.#discovery.members.map(addressText),
       admit: async (request, timeoutMs) =>
-        (await this.#callAny("AdmitGroup", request, this.#ownDeadline(timeoutMs))).admission!,
-      connectTo: (other) => new KvClient(optionsForGroup(link, other), keyring, other.clusterIdentity),
+        (await this.#callAny("AdmitGroup", request, this.#own.step(timeoutMs))).admission!,
+      connectTo: (other, clock) => new KvClient(optionsForGroup(linkOn(clock), other), keyring, other.clusterIdentity),
     });
     this.members = new ClusterMembers({
       clock: runtime.clock,
-      call: (id, method, args, timeoutMs) => this.#call(id, method, args, this.#ownDeadline(timeoutMs)),
+      call: (id, method, args, timeoutMs) => this.#call(id, method, args, this.#own.step(timeoutMs)),
       statuses: (timeoutMs) => this.#statusOfCurrent(timeoutMs),
     });
-    this.users = new ClusterUsers({
-      runtime,
-      get secret() {
-        return keyring.secret;
-      },
-      ask: (method, args, timeoutMs) => this.#callAny(method, args, deadlineOf(runtime.clock, timeoutMs)),
-      // The default timeout of a request begins once the client is connected.
-      [Internal.ask]: (method, args) =>
-        this.#ready(this.#ownDeadline()).then(() => this.#callAny(method, args, this.#ownDeadline())),
-      statuses: async () => (await this.#statusOfAll(this.#ownDeadline())).flatMap(({ status }) => status ?? []),
-      clientOf: (other) =>
-        new KvClient(optionsForGroup(link, { servers: this.#discovery.addresses, group: other }), keyring),
-    });
+    const usersOn = (clock: Clock): ClusterUsers =>
+      new ClusterUsers({
+        runtime: withClock(runtime, clock),
+        get secret() {
+          return keyring.secret;
+        },
+        ask: (method, args, timeoutMs) => this.#callAny(method, args, new Deadline(clock, timeoutMs)),
+        [Internal.reach]: () => this.#ready(this.#own.step()).then(() => usersOn(this.#own.clock)),
+        statuses: async () => (await this.#statusOfAll(this.#own)).flatMap(({ status }) => status ?? []),
+        clientOf: (name) => this.shards.connectTo({ name, servers: this.#discovery.addresses, group: name }, clock),
+      });
+    this.users = usersOn(runtime.clock);
   }
 
   /**
@@ -174,7 +178,8 @@ export class KvClient implements AsyncDisposable {
    * @throws RefusedError if most nodes refuse this client; UnavailableError with the reason for each node.
    */
   async ready(options: { timeoutMs?: number } = {}): Promise<void> {
-    const timeoutMs = timeoutOf("ready", options);
+    checkOptions("ready", options, ["timeoutMs"]);
+    const { timeoutMs } = options;
     const { clock } = this.#runtime;
     const { seeds } = this.#discovery;
     await this.#ready(timeoutMs === undefined ? new ConnectDeadline(clock, seeds) : deadlineOf(clock, timeoutMs));
@@ -239,32 +244,32 @@ export class KvClient implements AsyncDisposable {
    * @throws RefusedError or UnavailableError if the client has no address with an id, and reaches no node.
    */
   async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
-    const deadline = deadlineOf(this.#runtime.clock, timeoutOf("status", options));
+    checkOptions("status", options, ["timeoutMs"]);
+    const deadline = deadlineOf(this.#runtime.clock, options.timeoutMs);
     await this.#members(deadline);
     return this.#statusOf(this.#discovery.reported, deadline.step());
   }
 
   /** @internal Returns the status of every member, also of those that the program has not named. */
   statusOfAll(timeoutMs: number): Promise<Sample[]> {
-    return this.#statusOfAll(this.#ownDeadline(timeoutMs));
+    return this.#statusOfAll(this.#own.step(timeoutMs));
   }
 
-  async #statusOfAll(deadline: Deadline): Promise<Sample[]> {
-    await this.#members(deadline);
-    return this.#statusOf(this.#discovery.members, deadline.step());
+  async #statusOfAll(deadline: Deadline, replyMs?: number): Promise<Sample[]> {
+    await this.#members(deadline.step());
+    return this.#statusOf(this.#discovery.members, deadline.step(replyMs));
   }
 
   /** Like `statusOfAll`, but also asks the members that the statuses name and this client has not learned of yet. */
   async #statusOfCurrent(timeoutMs: number): Promise<Sample[]> {
     const error = this.#fatalError();
     if (error !== null) throw error;
-    await this.#members(this.#ownDeadline());
-    const samples = await this.#statusOf(this.#discovery.members, this.#ownDeadline(timeoutMs));
+    const samples = await this.#statusOfAll(this.#own, timeoutMs);
     const peers = samples.flatMap(({ status }) => status?.peers ?? []);
     const unknown = new Map(peers.map(({ id, address }) => [id, nodeOf({ id, address })]));
     for (const { id } of samples) unknown.delete(id);
     if (unknown.size > 0) this.#discovery.refresh();
-    const all = [...samples, ...(await this.#statusOf([...unknown.values()], this.#ownDeadline(timeoutMs)))];
+    const all = [...samples, ...(await this.#statusOf([...unknown.values()], this.#own.step(timeoutMs)))];
     const living = all.flatMap(({ status }) => status?.id ?? []);
     await this.#discovery.reach(living, Math.min(timeoutMs, CONNECT_MS) / 2);
     return all;
@@ -292,7 +297,7 @@ export class KvClient implements AsyncDisposable {
     checkOptions("canStop", options, CALL_OPTIONS);
     const { signal, timeoutMs } = options;
     const deadline = deadlineOf(this.#runtime.clock, timeoutMs);
-    const readiness = checkReadiness(() => this.#statusOfAll(deadline.step()), deadline.clock);
+    const readiness = checkReadiness(() => this.#statusOfAll(deadline), deadline.clock);
     return stopVerdict(await withDeadline(deadline.clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
@@ -303,7 +308,8 @@ export class KvClient implements AsyncDisposable {
    */
   async transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
     const { clock } = this.#runtime;
-    const deadline = deadlineOf(clock, timeoutOf("transferLeadership", options));
+    checkOptions("transferLeadership", options, ["timeoutMs"]);
+    const deadline = deadlineOf(clock, options.timeoutMs);
     const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
     // With `preferredLeaders`, a leader must get even a request that names itself, or it would still hand over to a
     // preferred node.
@@ -330,7 +336,8 @@ export class KvClient implements AsyncDisposable {
 
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
   async snapshot(node: number, options: { timeoutMs?: number } = {}): Promise<NodeStatus> {
-    const deadline = deadlineOf(this.#runtime.clock, timeoutOf("snapshot", options));
+    checkOptions("snapshot", options, ["timeoutMs"]);
+    const deadline = deadlineOf(this.#runtime.clock, options.timeoutMs);
     await this.#members(deadline);
     const ids = this.#discovery.members.map(({ id }) => id);
     if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
@@ -348,7 +355,7 @@ export class KvClient implements AsyncDisposable {
     const route: VerifyRoute = {
       clock: deadlineOf(this.#runtime.clock, options?.timeoutMs).clock,
       statuses: () => this.#statusOfCurrent(DEFAULT_TIMEOUT_MS),
-      begin: async () => (await this.#callAny("Verify", [], this.#ownDeadline(2 * DEFAULT_TIMEOUT_MS))).comparisons!,
+      begin: async () => (await this.#callAny("Verify", [], this.#own.step(2 * DEFAULT_TIMEOUT_MS))).comparisons!,
     };
     return verify(route, options);
   }
@@ -424,11 +431,6 @@ export class KvClient implements AsyncDisposable {
     return this.nodes.length === 0 ? this.#ready(deadline) : this.#discovered(deadline);
   }
 
-  /** Starts a timeout that the client has chosen, and not the program. */
-  #ownDeadline(timeoutMs?: number): Deadline {
-    return deadlineOf(this.#runtime.clock, undefined, timeoutMs);
-  }
-
   /** Sends an admin RPC that any node can serve to the first connected node. */
   async #callAny(method: string, args: unknown, deadline: Deadline): Promise<AdminReply & { ok: true }> {
     await this.#ready(deadline);
@@ -441,8 +443,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   #call(id: number, method: string, args: unknown, deadline: Deadline): Promise<AdminReply> {
-    const route = { router: this.#router, discovery: this.#discovery, clock: this.#runtime.clock };
-    return callAdmin(route, id, method, args, deadline);
+    return callAdmin(this.#router, this.#discovery, id, method, args, deadline);
   }
 }
 

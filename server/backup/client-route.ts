@@ -1,7 +1,7 @@
 // Lets a `KvClient` take an online backup. It adapts the client's connections to the interfaces through which online.ts
 // calls the nodes: `BackupRoute` for one cluster, and `ShardRoutes` for the other clusters of a sharded store.
 
-import type { Runtime } from "../../runtime/index.js";
+import type { Clock, Runtime } from "../../runtime/index.js";
 import type { ShardController, ShardGroup } from "../../shards/internal.js";
 import type { Discovery } from "../client/discovery.js";
 import type { Router } from "../client/router.js";
@@ -32,7 +32,7 @@ export function clientRoute(
 /** The members of `KvClient.shards` that a backup uses. */
 interface Shards<Client> {
   controller(): ShardController;
-  connectTo(group: ShardGroup): Client;
+  connectTo(group: ShardGroup, clock?: Clock): Client;
 }
 
 /** Returns the ways from a client of `group` to the other clusters of a sharded store. */
@@ -45,9 +45,9 @@ export function shardRoutes<Client extends Closable & { readonly shards: Shards<
   return {
     group,
     onChange: (listener) => discovery.onChange(listener),
-    openMap: (name) => {
-      const other = name === group ? null : shards.connectTo({ name, servers: discovery.addresses, group: name });
-      return { controller: (other?.shards ?? shards).controller(), close: async () => other?.close() };
+    openMap: (name, clock) => {
+      const client = shards.connectTo({ name, servers: discovery.addresses, group: name }, clock);
+      return { controller: client.shards.controller(), close: () => client.close() };
     },
     openCluster: (member) => {
       const client = shards.connectTo(member);

@@ -20,7 +20,7 @@ import {
   withDeadline,
 } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
-import type { CallOptions, Runtime } from "../../runtime/index.js";
+import type { CallOptions, Clock, Runtime } from "../../runtime/index.js";
 import { randomToken, type CopyStore, type StateCopy } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { deadlineOf, type Deadline } from "../client/deadline.js";
@@ -55,8 +55,8 @@ export interface ShardRoutes {
   readonly group: string;
   /** Calls `listener` whenever `fatalError` may have a new result. Returns the function that unsubscribes it. */
   onChange(listener: () => void): () => void;
-  /** Returns a controller of the map in one of the cluster's groups. */
-  openMap(group: string): Closable & { readonly controller: ShardController };
+  /** Returns a controller of the map in one of the cluster's groups. `clock` measures its timeouts. */
+  openMap(group: string, clock: Clock): Closable & { readonly controller: ShardController };
   openCluster(group: ShardGroup): Closable & { readonly route: BackupRoute };
 }
 
@@ -231,7 +231,7 @@ class Download {
       if (error !== null) this.cancel(error);
     });
     this.#open({ close: async () => unsubscribe() });
-    const { controller } = this.#open(shards.openMap(map.name));
+    const { controller } = this.#open(shards.openMap(map.name, this.#requests.clock));
     const store = this.#open(new PausedStore(controller, this.#cancelled.signal, this.#requests.timeoutMs));
     await store.begin(map.mapInMemory).finally(() => this.#check());
     const local = new Set(plan.groups.map(({ role }) => role?.member?.[ShardMemberAt.name]));

@@ -1,7 +1,7 @@
 // Sends a `KvClient`'s admin RPC, such as Status or Snapshot, to one particular node. If the client has no connection
 // to that node, another node (a gateway) forwards the call. A read may be repeated, but a write is sent only once.
 
-import { TimeoutError, withDeadline, type Clock } from "../../runtime/index.js";
+import { TimeoutError, withDeadline } from "../../runtime/index.js";
 import { RefusedError, type TcpEnd } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
@@ -18,15 +18,10 @@ export const CONNECT_MS = 1000;
 
 const READS = ["Status", "Users", "Rights"];
 
-interface AdminRoute {
-  readonly router: Router;
-  readonly discovery: Discovery;
-  readonly clock: Clock;
-}
-
 /** Sends an admin RPC to node `id`, directly or through another node. @throws TimeoutError, UnavailableError */
 export async function callAdmin(
-  { router, discovery, clock }: AdminRoute,
+  router: Router,
+  discovery: Discovery,
   id: number,
   method: string,
   args: unknown,
@@ -54,7 +49,7 @@ export async function callAdmin(
   const own = discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted)?.end;
   if (own !== undefined && !router.isDirect(id)) {
     if (isRead || router.gateways.length === 0) {
-      await untilConnected(own, [deadline, deadlineOf(clock, undefined, CONNECT_MS)]);
+      await untilConnected(own, [deadline, deadlineOf(deadline.clock, undefined, CONNECT_MS)]);
     } else if (wasReached(own) || own.state().error === null) {
       // After a restart or a stall, the node's own link is a better bet than a forwarder that has lost the node too.
       await discovery.until(() => router.isDirect(id), Math.min(deadline.leftMs() / 2, CONNECT_MS));
@@ -66,7 +61,7 @@ export async function callAdmin(
   const reply = await send(method, args);
   // The node may have closed the connection only to make this client authenticate again.
   if (reply === null && isRead && wasDirect && !router.isDirect(id) && deadline.leftMs() > 0) {
-    return callAdmin({ router, discovery, clock }, id, method, args, deadline.step(deadline.leftMs()));
+    return callAdmin(router, discovery, id, method, args, deadline.step(deadline.leftMs()));
   }
   if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
   return reply;

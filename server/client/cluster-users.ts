@@ -8,6 +8,7 @@ import {
   Internal,
   InvalidArgumentError,
   KvraftError,
+  poll,
   type Runtime,
 } from "../../runtime/index.js";
 import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
@@ -15,7 +16,7 @@ import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
-import { deadlineOf, DEFAULT_TIMEOUT_MS } from "./deadline.js";
+import { Deadline, DEFAULT_TIMEOUT_MS } from "./deadline.js";
 import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "./store-users.js";
 import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
 import type { UserCommand, UserTable } from "../users/users.js";
@@ -65,8 +66,8 @@ interface Cluster {
   /** The client's own secret. It is read for each call, because it can be replaced. */
   readonly secret: Secret | undefined;
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
-  /** @internal Replaces `ask` for a call without a timeout of its own. */
-  readonly [Internal.ask]?: (method: string, args: unknown) => Promise<AdminReply & { ok: true }>;
+  /** @internal Waits for a connection, and returns the same users on a clock that stands still during pauses. */
+  readonly [Internal.reach]?: () => Promise<ClusterUsers>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
   /** Returns a new client of one of this cluster's key/value groups. Without it, changes reach this cluster only. */
@@ -94,14 +95,17 @@ export class ClusterUsers {
     this.#cluster = cluster;
   }
 
-  #ask(method: string, args: unknown, timeoutMs: number | undefined): Promise<AdminReply & { ok: true }> {
-    const asked = timeoutMs === undefined ? this.#cluster[Internal.ask]?.(method, args) : undefined;
-    return asked ?? this.#cluster.ask(method, args, timeoutMs ?? DEFAULT_TIMEOUT_MS);
+  /** Returns the object that runs a call's requests, and the timeout of each. A default begins after connecting. */
+  async #begin(call: string, options: Limit): Promise<[runner: ClusterUsers, timeoutMs: number]> {
+    checkOptions(call, options, ["timeoutMs"]);
+    if (options.timeoutMs !== undefined) return [this, options.timeoutMs];
+    return [(await this.#cluster[Internal.reach]?.()) ?? this, DEFAULT_TIMEOUT_MS];
   }
 
   /** Lists the users, sorted by name. */
   async list(options: Limit = {}): Promise<readonly ListedUser[]> {
-    const { users, overview } = await this.read(timeoutOf("users.list", options));
+    const [runner, timeoutMs] = await this.#begin("users.list", options);
+    const { users, overview } = await runner.read(timeoutMs);
     const toReissue = new Set(overview?.toReissue);
     return users.map(({ previous, nodesKey: _nodesKey, ...user }) => ({
       ...user,
@@ -114,17 +118,17 @@ export class ClusterUsers {
    * @internal Returns the prefixes that this client may read. Any user may ask. @throws RemoteError from release 0.2.0.
    */
   async readable(timeoutMs: number): Promise<readonly string[]> {
-    return (await this.#ask("Rights", [], timeoutMs)).readable ?? [];
+    return (await this.#cluster.ask("Rights", [], timeoutMs)).readable ?? [];
   }
 
   /** @internal Returns whether this client is known to be an operator. Any user may ask. */
   async isOperator(timeoutMs: number): Promise<boolean> {
-    return (await this.#ask("Rights", [], timeoutMs)).isOperator === true;
+    return (await this.#cluster.ask("Rights", [], timeoutMs)).isOperator === true;
   }
 
   /** @internal Returns the users of this cluster. */
-  async read(timeoutMs?: number): Promise<UsersReply> {
-    const { users = [], removed = [], overview, status } = await this.#ask("Users", [], timeoutMs);
+  async read(timeoutMs: number): Promise<UsersReply> {
+    const { users = [], removed = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
     return { users, removed, remembersRemoved: hasDetails(status), overview, status };
   }
 
@@ -135,13 +139,13 @@ export class ClusterUsers {
    */
   async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
     checkOptions("users.set", settings, USER_SETTINGS);
-    const timeoutMs = timeoutOf("users.set", options);
     const { newSecret = false, overlapMs = 0 } = settings;
     integer(0, MAX_OVERLAP_MS, "milliseconds")(overlapMs, "overlapMs");
     if (overlapMs > 0 && !newSecret)
       throw new InvalidArgumentError("an overlap needs a new secret; add newSecret (--new-secret)");
     const { runtime } = this.#cluster;
-    const { users, overview, status } = await this.read(timeoutMs);
+    const [runner, timeoutMs] = await this.#begin("users.set", options);
+    const { users, overview, status } = await runner.read(timeoutMs);
     if (overlapMs > 0 && !hasDetails(status)) throw tooLow(status);
     const own = this.#cluster.secret;
     const known = users.find((user) => user.name === name);
@@ -158,14 +162,14 @@ export class ClusterUsers {
           '"client"; and at most 100 prefixes of keys to read and to write',
       );
     }
-    const change = { name, record, timeoutMs: timeoutMs ?? DEFAULT_TIMEOUT_MS, needsAll: false };
+    const change = { name, record, timeoutMs, needsAll: false };
     // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call
     // generates another.
-    if (generated !== null) await this.#spread({ ...change, needsAll: true }, [status]);
-    const statuses = await this.apply(command, timeoutMs);
+    if (generated !== null) await runner.#spread({ ...change, needsAll: true }, [status]);
+    const statuses = await runner.apply(command, timeoutMs);
     // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An
     // operator who has replaced its own secret can no longer connect.
-    if (generated === null || parseUserSecret(own)?.name !== name) await this.#spread(change, statuses);
+    if (generated === null || parseUserSecret(own)?.name !== name) await runner.#spread(change, statuses);
     return generated?.secret ?? null;
   }
 
@@ -174,21 +178,21 @@ export class ClusterUsers {
    * cluster version 3 they count as those of the default user instead.
    */
   async remove(name: string, options: Limit = {}): Promise<void> {
-    const timeoutMs = timeoutOf("users.remove", options);
-    const change = { name, record: null, timeoutMs: timeoutMs ?? DEFAULT_TIMEOUT_MS, needsAll: false };
     if (!isUserCommand(removeUser(name)))
       throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
     const { statuses, clientOf } = this.#cluster;
+    const [runner, timeoutMs] = await this.#begin("users.remove", options);
+    const change = { name, record: null, timeoutMs, needsAll: false };
     let changed: readonly NodeStatus[];
     try {
-      changed = await this.apply(removeUser(name), timeoutMs);
+      changed = await runner.apply(removeUser(name), timeoutMs);
     } catch (error) {
       // An earlier call may have missed another cluster of the store.
       const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
-      if (isUnknown && clientOf && (await this.#spread(change, await statuses()))) return;
+      if (isUnknown && clientOf && (await runner.#spread(change, await statuses()))) return;
       throw error;
     }
-    await this.#spread(change, changed);
+    await runner.#spread(change, changed);
   }
 
   /**
@@ -199,8 +203,8 @@ export class ClusterUsers {
   async #spread(change: UserChange, known: readonly NodeStatus[]): Promise<boolean> {
     const { clientOf, runtime, statuses } = this.#cluster;
     if (clientOf === undefined) return false;
-    const deadline = deadlineOf(runtime.clock, change.timeoutMs);
-    await deadline.poll(CATCH_UP_POLL_MS, async () => showsAllMaps(known) || showsAllMaps((known = await statuses())));
+    const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: change.timeoutMs };
+    await poll(runtime.clock, limits, async () => showsAllMaps(known) || showsAllMaps((known = await statuses())));
     return spreadUser(change, known, clientOf);
   }
 
@@ -217,9 +221,9 @@ export class ClusterUsers {
   }
 
   /** Returns the command in a form that the cluster's version allows. @throws VersionError if there is none. */
-  async #fitted(command: UserCommand, timeoutMs?: number): Promise<UserCommand> {
+  async #fitted(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
     if (!supports(versionOf(command), "userDetails")) return command;
-    const { status } = await this.#ask("Status", [], timeoutMs);
+    const { status } = await this.#cluster.ask("Status", [], timeoutMs);
     const fitted = hasDetails(status) ? command : withoutDetails(command);
     if (fitted === null) throw tooLow(status);
     return fitted;
@@ -229,13 +233,12 @@ export class ClusterUsers {
    * @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their
    * statuses.
    */
-  async apply(command: UserCommand, timeoutMs?: number): Promise<readonly NodeStatus[]> {
-    const { statuses, runtime } = this.#cluster;
-    const { status } = await this.#ask("ChangeUsers", await this.#fitted(command, timeoutMs), timeoutMs);
+  async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
+    const { ask, statuses, runtime } = this.#cluster;
+    const { status } = await ask("ChangeUsers", await this.#fitted(command, timeoutMs), timeoutMs);
     let all: readonly NodeStatus[] = [];
     let index = 0;
-    const deadline = deadlineOf(runtime.clock, timeoutMs);
-    await deadline.step(Math.min(deadline.timeoutMs, PROPAGATION_TIMEOUT_MS)).poll(POLL_INTERVAL_MS, async () => {
+    await new Deadline(runtime.clock, Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS)).poll(POLL_INTERVAL_MS, async () => {
       all = await statuses();
       const groups = all.flatMap(({ groups: each }) => each[USERS_GROUP] ?? []);
       index ||= Math.max(0, ...groups.map(({ commitIndex }) => commitIndex));
@@ -263,10 +266,4 @@ function issued(
   const { nodesKey, timeMs } = overview;
   if (overlapMs === 0 || !known?.verifier) return { verifier, nodesKey };
   return { verifier, nodesKey, previous: { verifier: known.verifier, untilMs: timeMs + overlapMs } };
-}
-
-/** Checks the options of an admin call, and returns its timeout, if it has one. @throws InvalidArgumentError */
-export function timeoutOf(call: string, options: Limit): number | undefined {
-  checkOptions(call, options, ["timeoutMs"]);
-  return options.timeoutMs;
 }

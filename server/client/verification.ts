@@ -63,11 +63,7 @@ export async function verify(route: VerifyRoute, options: VerifyOptions = {}): P
   const running = run(route, onProgress, ended.signal);
   // If the limits are invalid, nothing else waits for it.
   running.catch(() => {});
-  try {
-    return await withDeadline(route.clock, "verify", limits, running);
-  } finally {
-    ended.abort();
-  }
+  return await withDeadline(route.clock, "verify", limits, running).finally(() => ended.abort());
 }
 
 async function run(

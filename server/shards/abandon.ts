@@ -16,6 +16,7 @@
 import { tmpdir } from "node:os";
 
 import { InvalidArgumentError, KvraftError, withDeadline, timeOfDay, type CallOptions } from "../../runtime/index.js";
+import { pausesOf } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
 import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon } from "../../shards/internal.js";
 import { checkApplied, checkNeedsNoBackup, type Intent, type RefillFlags } from "../../shards/internal.js";
@@ -217,7 +218,8 @@ export class Abandoning {
     const groups = [...groupsOf(state).values()].filter(({ name }) => !skipped.includes(name));
     const asked = { ...state, config: { ...state.config, groups }, placements: [] };
     const limits = { ...this.#call, timeoutMs: REPORT_MS };
-    return [...silent, ...(await this.#access.routes.controller().reports(asked, limits))];
+    const controller = this.#access.routes.controller(pausesOf(this.#access.clock).runningClock);
+    return [...silent, ...(await controller.reports(asked, limits))];
   }
 
   /**

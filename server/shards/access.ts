@@ -27,8 +27,8 @@ export interface ShardsAccess<Client> {
   readonly addresses: () => readonly string[];
   /** Asks a node of the map's cluster to check, and unless it is a dry run to prepare, a group that is to join. */
   readonly admit: (request: AdmitRequest, timeoutMs: number) => Promise<Admission>;
-  /** Returns a new client of a shard group, with the same credentials. The caller must close it. */
-  readonly connectTo: (group: ShardGroup) => Client & GroupProbe;
+  /** Returns a new client of a shard group, with the same credentials, on `clock`. The caller must close it. */
+  readonly connectTo: (group: ShardGroup, clock?: Clock) => Client & GroupProbe;
   /** Returns the status of any node of the client's cluster. */
   readonly status: (timeoutMs: number) => Promise<NodeStatus>;
 }

@@ -14,7 +14,7 @@ import {
   poll,
   number,
 } from "../../runtime/index.js";
-import { TimeoutError, withDeadline, within, type CallOptions } from "../../runtime/index.js";
+import { pausesOf, TimeoutError, withDeadline, within, type CallOptions, type Clock } from "../../runtime/index.js";
 import { checkGroup, firstConfig, folderOf, groupsOf, GroupInUseError, joinGroups } from "../../shards/internal.js";
 import { leaveGroups, moveShard, NotShardedError, shardOf, targetOf } from "../../shards/internal.js";
 import type { ShardConfig, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
@@ -226,7 +226,7 @@ export class ClusterShards<Client = unknown> {
       throw new InvalidArgumentError("abandon needs the shards of a client; get one from connect()");
     let abandoning: Abandoning | undefined;
     const work = async (call: CallOptions): Promise<ShardPlan> => {
-      const state = await this.#state({ ...call, timeoutMs: MAP_TIMEOUT_MS });
+      const state = await this.#state({ ...call, timeoutMs: MAP_TIMEOUT_MS }, pausesOf(runtime.clock).runningClock);
       abandoning = new Abandoning(
         { ...this.#access, runtime, status },
         { name, from, above, withoutBackup, dryRun, onProgress },
@@ -270,14 +270,15 @@ export class ClusterShards<Client = unknown> {
     const { clock } = this.#access;
     return within(clock, "shards.status", limits, async (call) => {
       const state = await this.#state(call);
+      const controller = this.controller(pausesOf(clock).runningClock);
       const startedAtMs = clock.now();
-      const first = await this.controller().reports(state, call);
+      const first = await controller.reports(state, call);
       if (sampleMs === 0) return statusOf(state, first, null, 0);
       await this.#sleep(startedAtMs + sampleMs - clock.now(), call);
       const elapsedMs = clock.now() - startedAtMs;
       const groups = first.flatMap(({ group, report }) => (report === null ? [] : group));
       const living = { ...state, config: { ...state.config, groups }, placements: [] };
-      return statusOf(state, first, await this.controller().reports(living, call), elapsedMs);
+      return statusOf(state, first, await controller.reports(living, call), elapsedMs);
     });
   }
 
@@ -291,8 +292,8 @@ export class ClusterShards<Client = unknown> {
   }
 
   /** @internal */
-  controller(): ShardController {
-    return this.#access.routes.controller();
+  controller(clock?: Clock): ShardController {
+    return this.#access.routes.controller(clock);
   }
 
   /** @internal Returns whether the client's group holds a shard map with a configuration. */
@@ -313,13 +314,13 @@ export class ClusterShards<Client = unknown> {
   }
 
   /** @internal Returns a new client of a group's cluster, with this client's credentials. The caller must close it. */
-  connectTo(group: ShardGroup): Client {
-    return this.#access.connectTo(group);
+  connectTo(group: ShardGroup, clock?: Clock): Client {
+    return this.#access.connectTo(group, clock);
   }
 
-  async #state(call: CallOptions): Promise<ShardMapState> {
+  async #state(call: CallOptions, clock?: Clock): Promise<ShardMapState> {
     try {
-      return await this.controller().state(call);
+      return await this.controller(clock).state(call);
     } catch (error) {
       // A release without shards takes the query for a malformed one.
       if (!(error instanceof RemoteError && error.code === "HANDLER_FAILED")) throw error;
@@ -374,7 +375,7 @@ export class ClusterShards<Client = unknown> {
     call: CallOptions,
     afterStoring?: (call: CallOptions) => Promise<unknown>,
   ): Promise<ShardPlan> {
-    const controller = this.controller();
+    const controller = this.controller(pausesOf(this.#access.clock).runningClock);
     for (;;) {
       const state = await this.#state(call);
       const config = await next(state, call);
@@ -412,10 +413,7 @@ export class ClusterShards<Client = unknown> {
   /** Sleeps, and leaves no timer behind if the call is aborted. */
   async #sleep(ms: number, call: CallOptions): Promise<void> {
     const { clock } = this.#access;
-    let wake = (): void => {};
-    const slept = new Promise<void>((resolve) => (wake = resolve));
-    const timer = clock.setTimeout(wake, Math.max(0, ms));
-    await withDeadline(clock, "shards", call, slept).finally(() => clock.clearTimeout(timer));
+    await withDeadline(clock, "shards", call, clock.sleep(Math.max(0, ms), call.signal));
   }
 }
 

@@ -2,7 +2,7 @@
 // the operator's client and a node of the cluster with the shard map try to reach the group, because either may be cut
 // off from it.
 
-import { ignoreExpected, KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { ignoreExpected, KvraftError, pausesOf, withDeadline, type CallOptions } from "../../runtime/index.js";
 import { GroupInUseError, ShardMemberAt } from "../../shards/internal.js";
 import type { GroupReport, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
@@ -33,7 +33,7 @@ export async function checkLost(
   // `reports` asks every group of the map that it is given, so give it a map with only this group.
   const alone = { ...state, config: { ...state.config, groups: [group] }, placements: [] };
   const asking = Promise.all([
-    access.routes.controller().reports(alone, { ...call, timeoutMs: REPLY_MS }),
+    access.routes.controller(pausesOf(access.clock).runningClock).reports(alone, { ...call, timeoutMs: REPLY_MS }),
     statusesOf(access.connectTo(group)),
     isReachedByMap(access, group),
   ]);

@@ -3,7 +3,7 @@
 // the router for clerks' calls, the controller for the map, and those that give up (abandon) a lost group.
 
 import type { Clerk } from "../../kvraft/internal.js";
-import { closeWithin, Internal, type CallOptions } from "../../runtime/index.js";
+import { closeWithin, Internal, pausesOf, withClock, type CallOptions, type Clock } from "../../runtime/index.js";
 import { ClosedError, type CallRouter } from "../../service/internal.js";
 import {
   Abandoner,
@@ -50,13 +50,14 @@ export class StoreRoutes {
     return connection;
   }
 
-  controller(): ShardController {
-    return new ShardController(this.#shardOptions());
+  /** `clock` measures the timeouts of the controller's calls. */
+  controller(clock?: Clock): ShardController {
+    return new ShardController(this.#shardOptions(clock));
   }
 
   /** Returns the object that gives a lost group's shards to other groups. The caller must close it. */
   abandoner(call: CallOptions): Abandoner {
-    return new Abandoner(this.#shardOptions(), call);
+    return new Abandoner(this.#shardOptions(pausesOf(this.#options.link.runtime.clock).runningClock), call);
   }
 
   /** @internal */
@@ -100,12 +101,13 @@ export class StoreRoutes {
     await Promise.all(closing);
   }
 
-  #shardOptions(): ShardOptions {
+  #shardOptions(clock?: Clock): ShardOptions {
     if (this.#isClosed) throw new ClosedError();
     const { link, servers, ...given } = this.#options;
-    const settings = { ...given, runtime: link.runtime };
+    const settings = { ...given, runtime: withClock(link.runtime, clock) };
     const onRestored = (listener: () => void): void => void this.#mapRestoreListeners.push(listener);
-    this.#map ??= makeMapClerk(Object.assign(servers(), { [Internal.onRestored]: onRestored }), settings);
+    const ends = (): GroupEnds => Object.assign(servers(), { [Internal.onRestored]: onRestored });
+    this.#map ??= makeMapClerk(ends(), { ...given, runtime: link.runtime });
     return { ...settings, map: this.#map, endsOf: (group) => this.open(group).ends() };
   }
 }

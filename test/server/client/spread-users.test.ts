@@ -8,7 +8,7 @@ import { SEED } from "../../harness/runner/depth.js";
  * Adds a user to a cluster whose replica of "kv" shows its shard map from `caughtUpAtMs` on. Returns the groups that
  * were asked for theirs.
  */
-function groupsAskedAfter(caughtUpAtMs: number): Promise<string[]> {
+function groupsAskedAfter(caughtUpAtMs: number, options = {}): Promise<string[]> {
   return simulate({ seed: SEED }, async (runtime) => {
     const asked: string[] = [];
     const status = () => {
@@ -20,13 +20,17 @@ function groupsAskedAfter(caughtUpAtMs: number): Promise<string[]> {
       return { shards: { groups: async () => ({ groups: [] }) }, close: async () => {} };
     };
     const ask = async () => ({ ok: true, users: [], status: status() });
-    await new ClusterUsers({ runtime, ask, statuses: async () => [status()], clientOf }).set("ada");
+    await new ClusterUsers({ runtime, ask, statuses: async () => [status()], clientOf }).set("ada", {}, options);
     return asked;
   });
 }
 
 test("a change of a user waits for a restarted replica to show its shard map, so that it reaches the shard groups", async () => {
   expect(await groupsAskedAfter(900)).toEqual(["kv"]);
+});
+
+test("it looks for the map a last time when its timeout ends", async () => {
+  expect(await groupsAskedAfter(950, { timeoutMs: 1000 })).toEqual(["kv"]);
 });
 
 test("it succeeds even if the replica never catches up", async () => {

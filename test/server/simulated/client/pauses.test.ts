@@ -3,45 +3,14 @@
 
 import { describe, expect, test } from "vitest";
 
-import { forkRandom, sleepOn, type Clock } from "../../../../runtime/index.js";
-import { connect, MemberChangeError, type ClientOptions, type KvClient } from "../../../../server/index.js";
-import { NameServer, socketsOf } from "../../../../sim/internal.js";
+import { CALLS as CLERK_CALLS } from "../../../../kvraft/client/call-table.js";
+import { MemberChangeError, type KvClient } from "../../../../server/index.js";
+import { NameServer } from "../../../../sim/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { collect } from "../../../harness/backups.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
-
-/** Connects a client whose timers wait during a pause. Its packets are lost meanwhile, so no handshake can finish. */
-function pausable(cluster: NodeCluster, options: Partial<ClientOptions> = {}) {
-  const base = cluster.runtime.clock;
-  let resumed: Promise<void> | undefined;
-  const clock: Clock = {
-    now: () => base.now(),
-    setTimeout(fn, ms) {
-      const fire = (): void => {
-        if (resumed !== undefined) void resumed.then(() => base.setTimeout(fire, 0));
-        else if (!timer.isCleared) fn();
-      };
-      const timer = { isCleared: false, handle: base.setTimeout(fire, ms) };
-      return timer;
-    },
-    clearTimeout(timer) {
-      base.clearTimeout(Object.assign(timer, { isCleared: true })["handle"]);
-    },
-    sleep: (ms, signal) => sleepOn(clock, ms, signal),
-  };
-  const runtime = { clock, random: forkRandom(cluster.runtime.random, "client") };
-  const sockets = socketsOf(cluster.cluster.client(0));
-  const client = connect({ nodes: cluster.addresses, secret: cluster.secret, ...options, runtime, sockets });
-  const pause = async (ms: number): Promise<void> => {
-    const links = cluster.cluster.clientLinks(0, 0);
-    for (const link of links) link.cut();
-    // The first calls are sent before the pause begins.
-    await base.sleep(1);
-    await (resumed = base.sleep(ms).then(() => (resumed = undefined)));
-    for (const link of links) link.heal();
-  };
-  return { client, pause };
-}
+import { pausable } from "../../../harness/sim/pausable-client.js";
+import { folderIn, ShardedNodes } from "../../../harness/sim/sharded-nodes.js";
 
 const withNode = (tell: (cluster: NodeCluster) => Promise<void>) => withNodes(tell, { nodes: 1 });
 const addressOf = ({ addresses: [{ host, port }] }: NodeCluster) => `${host}:${port}`;
@@ -50,9 +19,33 @@ const DRY_RUN = { dryRun: true };
 /** A refusal with this code shows that a node has answered. */
 const refused = (code: string, call: Promise<unknown>) => expect(call).rejects.toMatchObject({ code });
 
+/** The arguments of the clerk's calls that do not take just a key. */
+const ARGUMENTS: Record<string, unknown[]> = {
+  put: ["f/k", "1"],
+  putJSON: ["f/k", 1],
+  putIf: ["f/k", "1", 0],
+  append: ["f/text", "1"],
+  increment: ["f/k", 1],
+  touch: ["f/k", 60_000],
+  transaction: [(tx) => tx.put("f/k", "1")],
+  compare: [[], [["put", "f/k", "1"]], []],
+  lease: [{ folder: "f" }],
+  semaphore: ["f/permits", 2],
+  elect: ["f/lock", "me"],
+  withLock: ["f/lock", { ttlMs: 120_000 }, () => {}],
+  watch: ["f/", { from: 1 }],
+};
+
+async function callClerk({ clerk }: KvClient, name: string): Promise<unknown> {
+  if (name === "every") return new Promise((resolve) => clerk.every("f/job", 1000, resolve));
+  const result = await clerk[name](...(ARGUMENTS[name] ?? ["f/k"]));
+  return result?.[Symbol.asyncIterator]?.().next();
+}
+
+const clerkCalls = Object.entries(CLERK_CALLS).flatMap(([name, { closes }]) => (closes ? [] : name));
+
 const CALLS: Record<string, (client: KvClient) => Promise<unknown>> = {
-  "clerk.get": (client) => client.clerk.get("k"),
-  "clerk.follow": (client) => client.clerk.follow("k")[Symbol.asyncIterator]().next(),
+  ...Object.fromEntries(clerkCalls.map((name) => [`clerk.${name}`, (client: KvClient) => callClerk(client, name)])),
   makeClerk: (client) => client.makeClerk().get("k"),
   ready: (client) => client.ready(),
   status: async (client) => expect(await client.status()).toMatchObject([{ error: null }]),
@@ -76,7 +69,7 @@ const CALLS: Record<string, (client: KvClient) => Promise<unknown>> = {
   "shards.where": (client) => refused("NOT_SHARDED", client.shards.where("k")),
 };
 /** These need no answer from a node. */
-const LOCAL = ["nodes", "whyNot", "close"];
+const LOCAL = ["nodes", "whyNot", "close", "clerk.close"];
 const INTERNAL = [
   "statusOfAll",
   ...["readable", "isOperator", "read", "addRetiredKeys", "apply"].map((name) => `users.${name}`),
@@ -84,23 +77,27 @@ const INTERNAL = [
   ...["controller", "isSharded", "groups", "connectTo"].map((name) => `shards.${name}`),
 ];
 
-const methodsOf = (object: object): string[] =>
-  Object.getOwnPropertyNames(Object.getPrototypeOf(object)).filter((name) => name !== "constructor");
+/** Returns the names of an object's methods and getters, also of inherited ones, and of the functions in its fields. */
+function methodsOf(object: object): string[] {
+  const names = Object.keys(object).filter((name) => typeof object[name] === "function");
+  for (let each = Object.getPrototypeOf(object); each !== Object.prototype; each = Object.getPrototypeOf(each))
+    names.push(...Object.getOwnPropertyNames(each));
+  return [...new Set(names)].filter((name) => name !== "constructor");
+}
 
 test("the table has every call of the client", () =>
   withNode(async (cluster) => {
     const { client } = pausable(cluster);
-    // All calls of a clerk share one way to connect.
-    const parts = Object.entries(client).filter(([name]) => name !== "clerk");
-    const calls = parts.flatMap(([name, part]) => methodsOf(part).map((method) => `${name}.${method}`));
-    const listed = [...Object.keys(CALLS), ...LOCAL, ...INTERNAL].filter((name) => !name.startsWith("clerk."));
+    const calls = Object.entries(client).flatMap(([name, part]) => methodsOf(part).map((each) => `${name}.${each}`));
+    const listed = [...Object.keys(CALLS), ...LOCAL, ...INTERNAL];
     expect([...methodsOf(client), ...calls].sort(), "add the new call to CALLS").toEqual(listed.sort());
   }));
 
 describe.each(Object.keys(CALLS))("%s works although the process pauses", (name) => {
   test.each(["just after connect", "while it waits for a reply"])("%s", (when) =>
     withNode(async (cluster) => {
-      await (await cluster.start(1)).clerk.put("k", "v");
+      const { clerk } = await cluster.start(1);
+      await Promise.all([clerk.put("k", "v"), clerk.put("f/k", "1")]);
       const { client, pause } = pausable(cluster, { nodes: addressOf(cluster) });
       if (when !== "just after connect") await client.ready();
       await Promise.all([pause(when === "just after connect" ? 60_000 : 6000), CALLS[name](client)]);
@@ -108,6 +105,97 @@ describe.each(Object.keys(CALLS))("%s works although the process pauses", (name)
     }),
   );
 });
+
+interface ShardedCall {
+  /** Prepares the store for each run of `call`. */
+  readonly before?: (operator: KvClient) => Promise<unknown>;
+  readonly call?: (client: KvClient) => Promise<unknown>;
+  /** A pause that outlasts the call's default timeouts. */
+  readonly pauseMs?: number;
+}
+
+/** How a call differs in a sharded store. The others run there as `CALLS` has them. */
+const SHARDED: Record<string, ShardedCall> = {
+  backup: { pauseMs: 31_000 },
+  "users.set": { call: (client) => client.users.set("ann", { newSecret: true }) },
+  "users.remove": { before: ({ users }) => users.set("ann"), call: (client) => client.users.remove("ann") },
+  "shards.init": { call: (client) => refused("ALREADY_SHARDED", client.shards.init()) },
+  "shards.join": {
+    before: ({ shards }) => shards.leave("west"),
+    call: (client) => client.shards.join("west", "s2:7000"),
+  },
+  "shards.leave": {
+    call: async ({ shards }) => {
+      const abandoning = shards.leave("west", { abandon: true, dryRun: true });
+      await expect(abandoning).rejects.toThrow(/is not lost: it replies|ECONNRESET/);
+    },
+    pauseMs: 11_000,
+  },
+  "shards.move": {
+    before: async ({ shards, clerk }) => {
+      await clerk.put(`${folderIn(0)}/k`, "v");
+      await shards.move(0, "west");
+    },
+    call: async ({ shards }) => expect((await shards.move(0, "east")).moves).toMatchObject([{ keys: 1 }]),
+  },
+  "shards.status": {
+    call: async ({ shards }) =>
+      expect((await shards.status()).groups).toMatchObject([{ error: null }, { error: null }]),
+  },
+  "shards.where": { call: (client) => client.shards.where("k") },
+};
+
+/** Runs a call again and again, and pauses the process at the start of its first timeout, its second, and so on. */
+async function pauseAtEachTimeout(nodes: ShardedNodes, operator: KvClient, { before, call, pauseMs }: ShardedCall) {
+  for (let nth = 1; ; nth++) {
+    await operator.clerk.put("f/k", "1");
+    await before?.(operator);
+    const { client, pause, onTimeout } = pausable(nodes.machines, { nodes: addressOf(nodes.machines) });
+    await client.ready();
+    let timeouts = 0;
+    let paused: Promise<void> | undefined;
+    onTimeout(() => void (++timeouts === nth && (paused = pause(pauseMs ?? 6000))));
+    // A node may close a silent connection, and a write that was in flight on it is not sent again.
+    await call!(client).catch((error: Error) =>
+      expect(error.message).toMatch(/^the connection failed: read ECONNRESET/),
+    );
+    onTimeout(() => {});
+    await paused;
+    await client.close();
+    if (paused === undefined) return;
+  }
+}
+
+test.each(Object.keys(CALLS))("%s works in a sharded store, at whichever step it pauses", { tags: ["slow"] }, (name) =>
+  withNodes(
+    async (cluster) => {
+      const nodes = new ShardedNodes(cluster);
+      await pauseAtEachTimeout(nodes, await nodes.startStore(), { call: CALLS[name], ...SHARDED[name] });
+    },
+    { limitMs: 3_600_000 },
+  ),
+);
+
+test("a later request of users.set has 5 s for connecting again and for its reply together", { tags: ["slow"] }, () =>
+  withNodes(async (cluster) => {
+    const nodes = new ShardedNodes(cluster);
+    await nodes.startStore();
+    const { client, onTimeout } = pausable(cluster, { nodes: addressOf(cluster) });
+    const [toMap, toEast] = [0, 1].map((server) => cluster.cluster.clientLinks(0, server));
+    // The map's node dies while the call waits for another group.
+    for (const link of toEast) link.cut();
+    const failure = client.users.set("ann").catch((error: Error) => error.message);
+    await nodes.sleep(500);
+    cluster.crash(1, false);
+    for (const link of toEast) link.heal();
+    await nodes.sleep(4000);
+    onTimeout(() => {
+      if (client.whyNot() === "") for (const link of toMap) link.cut();
+    });
+    await nodes.start([1]);
+    expect(await failure).toMatch(/^no answer within [1-3]?\d{3} ms/);
+  }),
+);
 
 test("a backup goes on after a pause between two pieces", () =>
   withNode(async (cluster) => {
