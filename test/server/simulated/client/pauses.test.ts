@@ -146,11 +146,11 @@ const SHARDED: Record<string, ShardedCall> = {
 };
 
 /** Runs a call again and again, and pauses the process at the start of its first timeout, its second, and so on. */
-async function pauseAtEachTimeout(nodes: ShardedNodes, operator: KvClient, { before, call, pauseMs }: ShardedCall) {
+async function pauseAtEachTimeout(cluster: NodeCluster, operator: KvClient, { before, call, pauseMs }: ShardedCall) {
   for (let nth = 1; ; nth++) {
     await operator.clerk.put("f/k", "1");
     await before?.(operator);
-    const { client, pause, onTimeout } = pausable(nodes.machines, { nodes: addressOf(nodes.machines) });
+    const { client, pause, onTimeout } = pausable(cluster, { nodes: addressOf(cluster) });
     await client.ready();
     let timeouts = 0;
     let paused: Promise<void> | undefined;
@@ -169,11 +169,22 @@ async function pauseAtEachTimeout(nodes: ShardedNodes, operator: KvClient, { bef
 test.each(Object.keys(CALLS))("%s works in a sharded store, at whichever step it pauses", { tags: ["slow"] }, (name) =>
   withNodes(
     async (cluster) => {
-      const nodes = new ShardedNodes(cluster);
-      await pauseAtEachTimeout(nodes, await nodes.startStore(), { call: CALLS[name], ...SHARDED[name] });
+      const operator = await new ShardedNodes(cluster).startStore();
+      await pauseAtEachTimeout(cluster, operator, { call: CALLS[name], ...SHARDED[name] });
     },
     { limitMs: 3_600_000 },
   ),
+);
+
+test("leadership goes to another node, at whichever step the client pauses", { tags: ["slow"] }, () =>
+  withNodes(async (cluster) => {
+    await cluster.startAll();
+    const call = async (client: KvClient): Promise<void> => {
+      const target = ((await cluster.leader()).id % 3) + 1;
+      expect(await client.transferLeadership(target)).toBe(target);
+    };
+    await pauseAtEachTimeout(cluster, cluster.connect(), { call });
+  }),
 );
 
 test("a later request of users.set has 5 s for connecting again and for its reply together", { tags: ["slow"] }, () =>
