@@ -30,8 +30,10 @@ install_packed() {
   node .ci/readme-block.mjs "Run a service" js docs/use/simulated-cluster.md >"$scratch/app/server.mjs" || return
   node .ci/readme-block.mjs "Test the service" js docs/use/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
   node .ci/readme-block.mjs "Run a function" js docs/use/simulated-cluster.md >"$scratch/app/faults.test.mjs" || return
-  node .ci/readme-block.mjs "The API in one screen" js docs/use/layers.md >"$scratch/app/api.mjs" || return
+  node .ci/readme-block.mjs "labrpc, Raft and the Clerk" js docs/use/layers.md >"$scratch/app/api.mjs" || return
   node .ci/readme-block.mjs "Raft alone" js docs/use/layers.md >"$scratch/app/raft-alone.mjs" || return
+  node .ci/readme-block.mjs "Restore a snapshot" js docs/use/layers.md >"$scratch/app/raft-restart.mjs" || return
+  node .ci/readme-block.mjs "Shut down" js docs/use/layers.md >"$scratch/app/teardown.mjs" || return
   node .ci/readme-block.mjs "A unit test" js docs/use/unit-tests.md >"$scratch/app/unit-test.mjs" || return
   node .ci/readme-block.mjs "Time in a test" js docs/use/unit-tests.md >"$scratch/app/timed-test.mjs" || return
   node .ci/readme-block.mjs "In your own program" js docs/use/cluster.md >"$scratch/app/three-nodes.mjs" || return
