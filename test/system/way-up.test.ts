@@ -86,7 +86,7 @@ test("the README's program, changed as each step says, counts on and exits", asy
     return found[1];
   };
 
-  const [, program] = /## Use it in Node\s+```js\n(.*?)```/s.exec(readme);
+  const [, program] = /## Use it in Node\s.*?```js\n(.*?)```/s.exec(readme);
   expect(await visitsOf(program)).toBe("1");
 
   expect(await visitsOf(program.replace("openStore({", `$& ${codeAfter("add")},`))).toBe("2");
