@@ -52,3 +52,18 @@ test.each<[string, string, Edit]>([
 ])("a store that %s first fails the rule: %s", async (_, rule, edit) => {
   expect((await firstFailure(RULES, storeWith(edit)))?.test).toContain(`rule: ${rule}`);
 });
+
+const NUMBER_ALONE: Edit = ["clientId !== op.clientId || requestId !== op.requestId", "requestId !== op.requestId"];
+const OTHER_CLERK = RULES.filter(({ title }) => title.includes("another clerk's entry"));
+
+test.each([100, 500, 60_000].flatMap((timeoutMs) => seedsOf(3).map((seed) => [timeoutMs, seed] as const)))(
+  "a handler that waits %i ms must compare the clerk's id too, with seed %i",
+  async (timeoutMs, seed) => {
+    const timeout: Edit = ["COMMIT_TIMEOUT_MS = 500", `COMMIT_TIMEOUT_MS = ${timeoutMs}`];
+    expect(await firstFailure(OTHER_CLERK, storeWith(timeout), seed)).toBeNull();
+    expect(await firstFailure(OTHER_CLERK, storeWith(timeout, NUMBER_ALONE), seed)).toMatchObject({
+      message: expect.stringContaining("another clerk's entry took its index"),
+      hints: [expect.stringContaining("Compare the clerk's id")],
+    });
+  },
+);

@@ -14,6 +14,8 @@ import type { RecordedClerk } from "../checks/versioned-history.js";
 const CALL_TIMEOUT_MS = 20_000;
 /** Messages are lost for this long, in which a clerk tries every server several times. */
 const OUTAGE_MS = 2000;
+/** A new clerk needs up to this long to try the servers that it cannot reach, and then the one that it can. */
+const SEARCH_MS = 300;
 
 function linkOf(lab: Lab): ClerkLink {
   const link = new ClerkLink(lab.clock);
@@ -159,6 +161,42 @@ async function fillLog({ lab, cluster }: Store, maxRaftState: number): Promise<v
     await returned(lab, "put(filler)", writer.put("filler", value));
 }
 
+/**
+ * New clerks append at a leader without a majority, while other new clerks fill the same indexes at its successor. Each
+ * request is its clerk's first, so a request's number does not tell the entries apart. `order` says whether the old
+ * leader gets its requests before or after the successor.
+ */
+async function contestIndexes({ lab, cluster, clerk }: Store, order: "before" | "after"): Promise<void> {
+  const { majority, minority } = cluster.makePartition();
+  cluster.partition(majority, minority);
+  const appendEach = (keys: readonly string[], servers: readonly number[]): Promise<unknown> =>
+    Promise.all(keys.map((key) => cluster.makeClerk(servers).append(key, "b")));
+  // There are enough rivals for the indexes of resent requests too.
+  const rivalKeys = Array.from({ length: 40 }, (_, i) => `rival-${order}-${i}`);
+  const fillIndexes = (): Promise<unknown> => returned(lab, "an append", appendEach(rivalKeys, majority));
+  const keys = Array.from({ length: 5 }, (_, i) => `${order}-${i}`);
+
+  if (order === "after") await fillIndexes();
+  const appends = lab.spawn(() => appendEach(keys, minority));
+  await (order === "after" ? lab.sleep(SEARCH_MS) : fillIndexes());
+  cluster.connectAll();
+  await lab.sleep(OUTAGE_MS);
+  cluster.connectClerks();
+  await returned(lab, "an append", appends);
+
+  for (const key of keys) {
+    const found = await returned(lab, `get(${key})`, clerk.get(key));
+    if (found === "b") continue;
+    const call = `append(${key}, "b") has returned, but get(${key}) returned "${found}"`;
+    if (found !== "") throw new LabError(call, "exactlyOnce");
+    const cause = `It first went to S${minority[0]}, a deposed leader, where another clerk's entry took its index`;
+    const hint =
+      "Compare the clerk's id as well as the request's number before a handler confirms the entry at its index. " +
+      "Different clerks use the same numbers.";
+    throw new LabError(`${call}. ${cause}`, "exactlyOnce", { hint });
+  }
+}
+
 /** One clerk tries each call, on a missing key and on one that exists, without any fault. */
 export async function plainCalls(lab: Lab): Promise<void> {
   const clerk = new KVCluster(lab, { servers: 3 }).makeClerk();
@@ -238,6 +276,13 @@ export function sessionRules(suite: Suite): void {
       const call = `append(${key}, "b") first went to S${minority[0]}, a leader without a majority, and has returned`;
       throw new LabError(`${call}, but get(${key}) returned "${found}"`, "exactlyOnce");
     }
+  });
+
+  storeRule(suite, "another clerk's entry does not confirm a request", -1, async (store) => {
+    // Some leaders step down soon without a majority, so they accept only the early requests.
+    await contestIndexes(store, "before");
+    // Some handlers give up soon, so only the late requests still wait when the partition heals.
+    await contestIndexes(store, "after");
   });
 }
 
