@@ -184,7 +184,8 @@ function checkPreamble(bytes: Uint8Array): void {
   if (bytes.subarray(0, MAGIC.length).some((byte, i) => byte !== MAGIC[i])) {
     const advice =
       "name a file of `kvraft backup FILE` or `etcdctl snapshot save`, and decompress or decrypt it first if needed";
-    throw new BackupFileError("NOT_A_BACKUP", `this is not a kvraft backup; ${advice}`);
+    const ifExport = "load a file of `kvraft export` into a running cluster with `kvraft import FILE`";
+    throw new BackupFileError("NOT_A_BACKUP", `this is not a kvraft backup; ${advice}; ${ifExport}`);
   }
   if (bytes.length < PREAMBLE_BYTES) throw truncation(bytes.length);
   const version = viewOf(bytes).getUint32(8);

@@ -28,6 +28,19 @@ const hintsWith = (example: string): Readonly<Record<string, string>> => ({
   InvalidEscapeCharacter: "; write a Windows path with / or with doubled backslashes",
 });
 
+/** Matches a file whose first line, apart from comments, is YAML's `---` or `name: value`. JSON begins with a brace. */
+const YAML = /^(?:[ \t]*(?:#.*)?\r?\n)*(?:---|[\w-]+:(?:\s|$))/;
+/** Matches settings that only etcd's configuration file has. */
+const ETCD_SETTING = /^(?:data-dir|initial-[\w-]+|(?:listen|advertise)-[\w-]+-urls):/m;
+
+/** Returns the advice for a file in YAML, which no quotes would turn into JSON, or undefined for another file. */
+function yamlHint(content: string, example: string): string | undefined {
+  if (!YAML.test(content)) return undefined;
+  const form = `write a JSON object such as { ${example} }`;
+  if (!ETCD_SETTING.test(content)) return `; it looks like YAML, so ${form} instead`;
+  return `; it looks like etcd's YAML, so ${form} with kvraft's own settings, which "kvraft serve --help" lists`;
+}
+
 /** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
 export function readConfigFile(given: string): RawConfig {
   const path = expandHome(given);
@@ -54,10 +67,8 @@ export function readJsonFile(path: string, what: string, example: string): RawCo
     const at = positionOf(first.offset, content);
     const problem = printParseErrorCode(first.error);
     const words = problem.replace(/(?<=.)[A-Z]/g, " $&").toLowerCase();
-    throw new ConfigError(
-      "config",
-      `${path} is not JSON (with comments) at ${at}: ${words}${hintsWith(example)[problem] ?? ""}`,
-    );
+    const hint = yamlHint(content, example) ?? hintsWith(example)[problem] ?? "";
+    throw new ConfigError("config", `${path} is not JSON (with comments) at ${at}: ${words}${hint}`);
   }
   rejectDuplicateKeys(path, content);
   if (typeof value !== "object" || value === null || Array.isArray(value)) {

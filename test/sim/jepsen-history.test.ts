@@ -138,6 +138,15 @@ describe("kvraft check: the meaning of Jepsen's events", () => {
     expect(JSON.parse((await check(history, "--json")).out)).toMatchObject({ window: { from: 2, to: 5 } });
   });
 
+  test.each([
+    [readOf(":a", 1) + op("cas", "[:a 1 2]"), "give every operation a key, as in [key [expected new]]"],
+    [readOf(":a", 1) + op("write", "2"), "give every operation a key, as in [key value]"],
+    [op("cas", "[:a 1 2]"), "or as [key [expected new]]"],
+    [op("write", "1 :key :a") + op("cas", "[:a 1 2]"), 'give every operation a key, as in :key "x"'],
+  ])("an operation with a misplaced key is shown the right form (%#)", async (history, form) => {
+    expect((await check(history)).err).toContain(form);
+  });
+
   const failedCas = (extra: object): HistoryEvent[] => [
     { process: 0, type: "invoke", f: "put", key: "a", value: "1", time: 1 },
     { process: 0, type: "ok", f: "put", key: "a", time: 2 },

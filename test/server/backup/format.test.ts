@@ -92,6 +92,13 @@ test("a later format, another kind of file and a file's name are told apart", as
   await expect(inspectBackup("kv.backup" as never)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
 });
 
+test("the error for an export names the command that loads it", async () => {
+  await expect(inspectBackup([Buffer.from('{"kvraftExport":1}\n')])).rejects.toMatchObject({
+    code: "NOT_A_BACKUP",
+    message: expect.stringContaining("`kvraft import FILE`"),
+  });
+});
+
 test("a backup of format 1 opens", async () => {
   const file = readFileSync(`${ROOT}test/fixtures/backup/format-1.backup`);
   expect(await contentsOf([file])).toMatchObject({ text: "in the snapshot;in the log", größe: "äöü €" });

@@ -147,7 +147,10 @@ function findKeys(events: readonly ClientEvent[]): string {
   const keyed = invocations.find(({ key }) => key !== undefined);
   if (keyed) {
     const bare = invocations.find(({ key }) => key === undefined);
-    if (bare) throw errorAt(bare.line, `key is missing, but line ${keyed.line} has one; give every operation a key`);
+    if (bare) {
+      const problem = `key is missing, but line ${keyed.line} has one`;
+      throw errorAt(bare.line, `${problem}; give every operation a key, as in :key "x", and leave it out of the value`);
+    }
     return "independent keys";
   }
   // A write of [k v] may also be the write of a pair, so only a read or a cas reveals tuples.
@@ -164,7 +167,8 @@ function findKeys(events: readonly ClientEvent[]): string {
     if (event.type !== "invoke" && !hasValue(event)) continue;
     if (!isPair(event.value)) {
       const problem = `value is ${show(event.value)}, but line ${tuple.line} has a [key value] tuple`;
-      throw errorAt(event.line, `${problem}; give every operation a key`);
+      const form = event.f === "cas" ? "[key [expected new]]" : "[key value]";
+      throw errorAt(event.line, `${problem}; give every operation a key, as in ${form}`);
     }
     [event.key, event.value] = event.value;
   }
@@ -199,7 +203,10 @@ function encoderOf(events: readonly ClientEvent[], reads: readonly unknown[], in
   }
   return ({ f, value, line }) => {
     if (f !== "cas") return encode(f === "append" && encode === encodeList ? [value] : value, line);
-    if (!isPair(value)) throw errorAt(line, `value of cas is ${show(value)}; write it as [expected new]`);
+    if (!isPair(value)) {
+      const forms = "[expected new], or as [key [expected new]] if all values have keys";
+      throw errorAt(line, `value of cas is ${show(value)}; write it as ${forms}`);
+    }
     const [expected, next] = value;
     return [encode(expected, line), encode(next, line)];
   };
