@@ -129,10 +129,10 @@ function showNodes(nodes: readonly NodeView[], samples: readonly Sample[]): void
   const learners = learnersOf(nodes);
   const rows = nodes.map((node, i) => {
     const status = samples[i]?.status ?? null;
-    const { id, group, trouble } = node;
+    const { id, trouble } = node;
     const name = roleOf(node, learners);
     const role = el("span", { class: `role ${name === "leader" ? "leader" : ""}` }, name);
-    role.style.color = trouble === null ? termColor(theme, group?.term ?? 0) : theme.bad;
+    role.style.color = trouble === null ? theme.text : theme.bad;
     const cells = columns.map(([, className, cell]) => el("td", { class: className }, cell(node, status)));
     return el("tr", {}, el("th", { scope: "row" }, `Node ${id}`), el("td", {}, role), ...cells);
   });

@@ -13,9 +13,14 @@ test("the status page shows the nodes of a running cluster, and then that one is
   expect(errors).toEqual([]);
   await expect.poll(() => page.textContent("#nodes")).toContain("follower");
   await expect.poll(() => page.textContent("#transfer")).toContain("npx kvraft transfer --nodes 1=");
+  const colorsOf = (selector: string): Promise<string[]> =>
+    page.evaluate(`[...document.querySelectorAll("${selector}")].map((each) => getComputedStyle(each).color)`);
+  const [neutral] = await colorsOf("body");
+  expect(await colorsOf(".role")).toEqual([neutral, neutral, neutral]);
 
   await nodes.stop(3);
   await expect.poll(() => page.isVisible("#alarm")).toBe(true);
   await expect.poll(() => page.textContent("#findings")).toMatch(/node 3/i);
+  expect(await colorsOf(".role")).toEqual([neutral, neutral, ...(await colorsOf("#alarm"))]);
   expect(errors).toEqual([]);
 });
