@@ -10,6 +10,8 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { suite2A } from "../../tools/labs/suites/2a.js";
 import { ROOT } from "../harness/documents.js";
+import { lastScreenOf } from "../harness/labs/screen.js";
+import { scratch } from "../harness/process/nodes.js";
 
 const AS_TERMINAL = ["--import", "data:text/javascript,process.stdout.isTTY=true"];
 
@@ -71,4 +73,58 @@ test("in a terminal, failures and a user's own tests keep their output", () => {
   expect(output).toContain("× my broken lab test (2A)");
   expect(output).toMatch(/FAILED with seed \d+: my own error/);
   expect(output).toContain("3 failed | 3 passed (6)");
+});
+
+/** Writes a lab whose first test has `body`, and whose many later tests fail too. Returns vitest's flags for it. */
+function failingLab(body: string): string[] {
+  const directory = scratch();
+  const from = (path: string): string => `from ${JSON.stringify(join(ROOT, path))};`;
+  const lines = [
+    `import { LabError } ${from("tools/labs/lab.js")}`,
+    `import { Suite } ${from("tools/labs/test.js")}`,
+    `import { runSuite } ${from("test/harness/runner/runner.js")}`,
+    `const suite = new Suite("${LABEL}");`,
+    `suite.test("the first (${LABEL})", async () => { ${body} });`,
+    `for (let i = 0; i < 30; i++) suite.test(i + " later (${LABEL})", () => Promise.reject(new LabError("later")));`,
+    "runSuite(suite);",
+  ];
+  mkdirSync(join(directory, "test"));
+  writeFileSync(join(directory, "test/2a.test.ts"), lines.join("\n"));
+  return ["--dir", directory];
+}
+
+/** Runs a command line as a shell does, with both streams in the order in which a terminal gets them. */
+function shellOutputOf(command: string, flags: readonly string[], environment: object = {}): string {
+  const env = { PATH: process.env["PATH"], ...environment };
+  const script = `${command} --maxWorkers 1 "$@" 2>&1`;
+  const { stdout } = spawnSync("sh", ["-c", script, "sh", ...flags], { cwd: ROOT, encoding: "utf8", env });
+  return stripVTControlCharacters(stdout);
+}
+
+test.each([
+  ["a terminal", { NODE_OPTIONS: AS_TERMINAL.join(" ") }],
+  ["a pipe", {}],
+])("in %s, a failed lab ends on its first broken rule and on a command that replays it", (_, environment) => {
+  const flags = failingLab('throw new LabError("two votes " + "and more\\n".repeat(500), "oneVote");');
+  const output = shellOutputOf("LAB_SEED=7 npx vitest run -t 2A", flags, environment);
+  const screen = lastScreenOf(output);
+  expect(screen).toMatch(/62 failed[^]*First failure: the first \(2A\)\n {2}two votes and more/);
+  expect(screen).toContain("Promise broken: A server votes for at most one candidate");
+  expect(output).not.toContain("Serialized Error");
+
+  const replayed = shellOutputOf(screen.trimEnd().split("\n").at(-1)!, flags, environment);
+  expect(replayed).toContain("FAILED with seed 7: two votes");
+  expect(lastScreenOf(replayed)).toMatch(/1 failed \| 61 skipped[^]*Promise broken/);
+});
+
+test("a lab that fails with an exception ends on the exception's line", () => {
+  const output = shellOutputOf("npx vitest run -t 2A", failingLab("null.term;"));
+  expect(lastScreenOf(output)).toMatch(/reading 'term'\)\n {2}Thrown at\s+\S*2a\.test\.ts:5\n/);
+});
+
+test("a lab whose worker is killed ends on the watchdog's recap", () => {
+  // This does what the watchdog does, without its minute of waiting.
+  const complain = 'process.getBuiltinModule("fs").writeSync(2, "First failure: it hangs\\n");';
+  const output = shellOutputOf("npx vitest run -t 2A", failingLab(`${complain} process.kill(process.pid, "SIGKILL");`));
+  expect(output).toMatch(/its worker has ended with SIGKILL\nFirst failure: it hangs\n$/);
 });

@@ -1,6 +1,7 @@
 // Formats the text that the lab tester prints for a failed test.
 
 import { readFileSync } from "node:fs";
+import { relative } from "node:path";
 
 import { type ObservedCall } from "../../labrpc/internal.js";
 import { describeData } from "../../sim/internal.js";
@@ -43,8 +44,7 @@ export function messageOf(error: unknown): string {
 export function explain(error: unknown, places: readonly Place[], journal: Journal | null): string[] {
   const broken = error instanceof LabError ? error.broken : undefined;
   const lines = broken === undefined ? [] : ["", `  Promise broken: ${PROMISES[broken]}`];
-  // A check can fail while the student's code is on the stack, but that line only revealed the violation.
-  const isThrown = places.length > 0 && !(error instanceof LabError && error.cause === undefined);
+  const isThrown = wasThrownAt(places, error);
   if (isThrown) lines.push(...describePlaces(places));
   if (error instanceof LabError && error.details.length > 0)
     lines.push("", ...error.details.map((line) => line && `  ${line}`));
@@ -63,6 +63,28 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   if (messages.length > 0)
     lines.push("", "  The last messages, and their answers:", ...messages.map((line) => `    ${line}`));
   return lines;
+}
+
+/** Returns the gist of `explain` in up to two paragraphs: the broken rule, then the exception's line or a hint. */
+export function gistOf(error: unknown, places: readonly Place[], journal: Journal | null): string[] {
+  const rule = error instanceof LabError ? ruleOf(error) : [];
+  if (wasThrownAt(places, error)) return [...rule, `Thrown at ${relative(".", places[0]!.path)}:${places[0]!.line}`];
+  const isCheck = error instanceof LabError && journal !== null;
+  const hints = isCheck ? hintsOf(journal, error).slice(0, 1) : [];
+  return [...rule, ...hints.map((hint) => `Look here first: ${hint}`)];
+}
+
+function ruleOf({ broken, details }: LabError): string[] {
+  // The details of a rule test begin with its verdict (see rules/rule.ts).
+  const [verdict = ""] = details.join("\n").split("\n\n");
+  if (verdict.startsWith("Rule broken")) return [verdict];
+  if (broken !== undefined) return [`Promise broken: ${PROMISES[broken]}`];
+  return verdict.startsWith("This happened in the setup") ? [verdict] : [];
+}
+
+/** A check can fail while the student's code is on the stack, but that line only revealed the violation. */
+function wasThrownAt(places: readonly Place[], error: unknown): boolean {
+  return places.length > 0 && !(error instanceof LabError && error.cause === undefined);
 }
 
 const seconds = (ms: number): string => (ms / 1000).toFixed(3);

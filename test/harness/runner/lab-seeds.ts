@@ -1,8 +1,9 @@
-import { resolve } from "node:path";
+import { relative, resolve } from "node:path";
 
+import { RemoteError } from "../../../labrpc/index.js";
 import { type Lab, LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
 import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
-import { reportOf } from "../../../tools/labs/student/failure.js";
+import { causeOf, recapOf, reportOf } from "../../../tools/labs/student/failure.js";
 import { titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import type { LabTest } from "../../../tools/labs/test.js";
 import { isDebugged } from "../../../tools/timeout/index.js";
@@ -24,6 +25,7 @@ const PAGE_FOLDER = resolve("kvraft-lab");
 const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
 /** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
 const WATCHDOG_GRACE_MS = 10_000;
+const HANG = "The test hangs, so its process was killed. Look for an endless loop that waits for no timer or message.";
 
 /** The files whose first failure has been explained. Their other tests and seeds often fail for the same reason. */
 const explainedFiles = new Set<string>();
@@ -33,8 +35,16 @@ export function print(lines: readonly string[]): void {
   process.stdout.write(`${lines.join("\n")}\n`);
 }
 
-/** Runs a test with each seed, and returns the lines that report its success. */
-export async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promise<readonly string[]> {
+/**
+ * Runs a test with each seed, and returns the lines that report its success. `onRecap` gets the recap of a file's first
+ * failure.
+ */
+export async function runSeeds(
+  labTest: LabTest,
+  subject: Subject,
+  file: string,
+  onRecap?: (lines: readonly string[]) => void,
+): Promise<readonly string[]> {
   const name = titleFor(subject, labTest.title);
   const { seeds, time } = settings;
   // Recording adds a fifth to a run's time, so a failed run is repeated for its report, if it can be.
@@ -47,7 +57,7 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
     const replay = replayCommand(file, name, seed, time);
     let recorded: Lab | undefined;
     const run = (isRecorded: boolean): Promise<Outcome> => {
-      watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
+      watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, recapOf(name, [HANG], replay).join("\n"));
       const onLab = isRecorded ? (lab: Lab): void => void (recorded = lab) : undefined;
       return withinRunLimit(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, () =>
         runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS, onLab }),
@@ -68,31 +78,44 @@ export async function runSeeds(labTest: LabTest, subject: Subject, file: string)
       if (!recordsAtOnce) await Promise.allSettled([run(true)]);
       unwatch();
       if (recorded?.journal) ensurePageIsBuilt();
-      const report = reportOf({ title: name, seed, error, journal: recorded?.journal ?? null }, replay, PAGE_FOLDER);
-      print([...heading, ...report]);
+      const failure = { title: name, seed, error, journal: recorded?.journal ?? null };
+      print([...heading, ...reportOf(failure, replay, PAGE_FOLDER)]);
+      onRecap?.(recapOf(name, [messageOf(error), ...causeOf(failure), ...placeOf(exceptionOf(error))], replay));
     } finally {
       unwatch();
     }
   }
   const [first] = failures;
   if (first) {
-    if (followsFailure) throw laterFailure(file);
+    // vitest prints equal errors only once.
+    if (followsFailure)
+      throw verdict(`fix the first failure of ${file} first; the output above has each test's message`);
     const list = failures.map(({ seed }) => seed).join(", ");
     const which = seeds.length === 1 ? `seed ${first.seed}` : `seeds ${list} of ${seeds.length}`;
-    throw new LabError(
-      `${messageOf(first.error)}\nfailed with ${which}; again: ${replayCommand(file, name, first.seed, time)}`,
-      undefined,
-      { cause: first.error },
-    );
+    const again = replayCommand(file, name, first.seed, time);
+    throw verdict(`${messageOf(first.error)}\nfailed with ${which}; again: ${again}`, exceptionOf(first.error));
   }
   return seeds.length === 1 ? outcomes[0]!.lines : summary(name, outcomes, performance.now() - started);
 }
 
-/** vitest prints equal errors only once, and without a stack it shows no excerpt of this runner. */
-function laterFailure(file: string): LabError {
-  const error = new LabError(`fix the first failure of ${file} first; the output above has each test's message`);
+/** Returns the error for vitest, which would dump a LabError's fields, and show this runner's source for a stack. */
+function verdict(message: string, cause?: unknown): Error {
+  const error = new Error(message, cause === undefined ? {} : { cause });
   error.stack = `${error.name}: ${error.message}`;
   return error;
+}
+
+/** Returns the exception that has failed a run, or undefined if a check has. */
+function exceptionOf(error: unknown): unknown {
+  if (error instanceof RemoteError) return error.cause ?? error;
+  return error instanceof LabError ? exceptionOf(error.cause) : error;
+}
+
+/** Names the innermost line of an exception's stack that is in a file. */
+function placeOf(exception: unknown): string[] {
+  const stack = exception instanceof Error ? (exception.stack ?? "") : "";
+  const [, path, line] = /^ +at (?:.*? \()?(?!.*node:)(.+):(\d+):\d+\)?$/m.exec(stack) ?? [];
+  return path === undefined ? [] : [`Thrown at ${relative(".", path)}:${line}`];
 }
 
 function messageOf(error: unknown): string {

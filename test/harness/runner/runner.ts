@@ -40,7 +40,9 @@ export function runSuite(
       // eslint-disable-next-line vitest/expect-expect, vitest/valid-title -- what is tested, and its name, come from the suite
       test(titleFor(engine, labTest.title), { timeout, tags }, async ({ task }) => {
         const file = relative(process.cwd(), task.file.filepath);
-        const lines = await runSeeds(labTest, adaptedFor(labTest, engine), file);
+        const lines = await runSeeds(labTest, adaptedFor(labTest, engine), file, (recap) => {
+          task.meta.labRecap = { isRaft: engine.isRaft, lines: recap };
+        });
         // One seed of a rule test prints no figures.
         const hasFigures = labTest.isRule !== true || settings.seeds.length > 1;
         const heading = hasFigures && !hasHeading ? ["", columnHeading(engine.name)] : [];

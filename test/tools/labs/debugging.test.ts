@@ -101,7 +101,9 @@ test("under vitest, a title and its report are one write, and only a file's firs
     expect.stringMatching(/^Test: third .*\n.*no leader\n {2}Explain it: .*third.*\n$/),
     expect.stringMatching(/^Test: other [^]*no leader[^]*Promise broken/),
   ]);
-  expect(first.cause.message).toBe("no leader");
+  expect(first.message).toMatch(/^no leader\nfailed with seed/);
+  // vitest would dump the fields of the error and of its cause.
+  expect([Object.keys(first), first.cause]).toEqual([[], undefined]);
   // vitest merges errors with equal stacks.
   expect(later[0].stack).toBe(later[1].stack);
   expect(later[0].cause).toBeUndefined();

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { ROOT } from "../../harness/documents.js";
+import { lastScreenOf } from "../../harness/labs/screen.js";
 import { PROGRAM } from "../../harness/process/processes.js";
 import { labIn, skeletonOf } from "./project-folder.js";
 
@@ -44,11 +45,14 @@ test("a new project fails, with instructions on how to begin", () => {
   expect(status).toBe(1);
   expect(output).toContain("expected one leader, got none in 5 s");
   expect(output).toContain("FAILED: S1 sent no RequestVote in 5 s");
-  expect(output.match(/Rule broken.*/g)).toEqual([expect.stringContaining("Figure 2")]);
+  expect(output.match(/Rule broken.*:$/gm)).toEqual([expect.stringContaining("Figure 2")]);
+  expect(lastScreenOf(output)).toMatch(
+    /First failure: (.*)\n {2}S1 sent no RequestVote.*\n {2}Rule broken \(Figure 2[^]*lab "\1" my-raft\/raft.ts --seed 1\n/,
+  );
   expect(output).toMatch(/\n0 of \d+ tests passed\n/);
   const alone = lab("initial election", "my-raft/raft.ts").output;
   expect(alone).toContain("Promise broken: A majority of servers that reach each other elects a leader");
-  expect(alone).toContain("No server has called another.");
+  expect(lastScreenOf(alone)).toMatch(/First failure[^]*Promise broken[^]*Look here first: No server has called/);
   expect(output).not.toMatch(/at .*labs\//);
   expect(lab("init", "my-raft")).toMatchObject({ status: 2 });
 });
@@ -84,6 +88,21 @@ test("an exception names the student's own line", () => {
   const { output } = labOf("2A", "await clock.sleep(random.int(50, 350));", "await clock.sleep(Date.now());");
   expect(output).toContain("use runtime.clock.now() instead");
   expect(output).toMatch(/>\s+\d+ \|\s+await clock\.sleep\(Date\.now\(\)\);/);
+});
+
+test("the last screen has the line of an exception, however long its message is", () => {
+  const { output } = labOf("2A", "// TODO 2A: no word", 'throw new Error("x".repeat(9000) + "\\n".repeat(99));\n//');
+  expect(lastScreenOf(output)).toMatch(
+    /First failure.*\n {2}xxx[^]* in the setup[^]*Thrown at raft\.ts:\d+\n.*\n {2}npx/,
+  );
+});
+
+test("after a crash, the command on the last screen replays all seeds", () => {
+  writeFileSync(join(folder, "raft.ts"), skeletonOf("raft.ts").replace("// TODO 2A: no word", "process.exit(3);\n//"));
+  const { output } = lab("initial election", "--seed", "5", "--seeds", "3");
+  expect(lastScreenOf(output)).toMatch(
+    /First failure.*\n {2}your code ended the test process[^]* --seed 5 --seeds 3\n/,
+  );
 });
 
 test("an infinite loop is stopped, and its line is reported", () => {

@@ -13,7 +13,7 @@ import { SUITES } from "../suites/index.js";
 import type { LabTest } from "../test.js";
 import { link, placesOf } from "./evaluate.js";
 import { behindFacades } from "./facades.js";
-import { replayOf, reportOf, type Failure } from "./failure.js";
+import { causeOf, replayOf, reportOf, type Failure } from "./failure.js";
 import { MESSAGE_FD, type Message, type Order } from "./job.js";
 import { malformedError, watchingResults } from "./malformed.js";
 import { solves, watchedLabs } from "./shipped.js";
@@ -177,7 +177,7 @@ class Tester {
     if (this.#isExplained) return this.#print([`  Explain it: ${replayOf(failure, this.#order)}`]);
     this.#isExplained = true;
     const report = reportOf(failure, replayOf(failure, this.#order), this.#order.folder);
-    this.#send({ type: "report", text: `${report.join("\n")}\n` });
+    this.#send({ type: "report", text: `${report.join("\n")}\n`, cause: causeOf(failure) });
   }
 
   #tellSkip({ title, isRule }: LabTest, reason: string): void {

@@ -1,4 +1,5 @@
-// The lab tester's output for a student's failed test: the explanation, the visualizer's page and the replay command.
+// The lab tester's output for a student's failed test: the explanation, the visualizer's page, the replay command,
+// and the recap with which a failed run ends.
 
 import { join } from "node:path";
 
@@ -6,9 +7,13 @@ import { shellWord } from "../../../runtime/index.js";
 import { writeInspector } from "../../inspector/index.js";
 import type { Journal } from "../journal/journal.js";
 import { recordOf } from "../reports/recording.js";
-import { explain, messageOf } from "../report.js";
+import { explain, gistOf, messageOf } from "../report.js";
 import { placesOf } from "./evaluate.js";
 import type { Job } from "./job.js";
+
+/** With these limits, a recap and the totals fit a terminal of 80 by 24. */
+const RECAP_COLUMNS = 78;
+const PARAGRAPH_ROWS = 4;
 
 /** A run of a test that has failed. */
 export interface Failure {
@@ -19,7 +24,7 @@ export interface Failure {
 }
 
 /** Returns the command that repeats the run. */
-export function replayOf({ title, seed }: Failure, { file }: Job): string {
+export function replayOf({ title, seed }: Pick<Failure, "title" | "seed">, { file }: Job): string {
   return `npx kvraft lab "${title}"${file && ` ${shellWord(file)}`} --seed ${seed}`;
 }
 
@@ -36,6 +41,29 @@ export function reportOf(failure: Failure, replay: string, folder: string | null
     `  Run this test alone: ${replay}`,
     "",
   ];
+}
+
+/** Returns the paragraphs that name a failure's cause in its recap. Like `reportOf`, it never throws. */
+export function causeOf({ error, journal }: Failure): string[] {
+  return attempt("explanation", () => gistOf(error, placesOf(error), journal));
+}
+
+/**
+ * Repeats a run's first failure in a few rows, because its report has scrolled away by the end of the run. The command
+ * stays on one line, so that it can be pasted.
+ */
+export function recapOf(title: string, paragraphs: readonly string[], replay: string): string[] {
+  const rows = paragraphs.flatMap(rowsOf).map((row) => `  ${row}`);
+  return [`First failure: ${title}`, ...rows, "The details are above. To replay it:", `  ${replay}`];
+}
+
+/** Wraps a paragraph at spaces, and truncates it to `PARAGRAPH_ROWS`. */
+function rowsOf(paragraph: string): string[] {
+  const text = paragraph.replaceAll(/[\s\p{Cc}]+/gu, " ").trim();
+  const row = new RegExp(`\\S.{0,${RECAP_COLUMNS - 1}}(?= |$)|\\S{${RECAP_COLUMNS}}`, "gu");
+  const rows = text.match(row) ?? [];
+  if (rows.length <= PARAGRAPH_ROWS) return rows;
+  return [...rows.slice(0, PARAGRAPH_ROWS - 1), `${rows[PARAGRAPH_ROWS - 1]!.slice(0, RECAP_COLUMNS - 4)} ...`];
 }
 
 function attempt(what: string, linesOf: () => string[]): string[] {

@@ -53,8 +53,8 @@ export type Message =
   /** Text that the student's code has printed. */
   | { readonly type: "output"; readonly text: string }
   | { readonly type: "result"; readonly result: TestResult }
-  /** The explanation of the last result. */
-  | { readonly type: "report"; readonly text: string }
+  /** The explanation of the last result, and its gist for the recap. */
+  | { readonly type: "report"; readonly text: string; readonly cause: readonly string[] }
   /** The code has called this function, which is kvraft's own solution of a lab. */
   | { readonly type: "shipped"; readonly name: string }
   /** The file cannot be run, so all remaining tests fail. */

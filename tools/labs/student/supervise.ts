@@ -1,6 +1,7 @@
 // The parent's side of the lab tester's child process (child.ts). It collects the verdicts on a student's code, and
 // replaces the process if that code crashes it.
 
+import { recapOf, replayOf } from "./failure.js";
 import type { Job, Message, TestResult } from "./job.js";
 import { TestProcess } from "./process.js";
 
@@ -13,7 +14,7 @@ export interface Supervision {
   readonly signal?: AbortSignal;
   /** Stops the job if one run of a test takes this long by the wall clock. Default: no limit. */
   readonly timeoutMs?: number;
-  /** Gets the tester's text. */
+  /** Gets the tester's text. If a test has failed, it ends with a recap of the first failure. */
   readonly onText?: (text: string) => void;
   /** Gets what the student's code prints. */
   readonly onOutput?: (text: string) => void;
@@ -41,6 +42,7 @@ export async function supervise(job: Job, options: Supervision): Promise<JobResu
     await supervisor.runRemaining(first ?? new TestProcess(options.isGraded));
     first = undefined;
   } while (supervisor.tests.length < job.titles.length);
+  if (!options.signal?.aborted) supervisor.printRecap();
   return { tests: supervisor.tests, shipped: [...supervisor.shipped] };
 }
 
@@ -49,6 +51,8 @@ class Supervisor {
   readonly shipped = new Set<string>();
   readonly #job: Job;
   readonly #options: Supervision;
+  /** The gist of each report, by the title of its test. */
+  readonly #causes = new Map<string, readonly string[]>();
   #isInTest = false;
 
   constructor(job: Job, options: Supervision) {
@@ -81,6 +85,18 @@ class Supervisor {
     // Otherwise the process ended between two tests, for example while it wrote a page. That changes no verdict.
   }
 
+  printRecap(): void {
+    const first = this.tests.find(({ status }) => status === "failed");
+    if (first === undefined) return;
+    const { seeds } = this.#job;
+    const { title, message = "", seed = seeds[0]! } = first;
+    // A process that has crashed has not said with which seed.
+    const allSeeds = first.seed === undefined && seeds.length > 1 ? ` --seeds ${seeds.length}` : "";
+    const replay = replayOf({ title, seed }, this.#job) + allSeeds;
+    const recap = recapOf(title, [message, ...(this.#causes.get(title) ?? [])], replay);
+    this.#options.onText?.(`\n${recap.join("\n")}\n`);
+  }
+
   /** Starts the wall-clock timeout for one test with all its seeds. Each result restarts it. */
   #startBackstop(child: TestProcess, timeoutMs: number): NodeJS.Timeout {
     const limitMs = Math.min(timeoutMs * this.#job.seeds.length, MAX_TIMEOUT_MS);
@@ -106,6 +122,7 @@ class Supervisor {
         break;
       case "report":
         this.tests.push({ ...this.tests.pop()!, report: message.text.slice(0, MAX_REPORT_LENGTH) });
+        this.#causes.set(this.tests.at(-1)!.title, message.cause);
         onText?.(message.text);
         break;
       case "text":

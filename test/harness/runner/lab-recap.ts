@@ -1,0 +1,38 @@
+// Keeps the recap of a failed lab for the end of vitest's output.
+
+import type { ChildProcess } from "node:child_process";
+
+import type { Reporter, TestModule } from "vitest/node";
+
+declare module "vitest" {
+  interface TaskMeta {
+    /** The first lab test that fails in a file sets this. `lines` name the broken rule and the replay command. */
+    labRecap?: { readonly isRaft: boolean; readonly lines: readonly string[] };
+  }
+}
+
+/** Prints the recap of the earliest lab that has failed, on Raft if possible. It must be the last reporter. */
+export class LabRecap implements Reporter {
+  /** The recap of a test that has hung. */
+  #ofHang: string | undefined;
+
+  /** The watchdog kills a worker that hangs, so its recap arrives on standard error and not with a result. */
+  listenTo(worker: ChildProcess): void {
+    worker.once("spawn", () => {
+      worker.stderr?.on("data", (chunk: Buffer) => {
+        this.#ofHang ??= /^First failure: .*/ms.exec(chunk.toString())?.[0];
+      });
+    });
+  }
+
+  onTestRunEnd(modules: readonly TestModule[]): void {
+    const recaps = modules
+      .toSorted((a, b) => a.moduleId.localeCompare(b.moduleId))
+      .flatMap((module) => [...module.children.allTests("failed")])
+      .flatMap((test) => test.meta().labRecap ?? []);
+    const first = recaps.find(({ isRaft }) => isRaft) ?? recaps[0];
+    const text = first?.lines.join("\n") ?? this.#ofHang;
+    this.#ofHang = undefined;
+    if (text !== undefined) console.log(text.trimEnd());
+  }
+}
