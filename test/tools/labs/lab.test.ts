@@ -112,6 +112,11 @@ test("an infinite loop is stopped, and its line is reported", () => {
   expect(output).toMatch(/raft\.ts:\d+:\d+ {2}in ticker\n[^>]*>\s+\d+ \|\s+for \(;;\)/);
 });
 
+test("the first of many syntax errors stays on the screen", () => {
+  writeFileSync(join(folder, "raft.ts"), "let a = ;\n".repeat(30));
+  expect(lastScreenOf(lab("2A").output)).toMatch(/^raft\.ts:1:\d+ [^]*\nand 20 more$/);
+});
+
 test("a syntax error, a missing function, a missing file, and an unknown test", () => {
   expect(labOf("2A", "isKilled = false;", "isKilled = ;").output).toMatch(/raft\.ts:\d+:\d+ {2}Expression expected/);
   expect(labOf("2A", "export function makeRaft", "export function make").output).toContain(

@@ -8,6 +8,9 @@ import { errorOf, InvalidArgumentError } from "../../../runtime/index.js";
 import { countingWork, type Rewriter } from "./count-work.js";
 import type { CompiledFile, Program } from "./program.js";
 
+/** One syntax error often causes many more, which must not push it off the screen. */
+const MAX_PROBLEMS = 10;
+
 /** A file cannot be read as TypeScript; the message gives the lines. Code `SYNTAX`. */
 export class CompileError extends errorOf("SYNTAX") {
   static kvraftName = "CompileError";
@@ -120,7 +123,8 @@ function compileFile(ts: Compiler, path: string, text: string): CompiledFile {
     const message = ts.flattenDiagnosticMessageText(messageText, " ");
     return `${basenameOf(path)}:${place.line + 1}:${place.character + 1}  ${message}`;
   });
-  if (problems.length > 0) throw new CompileError(problems.join("\n"));
+  const more = problems.length > MAX_PROBLEMS ? [`and ${problems.length - MAX_PROBLEMS} more`] : [];
+  if (problems.length > 0) throw new CompileError([...problems.slice(0, MAX_PROBLEMS), ...more].join("\n"));
   const specifiers = [...outputText.matchAll(/\brequire\("([^"]+)"\)/g)].map(([, name]) => name as string);
   const imports = Object.fromEntries(specifiers.map((name) => [name, findImport(path, name)]));
   const map = sourceMapText ?? "{}";
