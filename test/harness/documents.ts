@@ -23,6 +23,14 @@ export function literalsOfType(path: string, name: string): string[] {
   return Array.from(declaration[0].matchAll(/"(.*?)"/g), ([, literal]) => literal).sort();
 }
 
+/** Returns the code blocks of a Markdown text. A block in a list item loses the item's indentation. */
+export function blocksOf(text: string): { language: string; code: string }[] {
+  return Array.from(text.matchAll(/^( *)```(\w+)\n([^]*?)^\1```$/gm), ([, indent, language, code]) => ({
+    language,
+    code: code.replace(new RegExp(`^${indent}`, "gm"), ""),
+  }));
+}
+
 /** Returns the rows of the first Markdown table whose first column has this title. */
 export function tableOf(text: string, title: string): string[][] {
   const lines = text.split("\n");

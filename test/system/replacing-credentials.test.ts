@@ -12,7 +12,7 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { connect } from "../../server/index.js";
 import { addresses, freePorts, LocalCluster } from "../../tools/launcher/index.js";
-import { readText } from "../harness/documents.js";
+import { blocksOf, readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
 import { scratch } from "../harness/process/nodes.js";
@@ -23,7 +23,7 @@ import { EtcdProgram, NativeProgram } from "./steady-programs.js";
 const WAIT_MS = 60_000;
 const PAGE = readText("docs/operate/replacing-credentials.md");
 const blocksIn = (language: string): string[] =>
-  Array.from(PAGE.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, code]) => code);
+  blocksOf(PAGE).flatMap((block) => (block.language === language ? [block.code] : []));
 const [prelude, bothSecrets, status, withdrawSecret, newUserSecret, endOverlap, ...ofCertificates] = blocksIn("bash");
 const [bothAuthorities, newCertificates, withdrawAuthority, ...untested] = ofCertificates;
 
