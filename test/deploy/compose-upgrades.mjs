@@ -7,9 +7,9 @@ import { Containers, printedUnder, runScript } from "./images.mjs";
 /** `nodes` run the old release. `start(index, variables)` starts a node again, and replaces it in `nodes`. */
 export async function upgradesOnCompose(nodes, start) {
   const containers = new Containers(nodes, start);
-  const { scripts, functions, variables: hold } = printedUnder("Upgrade on Compose");
+  const { functions, variables: hold } = printedUnder("Upgrade on Compose");
   const upgrade = "roll";
-  const rollback = scripts.at(-1);
+  const [rollback] = printedUnder("Roll back on Compose").scripts;
 
   const paste = (script, tarball, settings) =>
     runScript(functions + script, "docker", (line) => {
