@@ -211,11 +211,4 @@ export const serviceMutants: readonly Mutant[] = [
     scripts: machine,
     sweep: 3000,
   },
-  {
-    name: "waiters-by-request-number-alone",
-    bug: "the minimal store confirms a request although another clerk's entry with the same number took its index",
-    edits: [["examples/minimal/kv.ts", "clientId !== op.clientId || requestId", "requestId"]],
-    scripts: ["test/tools/labs/minimal.test.ts"],
-    note: "the sweep does not run the minimal store",
-  },
 ];

@@ -15,6 +15,7 @@ import { makeRaft } from "../../../examples/minimal/raft.js";
 import { seedsOf } from "../../harness/runner/depth.js";
 
 const RULES = [...SUITES["3A"].tests, ...SUITES["3B"].tests].filter(({ title }) => title.startsWith("rule: "));
+const NUMBER_ALONE: Edit = ["clientId !== op.clientId || requestId !== op.requestId", "requestId !== op.requestId"];
 
 function storeWith(...edits: Edit[]) {
   const source = edited(readText("examples/minimal/kv.ts"), edits);
@@ -47,13 +48,13 @@ test.each<[string, string, Edit]>([
     "a deposed leader",
     ["clientId !== op.clientId || requestId !== op.requestId", "false"],
   ],
+  ["compares only the request's number", "another clerk's entry", NUMBER_ALONE],
   ["ignores its stored snapshot", "a restarted server begins", ["this.restore(persister.readSnapshot());", ""]],
   ["leaves the requests out of snapshots", "a snapshot knows", ["[...this.lastRequestId]", "[]"]],
 ])("a store that %s first fails the rule: %s", async (_, rule, edit) => {
   expect((await firstFailure(RULES, storeWith(edit)))?.test).toContain(`rule: ${rule}`);
 });
 
-const NUMBER_ALONE: Edit = ["clientId !== op.clientId || requestId !== op.requestId", "requestId !== op.requestId"];
 const OTHER_CLERK = RULES.filter(({ title }) => title.includes("another clerk's entry"));
 
 test.each([100, 500, 60_000].flatMap((timeoutMs) => seedsOf(3).map((seed) => [timeoutMs, seed] as const)))(
