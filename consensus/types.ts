@@ -54,6 +54,9 @@ export interface ReplicatedLog {
   getState(): { term: number; isLeader: boolean };
   /**
    * Committed commands in order; ends after kill(). Iterate it once. The consumer may call snapshot() inside its loop.
+   *
+   * After a restart, it begins after the persisted snapshot, and does not deliver that snapshot. The service itself
+   * must first restore `persister.readSnapshot()`.
    */
   readonly applyCh: ApplyMessages;
   /**

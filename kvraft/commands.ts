@@ -10,7 +10,10 @@ import type { Value } from "./values.js";
 
 export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
 
-/** The kinds of writes. The kind is the first element of a write's tuple. */
+/**
+ * The kinds of writes. The kind is the first element of a write's tuple. `INCREMENT_STEP` has taken 19, and
+ * shards/protocol.ts has 20 to 32, so a new kind needs a number above those.
+ */
 export const OpKind = {
   /** @deprecated Use `QueryKind`. Only logs of 0.1.0 (format 1) hold this kind, and it is not a write. */
   read: 0,

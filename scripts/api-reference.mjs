@@ -2,6 +2,8 @@
 // path in docs/reference/api/. It documents the names in test/repo/exports.txt that are not deprecated. One more page
 // defines the types that those names refer to, and that no import path exports.
 //
+// A type is identified by its declaration, because an internal type may have the name of an exported one.
+//
 //   node scripts/api-reference.mjs            writes the pages
 //   node scripts/api-reference.mjs --check    fails if a page is stale
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -74,6 +76,8 @@ const { Application, Comment, Converter, ReflectionKind, TSConfigReader } = awai
 const { values: flags } = parseArgs({ options: { check: { type: "boolean" } } });
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 const modules = publishedModules();
+/** The declarations that the entry points export, as TypeDoc's reflections. */
+const exportedDeclarations = new Set();
 const pages = await generate();
 if (flags.check) check();
 else write();
@@ -118,16 +122,15 @@ async function generate() {
   const app = await Application.bootstrapWithPlugins({ ...OPTIONS, entryPoints }, [new TSConfigReader()]);
   const warnings = [];
   app.logger.warn = app.logger.validationWarning = (warning) => warnings.push(warning);
+  // A higher priority runs earlier. The plugin for missing exports has 1e9.
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => recordExported(project), 2e9);
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => tabulateStoreOptions(project), -999);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => prune(project), -1000);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => linkInherited(project), -1001);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => gatherUnexported(project, app.serializer), -1002);
   const project = await app.convert();
   if (project === undefined) throw new Error("TypeDoc could not read the sources; see its errors above");
-  for (const { path, page, names } of modules) {
-    const missing = names.filter((name) => project.getChildByName([page, name]) === undefined);
-    if (missing.length > 0)
-      throw new Error(`${path} exports ${missing.join(", ")}, which the reference lacks; is it marked @internal?`);
-  }
+  for (const module of modules) checkDefinitions(module, project.getChildByName([module.page]).children);
   app.validate(project);
   const faults = warnings.filter((warning) => !HARMLESS.test(warning));
   if (faults.length > 0) throw new Error(`the reference is incomplete:\n${faults.join("\n")}`);
@@ -136,6 +139,56 @@ async function generate() {
     ["api.md", overview()],
     ...[...modules, UNEXPORTED].map((module) => [`api/${module.page}.md`, pageOf(module)]),
   ]);
+}
+
+function recordExported(project) {
+  for (const module of project.children) {
+    for (const declaration of module.children ?? []) exportedDeclarations.add(declaration);
+  }
+}
+
+function isPublished(declaration) {
+  return exportedDeclarations.has(declaration);
+}
+
+/** Throws unless a page defines all that its path exports, once, and nothing else. */
+function checkDefinitions({ path, names }, definitions) {
+  const seen = new Set();
+  for (const definition of definitions) {
+    const { name } = definition;
+    if (!isPublished(definition) || !names.includes(name))
+      throw new Error(`the page of ${path} defines an internal ${name}; gatherUnexported must move or remove it`);
+    // A constant and a type may share a name.
+    const isValue = (definition.getTargetReflectionDeep?.() ?? definition).kindOf(ReflectionKind.SomeValue);
+    const meaning = `the ${isValue ? "value" : "type"} ${name}`;
+    if (seen.has(meaning)) throw new Error(`the page of ${path} defines ${meaning} twice; merge its declarations`);
+    seen.add(meaning);
+  }
+  const missing = names.filter((name) => !definitions.some((definition) => definition.name === name));
+  if (missing.length > 0)
+    throw new Error(`${path} exports ${missing.join(", ")}, which the reference lacks; is it marked @internal?`);
+}
+
+/**
+ * Gives `openStore` one table of all its options, instead of the `Pick`s that they come from. If the comment of a
+ * setting has no default, this adds the one in configuration.md, which a test generates from the table of settings.
+ */
+function tabulateStoreOptions(project) {
+  const rows = read(`${REFERENCE}/configuration.md`).matchAll(/^\| `(\w+)` +\| `--[^|]+\|[^|]+\| ([^|]+?) +\|/gm);
+  const defaults = new Map(Array.from(rows, ([, name, value]) => [name, value]));
+  const type = project
+    .getChildByName(["server"])
+    .children.find((each) => each.name === "StoreOptions" && isPublished(each));
+  type.extendedTypes = undefined;
+  for (const { name, comment } of type.children.filter(isSetting)) {
+    if (Comment.combineDisplayParts(comment.summary).includes("Default:")) continue;
+    if (!defaults.has(name)) throw new Error(`configuration.md has no default for ${name}; generate that page first`);
+    comment.summary.push({ kind: "text", text: ` Default: ${defaults.get(name)}.` });
+  }
+}
+
+function isSetting(option) {
+  return option.project.getSymbolIdFromReflection(option)?.packagePath === "server/config/settings.ts";
 }
 
 /** Removes deprecated members and overloads, and the field that identifies an error class. */
@@ -192,12 +245,13 @@ function linkInherited(project) {
     const inherited = (type.children ?? []).filter((member) => member.flags.isInherited);
     for (const base of type.extendedTypes ?? []) {
       const published = publishedBaseOf(base);
+      const declaration = base.reflection ?? base.name;
       if (published !== undefined) {
         repeated.push(...inherited.filter((member) => isDescribedBy(published, member)));
-      } else if (firstHeirs.has(base.name)) {
-        repeated.push(...linkToSibling(type, inherited, firstHeirs.get(base.name)));
+      } else if (firstHeirs.has(declaration)) {
+        repeated.push(...linkToSibling(type, inherited, firstHeirs.get(declaration)));
       } else if (base.package === "kvraft") {
-        firstHeirs.set(base.name, type);
+        firstHeirs.set(declaration, type);
       }
     }
   }
@@ -214,10 +268,6 @@ function isDescribedBy(base, member) {
 function publishedBaseOf(base) {
   if (["Omit", "Pick", "Partial"].includes(base.name)) return publishedBaseOf(base.typeArguments[0]);
   return base.reflection !== undefined && isPublished(base.reflection) ? base.reflection : undefined;
-}
-
-function isPublished({ name, parent }) {
-  return modules.some(({ page, names }) => page === parent.name && names.includes(name));
 }
 
 /**

@@ -63,7 +63,10 @@ export const STORE_OPTIONS = Object.keys(OPTION_KINDS) as readonly (keyof StoreO
 const NODE_OPTIONS = STORE_OPTIONS.filter((name) => OPTION_KINDS[name] !== "store");
 const LIMITS = STORE_OPTIONS.filter((name) => OPTION_KINDS[name] === "limit");
 
-/** The options of `openStore`. All but `dataDir`, `shared` and `timeoutMs` mean the same as in `startNode`. */
+/**
+ * The options of `openStore`. All but `dataDir`, `shared` and `timeoutMs` mean the same as in `startNode`: the store is
+ * a node with one group, of which it is the leader. A size may also be a string with a unit, such as "64MiB".
+ */
 export interface StoreOptions
   extends
     DefaultTimeout,

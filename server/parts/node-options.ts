@@ -19,6 +19,7 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   readonly measure?: boolean;
   /** A pino-compatible logger. By default nothing is logged. */
   readonly logger?: Logger;
+  /** The clock and the randomness. The default is the real ones, and a simulation passes its own. */
   readonly runtime?: Runtime;
   /** The disk implementation. The default is the real file system. */
   readonly disk?: Disk;
