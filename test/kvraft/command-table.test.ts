@@ -2,35 +2,13 @@ import { describe, expect, test } from "vitest";
 
 import { factsOf, isQuick, isShardKind, minClusterVersion } from "../../kvraft/command-table.js";
 import { FIRST_SHARD_KIND, isRefusal, OpKind, Refused, type WriteOp } from "../../kvraft/commands.js";
-import { StepKind } from "../../kvraft/etcd-commands.js";
 import { KvStore } from "../../kvraft/index.js";
 import { Internal, runToEnd } from "../../runtime/index.js";
 import { CLUSTER_VERSION, NO_LIMITS, SINCE } from "../../service/internal.js";
 import { RepairKind, ShardKind } from "../../shards/internal.js";
+import { COMMAND_SAMPLES, ETCD_PUT, sampleCommand } from "../harness/samples.js";
 
-const ETCD_PUT = [StepKind.put, "k", "2", 0, 0];
-/** A command of each kind. */
-const SAMPLES = {
-  put: ["k", "2"],
-  append: ["k", "2"],
-  delete: ["k"],
-  putIf: ["k", "2", 1],
-  deleteRange: ["k", "", ""],
-  transaction: [[], [[OpKind.put, "k", "2"]], []],
-  grant: [7, 1000],
-  revoke: [7],
-  putFor: ["k", "2", 7, 1000],
-  expire: [1, []],
-  checkpoint: [1, 0, []],
-  increment: ["k", 1],
-  etcdTxn: [[], [ETCD_PUT], []],
-  compact: [1],
-  etcdGrant: [7, 1000, ""],
-  etcdRevoke: [7],
-  touch: ["k", 7, 1000],
-};
-const NAMES = Object.keys(OpKind).filter((name) => name !== "read" && name !== "get");
-const sampleOf = (name: string) => [OpKind[name], ...SAMPLES[name]] as WriteOp;
+const NAMES = Object.keys(COMMAND_SAMPLES);
 const context = { rules: CLUSTER_VERSION, limits: NO_LIMITS };
 
 function storeWithKey(): KvStore {
@@ -40,17 +18,18 @@ function storeWithKey(): KvStore {
 }
 
 describe("the fast path", () => {
-  const quick = NAMES.filter((name) => isQuick(sampleOf(name)));
+  const quick = NAMES.filter((name) => isQuick(sampleCommand(name)));
 
   test("takes the writes of one key, and etcd's plain put", () => {
-    expect(quick).toEqual(["put", "append", "delete", "putIf", "increment", "etcdTxn", "touch"]);
+    const expected = NAMES.filter((name) => COMMAND_SAMPLES[name].isQuick);
+    expect(quick, "isQuick differs between command-table.ts and the samples").toEqual(expected);
     expect(isQuick([OpKind.etcdTxn, [], [ETCD_PUT, ETCD_PUT], []] as WriteOp)).toBe(false);
   });
 
   test.each(quick)("applies %s as the steps do", (name) => {
     const fast = storeWithKey();
     const slow = storeWithKey();
-    const op = sampleOf(name);
+    const op = sampleCommand(name);
     expect(fast[Internal.stepsOf](op, context)).toBeUndefined();
     expect(fast.apply(op, context)).toEqual(runToEnd(slow[Internal.applyInSteps](op, context)));
     expect([...fast.snapshot()]).toEqual([...slow.snapshot()]);
@@ -59,7 +38,7 @@ describe("the fast path", () => {
 
 describe("isRefusal", () => {
   test.each(NAMES)("is false for the result of an accepted %s", (name) => {
-    expect(isRefusal(storeWithKey().apply(sampleOf(name), context))).toBe(false);
+    expect(isRefusal(storeWithKey().apply(sampleCommand(name), context))).toBe(false);
   });
 
   test("is false for an etcd transaction whose revision equals the number of a reason", () => {
@@ -76,7 +55,7 @@ describe("the numbers of the kinds", () => {
   test("each belongs to the store or to the shards, and none to both", () => {
     expect(Object.values(OpKind).filter(isShardKind)).toEqual([]);
     expect(Object.values({ ...ShardKind, ...RepairKind }).filter((kind) => !isShardKind(kind))).toEqual([]);
-    expect(new Set(NAMES.map((name) => factsOf(sampleOf(name)))).size).toBe(NAMES.length);
+    expect(new Set(NAMES.map((name) => factsOf(sampleCommand(name)))).size).toBe(NAMES.length);
   });
 
   test("only those of the shards need the shards' cluster version", () => {

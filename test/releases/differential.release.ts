@@ -85,10 +85,11 @@ describe("generated programs behave as on the releases", () => {
 });
 
 describe("the generated programs", () => {
-  test("have a call for every method of the Clerk and of each adapter", () => {
+  test("have a call for the Clerk's disposal and for every method of each adapter", () => {
     const adapters = adaptersOf(current, new Promise(() => {}));
     const methods = [
-      ...Reflect.ownKeys(CALLS).map((key) => `clerk.${nameOf(key)}`),
+      // test/kvraft/samples.test.ts checks the Clerk's other methods.
+      ...Object.getOwnPropertySymbols(CALLS).map((key) => `clerk.${nameOf(key)}`),
       ...Object.entries(adapters).flatMap(([name, adapter]) => methodNamesOf(adapter).map((each) => `${name}.${each}`)),
     ];
     const generated = Object.keys(METHODS).map((name) => name.split(" ")[0]);

@@ -1,5 +1,5 @@
 // How to make each public call that takes options. A row prepares the receiver and valid arguments, and leaves the
-// options open.
+// options open. The rows of the Clerk come from its samples.
 
 import { EventEmitter } from "node:events";
 
@@ -19,6 +19,7 @@ import * as sim from "../../sim/index.js";
 import { checkStateMachine, simulateStore } from "../../testing/index.js";
 import * as labs from "../../tools/labs/index.js";
 import { SEED } from "../harness/runner/depth.js";
+import { CALL_SAMPLES, onKey, sampleArguments, type CallSample } from "../harness/samples.js";
 
 /** Options that are wrong on purpose. */
 type Wrong = never;
@@ -86,6 +87,12 @@ const ofShards = (runtime: Runtime) => ({ map: kv.makeClerk(ends(runtime), { run
 
 const store = (runtime: Runtime) => server.openStore({ runtime });
 const client = (runtime: Runtime) => server.connect(ofConnect(runtime));
+const ofClerk =
+  (name: string, sample: CallSample): Row =>
+  async (runtime) => {
+    const clerk = await store(runtime);
+    return (options) => clerk[name](...sampleArguments(sample, { ...onKey("k"), name: "l" }, options));
+  };
 const inTransaction =
   (use: (tx: kv.Transaction, options: Wrong) => unknown): Row =>
   async (runtime) => {
@@ -118,38 +125,7 @@ export const TABLE: Record<string, Row> = {
   makeClerk: withRequired(onlyRuntime, (options, runtime) => kv.makeClerk(ends(runtime), options)),
   "new Clerks": withRequired(onlyRuntime, (options, runtime) => new kv.Clerks(ends(runtime), options)),
   ...methods("Clerks", (runtime) => new kv.Clerks(ends(runtime), { runtime }), { close: [] }),
-  ...methods("Clerk", store, {
-    get: ["k"],
-    getJSON: ["k"],
-    read: ["k"],
-    entry: ["k"],
-    list: ["k"],
-    scan: ["k"],
-    watch: ["k"],
-    put: ["k", "v"],
-    putJSON: ["k", 1],
-    putIf: ["k", "v", 0],
-    append: ["k", "v"],
-    increment: ["k", 1],
-    touch: ["k", 1000],
-    delete: ["k"],
-    deleteRange: ["k"],
-    transaction: [nothing],
-    compare: [[], [], []],
-    lease: [],
-    close: [],
-    lock: ["l"],
-    tryLock: ["l"],
-    semaphore: ["l", 2],
-    elect: ["l", "v"],
-    observe: ["l"],
-    follow: ["p/"],
-    every: ["j", 60_000, nothing],
-  }),
-  "Clerk.withLock": async (runtime) => {
-    const clerk = await store(runtime);
-    return (options) => clerk.withLock("l", options, nothing);
-  },
+  ...Object.fromEntries(Object.entries(CALL_SAMPLES).map(([name, sample]) => [`Clerk.${name}`, ofClerk(name, sample)])),
   countKeys: async (runtime) => {
     const clerk = await store(runtime);
     return (options) => kv.countKeys(clerk, "k", options);

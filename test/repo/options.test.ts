@@ -6,9 +6,11 @@ import net from "node:net";
 
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 
+import { CALLS } from "../../kvraft/client/call-table.js";
 import { KvraftError } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
 import { SEED } from "../harness/runner/depth.js";
+import { CALL_SAMPLES } from "../harness/samples.js";
 import { findCallsWithOptions } from "./option-calls.js";
 import { EXEMPT, TABLE, type Call } from "./options-table.js";
 
@@ -51,7 +53,10 @@ async function outcomeOf(call: Call, options: unknown): Promise<string> {
 }
 
 test("the table has a row for each call that takes options, and no other", () => {
-  expect([...Object.keys(TABLE), ...EXEMPT].sort()).toEqual([...calls.keys()].sort());
+  // test/kvraft/samples.test.ts reports a method of the Clerk that has no sample.
+  const unsampled = Object.keys(CALLS).flatMap((name) => (name in CALL_SAMPLES ? [] : `Clerk.${name}`));
+  const listed = [...Object.keys(TABLE), ...EXEMPT, ...unsampled];
+  expect(listed.sort(), "add the new call to options-table.ts").toEqual([...calls.keys()].sort());
 });
 
 test("every call refuses a number, a function and a misspelling of each of its options", async () => {

@@ -16,6 +16,7 @@ import { needs } from "../harness/platform.js";
 import { argumentsOf, kvraft } from "../harness/process/command-line.js";
 import { scratch, TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { CALL_SAMPLES, onKey, sampleArguments, type CallSample } from "../harness/samples.js";
 import { client, SECRET } from "./secured-cluster.js";
 
 const PAGE = readText("docs/operate/security.md");
@@ -242,25 +243,24 @@ const first = async (items: AsyncIterable<unknown>): Promise<void> => {
   for await (const _ of items) return;
 };
 
-/** For each method of the Clerk: a call, and the prefixes that it needs to read and to write. */
-const NEEDS: Record<
-  Exclude<keyof Clerk, "close" | symbol> | "incrementOnCommit" | "deleteRangeOnCommit",
-  [(kv: Clerk) => Promise<unknown>, string, string]
-> = {
-  get: [(kv) => kv.get("k"), "k", ""],
-  getJSON: [(kv) => kv.getJSON("k"), "k", ""],
-  read: [(kv) => kv.read("k"), "k", ""],
-  entry: [(kv) => kv.entry("k"), "k", ""],
-  delete: [(kv) => kv.delete("k"), "", "k"],
+/** A call, and the prefixes that it needs to read and to write. */
+type Need = [call: (kv: Clerk) => Promise<unknown>, read: string, write: string];
+
+function needOf(name: string, sample: CallSample): Need {
+  const prefixFor = (right: "read" | "write"): string => (sample.needs.includes(right) ? "k" : "");
+  return [(kv) => kv[name](...sampleArguments(sample, onKey("k"))), prefixFor("read"), prefixFor("write")];
+}
+
+const SAMPLES = Object.entries(CALL_SAMPLES).filter(([name]) => name !== "close");
+
+/** Each method of the Clerk makes its sample call on the key "k", unless it has a call of its own here. */
+const NEEDS: Record<string, Need> = {
+  ...Object.fromEntries(SAMPLES.map(([name, sample]) => [name, needOf(name, sample)])),
   list: [(kv) => kv.list("k", { withTtl: true }), "k", ""],
   scan: [(kv) => first(kv.scan("k")), "k", ""],
   put: [(kv) => kv.put("k", "1", { ttlMs: 600_000 }), "", "k"],
-  putJSON: [(kv) => kv.putJSON("k", 1), "", "k"],
-  putIf: [(kv) => kv.putIf("k", "1", 0), "", "k"],
-  append: [(kv) => kv.append("k", "1"), "", "k"],
   increment: [(kv) => kv.increment("k", 1, { ttlMs: 600_000 }), "k", "k"],
   incrementOnCommit: [(kv) => kv.transaction((tx) => incrementOnCommit(tx, "k", 1, { ttlMs: 600_000 })), "k", "k"],
-  touch: [(kv) => kv.touch("k", 600_000), "", "k"],
   deleteRange: [(kv) => kv.deleteRange("l"), "", "l"],
   deleteRangeOnCommit: [(kv) => kv.transaction((tx) => deleteRangeOnCommit(tx, "l")), "", "l"],
   transaction: [(kv) => kv.transaction((tx) => ["b", "ab", "a"].forEach((key) => tx.put(key, ""))), "", "a,b"],

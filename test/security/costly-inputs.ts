@@ -6,6 +6,7 @@ import { KEEP_LEASE, ListFlag, OpKind, QueryKind, SortOrder, SortTarget, StepKin
 import { StreamKind } from "../../kvraft/stream-protocol.js";
 import { MAX_SHARDS } from "../../shards/config.js";
 import { MAP_EPOCH, MAP_SHARD, ShardKind, type Member } from "../../shards/protocol.js";
+import { COMMAND_SAMPLES } from "../harness/samples.js";
 
 /**
  * The reader may read these keys, and the writer may also write them. `FILLED` holds many keys, and `LARGE` one long
@@ -80,7 +81,7 @@ export function nativeCommands(bytes: number): Table<typeof OpKind> {
   const puts = times(1024, (i) => [OpKind.put, key(16, i), "v"]);
   const leases = times(valuesIn(bytes), (i) => i);
   const gets = times(1024, () => [OpKind.get, LARGE]);
-  return {
+  const commands: Table<typeof OpKind> = {
     put: [OpKind.put, key(10), value],
     keepTtl: [OpKind.put, key(10), value, KEEP_LEASE],
     append: [OpKind.append, key(10), value],
@@ -102,6 +103,11 @@ export function nativeCommands(bytes: number): Table<typeof OpKind> {
     etcdGrant: [OpKind.etcdGrant, LEASE + 4, 60_000, key(bytes)],
     etcdRevoke: [OpKind.etcdRevoke, LEASE + 4],
   };
+  // The size of a quick command bounds its work, so a large sample is its worst case.
+  for (const [kind, { command, isQuick }] of Object.entries(COMMAND_SAMPLES)) {
+    if (isQuick) commands[kind] ??= command(key(bytes / 2), value.slice(bytes / 2));
+  }
+  return commands;
 }
 
 /** Returns a query of each kind. */

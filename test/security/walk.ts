@@ -295,7 +295,6 @@ export class Walk {
     const queries = nativeQueries(bytes);
     const place = this.#shards.get(PREFIX);
     const own = place && shardCalls(bytes, place);
-    expectInputsFor(OpKind, commands);
     expectInputsFor({ ...QueryKind, ...StreamKind }, queries);
     if (own !== undefined) expectInputsFor(ShardKind, { ...own.commands, ...own.queries });
     const routed = (calls: object, others = {}): [string, readonly unknown[]][] => [

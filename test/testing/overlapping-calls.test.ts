@@ -7,6 +7,7 @@ import { KvStore, type Clerk } from "../../kvraft/index.js";
 import type { Random } from "../../runtime/index.js";
 import type { SimulatedCluster } from "../../testing/index.js";
 import { byDepth } from "../harness/runner/depth.js";
+import { CALL_SAMPLES, onKey, sampleArguments } from "../harness/samples.js";
 import { simulateStore } from "../harness/sim/simulate-store.js";
 import { failureOf, sleep } from "./helpers.js";
 
@@ -22,27 +23,23 @@ async function briefly(open: (options: { signal: AbortSignal }) => AsyncIterable
   await drain(open({ signal: AbortSignal.timeout(50) })).catch((error) => expect(error.code).toBe("ABORTED"));
 }
 
-/** The calls after which a key's history is still checked. */
-const CHECKED: Record<string, Call> = {
-  get: (kv, key) => kv.get(key),
+/** Makes the sample call of a method, and ends what it has begun. */
+function sampleCall(name: string): Call {
+  const { returns, waits } = CALLS[name];
+  return async (kv, key, value) => {
+    const call = (...options: object[]) =>
+      kv[name](...sampleArguments(CALL_SAMPLES[name], onKey(key, value), ...options));
+    if (returns === "iterable") await (waits ? briefly(call) : drain(call()));
+    else await (await call())?.release?.();
+  };
+}
+
+/** These calls interfere more with the others than their samples would. */
+const OWN_CALLS: Record<string, Call> = {
   getJSON: (kv, key) => kv.getJSON(key, { onRevision() {} }),
-  read: (kv, key) => kv.read(key),
-  entry: (kv, key) => kv.entry(key),
-  put: (kv, key, value) => kv.put(key, value),
-  putJSON: (kv, key, value) => kv.putJSON(key, Number(value)),
   putIf: async (kv, key, value) => kv.putIf(key, value, (await kv.read(key))?.version ?? 0),
-  append: (kv, key, value) => kv.append(key, value),
-  delete: (kv, key) => kv.delete(key),
-  list: (kv, key) => kv.list(key),
-  scan: (kv, key) => drain(kv.scan(key)),
-  watch: (kv, key) => briefly((options) => kv.watch(key, options)),
-  follow: (kv, key) => briefly((options) => kv.follow(key, options)),
-  observe: (kv, key) => briefly((options) => kv.observe(key, options)),
-  lease: async (kv) => (await kv.lease()).release(),
-  lock: async (kv, key) => (await kv.lock(key)).release(),
-  tryLock: async (kv, key) => (await kv.tryLock(key))?.release(),
-  elect: async (kv, key, value) => (await kv.elect(key, value)).release(),
-  semaphore: async (kv, key) => (await kv.semaphore(`two of ${key}`, 2)).release(),
+  touch: (kv, key) => kv.touch(key, 200),
+  transaction: (kv, key, value) => kv.transaction(async (tx) => tx.put(key, (await tx.get(key)) + value)),
   withLock: (kv, key) => kv.withLock(key, () => kv.get(key)),
   every: async (kv, key) => {
     const job = kv.every(key, 100, () => kv.get(key));
@@ -51,14 +48,9 @@ const CHECKED: Record<string, Call> = {
   },
 };
 
-/** The writes that exclude their key from the check. */
-const EXCLUDING: Record<string, Call> = {
-  increment: (kv, key) => kv.increment(key),
-  touch: (kv, key) => kv.touch(key, 200),
-  deleteRange: (kv, key) => kv.deleteRange(key),
-  transaction: (kv, key, value) => kv.transaction(async (tx) => tx.put(key, (await tx.get(key)) + value)),
-  compare: (kv, key, value) => kv.compare([], [["put", key, value]]),
-};
+const NAMES = Object.keys(CALL_SAMPLES).filter((name) => !CALLS[name].closes);
+/** The calls after which a key's history is still checked. The others exclude their key from the check. */
+const CHECKED = NAMES.filter((name) => CALL_SAMPLES[name].isChecked);
 
 /** A sum can outgrow an integer, and a fault can outlast a lock. */
 const EXPECTED_CODES = ["NOT_A_NUMBER", "LEASE_EXPIRED", "LOCK_LOST"];
@@ -70,10 +62,11 @@ async function overlap({ random }: SimulatedCluster, kv: Clerk, made: Set<string
   for (let burst = 0; burst < 12; burst++) {
     const calls = Array.from({ length: 8 }, async () => {
       const key = pick(random, ["checked", "checked", "excluded"]);
-      const choices = key === "checked" ? CHECKED : { ...CHECKED, ...EXCLUDING };
-      const name = pick(random, random.next() < 0.5 ? ["put", "get"] : Object.keys(choices));
+      const choices = key === "checked" ? CHECKED : NAMES;
+      const name = pick(random, random.next() < 0.5 ? ["put", "get"] : choices);
       made.add(name);
-      await choices[name]!(kv, key, String(random.int(1, 999))).catch((error) => {
+      const call = OWN_CALLS[name] ?? sampleCall(name);
+      await call(kv, key, String(random.int(1, 999))).catch((error) => {
         if (!EXPECTED_CODES.includes(error.code)) throw error;
       });
     });
@@ -92,7 +85,7 @@ test.each([
     await Promise.all([chaosMs > 0 && cluster.chaos(chaosMs), ...clerks.map((kv) => overlap(cluster, kv, made))]);
     await Promise.all([clerks[0].put("checked", "1"), clerks[0].get("checked"), clerks[0].close()]);
   });
-  expect([...made, "close"].sort()).toEqual(Object.keys(CALLS).sort());
+  expect([...made, "close"].sort()).toEqual(Object.keys(CALL_SAMPLES).sort());
 });
 
 /** The Clerk answers the first gets from its puts, or from one query that it sends meanwhile. */

@@ -8,33 +8,20 @@ import type { Clerk } from "../../../kvraft/index.js";
 import { listOptions, openStore } from "../../../server/index.js";
 import { simulate } from "../../../sim/index.js";
 import { SEED } from "../../harness/runner/depth.js";
+import { CALL_SAMPLES, onKey, sampleArguments } from "../../harness/samples.js";
 
 type Use = (kv: Clerk, options: object) => unknown;
 
-/** The arguments ahead of the options, for the calls that do not take just a key. */
-const ARGUMENTS: Record<string, unknown[]> = {
-  put: ["a", "2"],
-  putJSON: ["a", 2],
-  putIf: ["b", "2", 0],
-  append: ["a", "2"],
-  increment: ["b", 1],
-  touch: ["a", 5000],
-  transaction: [(tx) => tx.put("a", "2")],
-  compare: [[], [["delete", "a"]], []],
-  lease: [],
-  semaphore: ["a", 2],
-  elect: ["a", "me"],
-  every: ["a", 60_000, () => {}],
-  close: [],
-};
+/** These calls heed their TTL only if they create the key. */
+const CREATING = ["putIf", "increment"];
 
 function useOf(name: string): Use {
-  if (name === "withLock") return (kv, options) => kv.withLock("a", options, () => 1);
-  return (kv, options) => kv[name](...(ARGUMENTS[name] ?? ["a"]), options);
+  const operands = onKey(CREATING.includes(name) ? "b" : "a", "2");
+  return (kv, options) => kv[name](...sampleArguments(CALL_SAMPLES[name], operands, options));
 }
 
 const ROWS: (readonly [string, readonly string[], Use])[] = [
-  ...Object.entries(CALLS).map(([name, { known }]) => [name, known, useOf(name)] as const),
+  ...Object.keys(CALL_SAMPLES).map((name) => [name, CALLS[name].known, useOf(name)] as const),
   ["tx.list", Known.listStep, (kv, options) => kv.transaction((tx) => tx.list("a", options))],
   ["tx.put", Known.putStep, (kv, options) => kv.transaction((tx) => tx.put("a", "2", options))],
   ["a put step", Known.putStep, (kv, options) => kv.compare([], [["put", "a", "2", options]])],

@@ -1,54 +1,30 @@
 // @module-tag slow
-// The rules for all calls. These tests walk the table of calls, so a new call needs its example here.
+// The rules for all calls. These tests walk the samples of the calls.
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { CALLS } from "../../../kvraft/client/call-table.js";
 import { KVClerk } from "../../../kvraft/client/facade.js";
+import { CALL_SAMPLES, sampleArguments, type CallSample } from "../../harness/samples.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { onEveryClerk } from "./clerks.js";
 
 const KEY = "t/k";
-const LOCK = { token: expect.any(Number) };
+const OPERANDS = { key: KEY, value: "2", prefix: "t/", name: "t/lock" };
 
-/** The arguments of each call up to its options, and its result if KEY has the value "1". */
-const EXAMPLES = {
-  get: [[KEY], "1"],
-  getJSON: [[KEY], 1],
-  read: [[KEY], { value: "1" }],
-  entry: [[KEY], { key: KEY, value: "1" }],
-  delete: [[KEY], true],
-  list: [["t/"], { entries: [{ key: KEY }], more: false }],
-  scan: [["t/"], { key: KEY }],
-  put: [[KEY, "2"], undefined],
-  putJSON: [[KEY, [2]], undefined],
-  putIf: [[KEY, "2", 0], { ok: false }],
-  append: [[KEY, "2"], undefined],
-  increment: [[KEY, 2], 3],
-  touch: [[KEY, 600_000], true],
-  deleteRange: [["t/"], 1],
-  transaction: [[({ get }) => get(KEY)], "1"],
-  compare: [[[], [["get", KEY]], []], { results: [{ value: "1" }] }],
-  lease: [[], { signal: expect.anything() }],
-  tryLock: [["t/lock"], LOCK],
-  lock: [["t/lock"], LOCK],
-  semaphore: [["t/permits", 2], LOCK],
-  elect: [["t/lock", "me"], LOCK],
-  withLock: [["t/lock"], "done"],
-  watch: [["t/"], { changes: [{ key: KEY }] }],
-  follow: [["t/"], { values: expect.any(Map) }],
-  observe: [["t/lock"], null],
-  every: [["t/job", 600_000, () => {}], { close: expect.any(Function) }],
-  close: [[], undefined],
-};
-const NAMES = Object.keys(CALLS);
-const STAYING_OPEN = NAMES.filter((name) => !CALLS[name].closes);
+type Example = readonly [name: string, sample: CallSample];
 
-function argumentsOf(name: string, ...options: unknown[]): unknown[] {
-  const [args] = EXAMPLES[name];
-  if (name === "withLock") return [...args, ...options, () => "done"];
+/** The first two only read, and so take another path than their samples. */
+const EXAMPLES: Example[] = [
+  ["transaction", { ...CALL_SAMPLES.transaction, args: () => [({ get }) => get(KEY)], result: "1" }],
+  ["compare", { ...CALL_SAMPLES.compare, args: () => [[], [["get", KEY]], []], result: { results: [{ value: "1" }] } }],
+  ...Object.entries(CALL_SAMPLES),
+];
+const STAYING_OPEN = EXAMPLES.filter(([name]) => !CALLS[name].closes);
+
+function argumentsOf(name: string, sample: CallSample, ...options: unknown[]): unknown[] {
   if (name === "lease" && options.length === 0) return [{ folder: "t" }];
-  return [...args, ...options];
+  return sampleArguments(sample, OPERANDS, ...options);
 }
 
 /** Returns a call's result or its first item, and ends what the call has begun. */
@@ -64,10 +40,6 @@ async function resultOf(name: string, kv, call) {
   await iterator.return();
   return value;
 }
-
-test("each call has an example", () => {
-  expect(Object.keys(EXAMPLES)).toEqual(NAMES);
-});
 
 onEveryClerk("missing keys, empty values and versions", async ({ kv }) => {
   expect([await kv.get(KEY), await kv.read(KEY), await kv.delete(KEY)]).toEqual(["", null, false]);
@@ -89,17 +61,17 @@ onEveryClerk("a method works wherever it is passed, with its default timeout", a
     inherited: (name, args) => Object.create(kv)[name](...args),
     "a callback": (name, args) => (args.length === 1 ? args.map(kv[name])[0] : kv[name](...args)),
   };
-  for (const name of STAYING_OPEN) {
+  for (const [name, sample] of STAYING_OPEN) {
     const { optionsAt, waits } = CALLS[name];
     expect(kv[name].name).toBe(name);
     for (const [way, call] of Object.entries(ways)) {
       const result = await resultOf(name, kv, () => {
         using spy = vi.spyOn(KVClerk.prototype, name);
-        const returned = call(name, argumentsOf(name));
+        const returned = call(name, argumentsOf(name, sample));
         expect(spy.mock.calls[0][optionsAt]?.timeoutMs, `${name}, ${way}`).toBe(waits ? undefined : defaultTimeoutMs);
         return returned;
       });
-      expect({ result }, `${name}, ${way}`).toMatchObject({ result: EXAMPLES[name][1] });
+      expect({ result }, `${name}, ${way}`).toMatchObject({ result: sample.result });
     }
   }
   const { close, [Symbol.asyncDispose]: dispose } = { ...kv };
@@ -118,7 +90,7 @@ onEveryClerk("a program reaches none of the package's own methods", async ({ kv 
 
 onEveryClerk("a spy sees the program's calls, and none that the Clerk makes itself", async ({ kv }) => {
   const seen = [];
-  for (const name of STAYING_OPEN) {
+  for (const name of Object.keys(CALLS).filter((each) => !CALLS[each].closes)) {
     const method = kv[name];
     vi.spyOn(kv, name).mockImplementation((...args) => (seen.push(name), method(...args)));
   }
@@ -128,10 +100,10 @@ onEveryClerk("a spy sees the program's calls, and none that the Clerk makes itse
 });
 
 onEveryClerk("no argument is dropped", async ({ kv }) => {
-  for (const name of NAMES) {
+  for (const [name, sample] of EXAMPLES) {
     const misspelt = { [`${CALLS[name].known[0]}s`]: 5 };
     for (const tail of [[misspelt], [50], [() => {}], [{}, "surplus"]]) {
-      const call = async () => kv[name](...argumentsOf(name, ...tail));
+      const call = async () => kv[name](...argumentsOf(name, sample, ...tail));
       await expect(call(), name).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
     }
   }
@@ -152,9 +124,9 @@ onEveryClerk("the stack of a call that fails before it starts has the caller", a
   onTestFinished(() => void (Error.stackTraceLimit = stackTraceLimit));
   Error.stackTraceLimit = 10;
   const limits = { ABORTED: { signal: AbortSignal.abort() }, TIMEOUT: { timeoutMs: 0 } };
-  for (const name of STAYING_OPEN.filter((each) => CALLS[each].known.includes("timeoutMs"))) {
+  for (const [name, sample] of STAYING_OPEN.filter(([each]) => CALLS[each].known.includes("timeoutMs"))) {
     for (const [code, limit] of Object.entries(limits)) {
-      const ended = checkout(name, () => kv[name](...argumentsOf(name, limit)));
+      const ended = checkout(name, () => kv[name](...argumentsOf(name, sample, limit)));
       await expect(ended, name).rejects.toMatchObject(leadsToCaller(code));
     }
   }
@@ -162,18 +134,18 @@ onEveryClerk("the stack of a call that fails before it starts has the caller", a
 
 onEveryClerk("the stack of ABORTED and TIMEOUT has the caller", async ({ kv }) => {
   await kv.lock("t/lock");
-  for (const name of STAYING_OPEN.filter((each) => CALLS[each].known.includes("signal"))) {
+  for (const [name, sample] of STAYING_OPEN.filter(([each]) => CALLS[each].known.includes("signal"))) {
     // A read waits for this write, even in a store that could answer at once.
     const earlier = kv.deleteRange("t/");
     const controller = new AbortController();
-    const ended = checkout(name, () => kv[name](...argumentsOf(name, { signal: controller.signal })));
+    const ended = checkout(name, () => kv[name](...argumentsOf(name, sample, { signal: controller.signal })));
     controller.abort();
     await expect(ended, name).rejects.toMatchObject(leadsToCaller("ABORTED"));
     await earlier;
   }
   const limit = { timeoutMs: 20 };
   for (const name of ["lock", "elect", "withLock"]) {
-    const ended = checkout(name, () => kv[name](...argumentsOf(name, limit)));
+    const ended = checkout(name, () => kv[name](...argumentsOf(name, CALL_SAMPLES[name], limit)));
     await expect(ended, name).rejects.toMatchObject(leadsToCaller("TIMEOUT"));
   }
   const stuck = checkout("transaction", () => kv.transaction(() => new Promise(() => {}), limit));
@@ -187,8 +159,8 @@ test("while the store is down, the default timeout ends each call that does not 
       const kv = cluster.connect({ timeoutMs: 2000 }).clerk;
       await kv.put(KEY, "1");
       cluster.crash(1);
-      for (const name of NAMES.filter((each) => !CALLS[each].waits)) {
-        const ended = checkout(name, () => kv[name](...argumentsOf(name)));
+      for (const [name, sample] of EXAMPLES.filter(([each]) => !CALLS[each].waits)) {
+        const ended = checkout(name, () => kv[name](...argumentsOf(name, sample)));
         await expect(ended, name).rejects.toMatchObject(leadsToCaller("TIMEOUT"));
       }
     },

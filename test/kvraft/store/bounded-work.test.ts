@@ -3,16 +3,15 @@
 // No command holds the thread for much longer than a slice, and no result depends on where it pauses.
 import { describe, expect, test } from "vitest";
 
-import { KvStore, OpKind, QueryKind, type TransactionOp, type WriteOp } from "../../../kvraft/index.js";
-import { KEEP_LEASE, ListFlag, RANGE } from "../../../kvraft/commands.js";
-import { StepKind } from "../../../kvraft/internal.js";
+import { KvStore, OpKind, QueryKind, type WriteOp } from "../../../kvraft/index.js";
+import { ListFlag } from "../../../kvraft/commands.js";
 import { Internal, runSlice, SeededRandom, WorkBudget, workDone, type Steps } from "../../../runtime/index.js";
 import { NO_LIMITS, type StateLimits } from "../../../service/index.js";
 import { Usage } from "../../../shards/server/usage.js";
 import { randomWrites } from "../../harness/random-writes.js";
 import { SEED } from "../../harness/runner/depth.js";
+import { ALL, COSTLY_CASES, KEYS, leased, puts, times } from "./costly-cases.js";
 
-const KEYS = 2500;
 const SLICE = 128;
 /** A slice may end with one block of keys, which is the smallest step of the garbage collection. */
 const MAX_WORK = 1200;
@@ -21,101 +20,6 @@ const contextOf = (rules: number, limits?: Partial<StateLimits>) => ({
   rules,
   limits: { ...NO_LIMITS, historyBytes: 1e7, ...limits },
 });
-const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
-const keyOf = (i: number, prefix = "k/"): string => `${prefix}${10_000 + i}`;
-const transaction = (...ops: TransactionOp[]): WriteOp => [OpKind.transaction, [], ops, []];
-const puts = (prefix = "k/", count = KEYS): WriteOp[] => times(count, (i) => [OpKind.put, keyOf(i, prefix), ""]);
-const leased = (leases: number): WriteOp[] => [
-  ...times(leases, (i): WriteOp => [OpKind.grant, 1 + i, 1000]),
-  ...times(KEYS, (i): WriteOp => [OpKind.put, keyOf(i), "", 1 + (i % leases)]),
-];
-const ALL: TransactionOp = [OpKind.deleteRange, "", "", ""];
-
-interface Case {
-  readonly before: readonly WriteOp[];
-  readonly op: unknown;
-  readonly rules?: number;
-  readonly limits?: Partial<StateLimits>;
-}
-
-const afterGarbage = (op: unknown): Case => ({ before: [...puts(), ALL], op, limits: { stateBytes: 1 } });
-
-/** The costly cases of each kind of command. A kind without one does a constant amount of work. */
-const CASES: Record<Exclude<keyof typeof OpKind, "read" | "get">, Record<string, Case>> = {
-  put: {
-    "into a store that is full of garbage": afterGarbage([OpKind.put, "a", ""]),
-    "that keeps the TTL, into such a store": afterGarbage([OpKind.put, "a", "", KEEP_LEASE]),
-  },
-  touch: { "in a store that is full of garbage": afterGarbage([OpKind.touch, "a", 9, 1000]) },
-  putIf: { "into a store that is full of garbage": afterGarbage([OpKind.putIf, "a", "", 0]) },
-  append: { "to a store that is full of garbage": afterGarbage([OpKind.append, "a", ""]) },
-  increment: {
-    "in a store that is full of garbage": afterGarbage([OpKind.increment, "a", 1]),
-    "with a TTL, in such a store": afterGarbage([OpKind.increment, "a", 1, 9, 1000]),
-  },
-  grant: { "in a store that is full of garbage": afterGarbage([OpKind.grant, 1, 1000]) },
-  etcdGrant: { "in a store that is full of garbage": afterGarbage([OpKind.etcdGrant, 1, 1000, ""]) },
-  delete: {},
-  compact: {},
-  checkpoint: {
-    "that renews many leases": { before: leased(1000), op: [OpKind.checkpoint, 1, 0, times(1000, (i) => 1 + i)] },
-  },
-  putFor: {
-    "that counts a long queue": { before: puts(), op: [OpKind.putFor, "k/me", "", 9, 1000, "k/"] },
-    "into a store that is full of garbage": afterGarbage([OpKind.putFor, "a", "", 9, 1000]),
-  },
-  deleteRange: {
-    "of a few hundred keys": { before: puts("k/", 500), op: ALL },
-    "of many waiters": { before: puts("locks/x/"), op: ALL },
-    "of leased keys in cluster version 1": { before: leased(1), op: ALL, rules: 1 },
-  },
-  revoke: {
-    "of a small lease": { before: leased(2), op: [OpKind.revoke, 1] },
-    "of a large lease in cluster version 1": { before: leased(1), op: [OpKind.revoke, 1], rules: 1 },
-  },
-  etcdRevoke: { "of a small lease": { before: leased(2), op: [OpKind.etcdRevoke, 1] } },
-  expire: { "of many leases": { before: leased(500), op: [OpKind.expire, 0, times(500, (i) => 1 + i)] } },
-  transaction: {
-    "of many small deletes": {
-      before: puts(),
-      op: transaction(...times(25, (i): TransactionOp => [OpKind.deleteRange, `k/${100 + i}`, "", ""])),
-    },
-    "that deletes a large range and finds the store still full": {
-      before: puts(),
-      op: transaction(ALL, [OpKind.put, "a", "x".repeat(1000)], [OpKind.put, "b", ""]),
-      limits: { stateBytes: 1200 },
-    },
-    "with many range conditions": {
-      before: puts(),
-      op: [OpKind.transaction, times(400, () => ["k/", RANGE, KEYS, KEYS, "", ""]), [], []],
-    },
-  },
-  etcdTxn: {
-    "that puts into a store that is full of garbage": afterGarbage([
-      OpKind.etcdTxn,
-      [],
-      [[StepKind.put, "a", "", 0, 0]],
-      [],
-    ]),
-    "whose range crosses a lease that is being purged": {
-      before: [...leased(1), ...times(50, (i): WriteOp => [OpKind.put, `${keyOf(50 * i)}+`, ""]), [OpKind.revoke, 1]],
-      op: [OpKind.etcdTxn, [], [[StepKind.range, "k/", "k0", 0, 0, 0, 0, 0, 0, 0, 0, 0]], []],
-    },
-    "that deletes a large range and finds the store still full": {
-      before: puts(),
-      op: [
-        OpKind.etcdTxn,
-        [],
-        [
-          [StepKind.delete, "k/", "k0", false],
-          [StepKind.put, "a", "", 0, 0],
-        ],
-        [],
-      ],
-      limits: { stateBytes: 1 },
-    },
-  },
-};
 
 /** A store that cleans up only when `work` is called. */
 function storeAfter(ops: readonly WriteOp[], rules: number): KvStore {
@@ -139,11 +43,7 @@ function inSlices<T>(steps: Steps<T>, slice = SLICE): { result: T; most: number;
 const stateOf = (store: KvStore): string =>
   Array.from(store.canonicalSnapshot(), (chunk) => Buffer.from(chunk).toString("latin1")).join("");
 
-test("every kind of command has its cases", () => {
-  expect([...Object.keys(CASES), "read", "get"].sort()).toEqual(Object.keys(OpKind).sort());
-});
-
-describe.each(Object.entries(CASES).filter(([, cases]) => Object.keys(cases).length > 0))("%s", (_, cases) => {
+describe.each(Object.entries(COSTLY_CASES).filter(([, cases]) => Object.keys(cases).length > 0))("%s", (_, cases) => {
   test.each(Object.entries(cases))("%s pauses", (_name, { before, op, rules = 3, limits }) => {
     const paused = storeAfter(before, rules);
     const whole = storeAfter(before, rules);

@@ -1,6 +1,7 @@
 // The kinds of call on one key, for each method of the Clerk, and the reasons why some of them may slow a busy key.
 
 import { countKeys, incrementOnCommit, type Clerk } from "../../../../kvraft/index.js";
+import { CALL_SAMPLES, onKey, sampleArguments } from "../../../harness/samples.js";
 
 /** Each of these has a row with its remedy in docs/reference/clerk.md, under the same name. */
 export const SLOW_CALLS = {
@@ -27,14 +28,16 @@ const OWN_KEYS = "it makes keys of its own, through the other methods";
 const STREAM = "it is one long call that has no place in a key's order";
 const CLOSES = "it has no key";
 
-/** The kinds of each method, or why the method is no call on one key. */
-export const KINDS_BY_METHOD: Readonly<Record<keyof Clerk, Readonly<Record<string, Kind>> | string>> = {
-  get: { get: { call: (kv, key) => kv.get(key) } },
-  getJSON: { getJSON: { call: (kv, key) => kv.getJSON(key) } },
-  read: { read: { call: (kv, key) => kv.read(key) } },
-  entry: { entry: { call: (kv, key) => kv.entry(key), slow: "`entry`" } },
+function sampleKind(name: string): Kind {
+  return { call: (kv, key) => kv[name](...sampleArguments(CALL_SAMPLES[name], onKey(key))) };
+}
+
+/** The kinds of each method, or why the method is no call on one key. By default its sample is its only kind. */
+export const KINDS_BY_METHOD: Readonly<Record<string | symbol, Readonly<Record<string, Kind>> | string>> = {
+  ...Object.fromEntries(Object.keys(CALL_SAMPLES).map((name) => [name, { [name]: sampleKind(name) }])),
+  entry: { entry: { ...sampleKind("entry"), slow: "`entry`" } },
   list: {
-    list: { call: (kv, key) => kv.list(key) },
+    list: sampleKind("list"),
     countKeys: { call: (kv, key) => countKeys(kv, key) },
   },
   scan: {
@@ -45,25 +48,22 @@ export const KINDS_BY_METHOD: Readonly<Record<keyof Clerk, Readonly<Record<strin
     },
   },
   put: {
-    put: { call: (kv, key) => kv.put(key, "1") },
+    put: sampleKind("put"),
     "put with keepTtl": { call: (kv, key) => kv.put(key, "1", { keepTtl: true }) },
     "put with a TTL": { call: (kv, key) => kv.put(key, "1", TTL) },
     "put of a large value": { call: (kv, key) => kv.put(key, LARGE), slow: "A value over 4 KiB" },
   },
-  putJSON: { putJSON: { call: (kv, key) => kv.putJSON(key, 1) } },
   putIf: {
     putIf: { call: async (kv, key, seen) => (seen.version = (await kv.putIf(key, "1", seen.version)).version) },
   },
   append: { append: { call: (kv, key) => kv.append(key, "") } },
   increment: {
-    increment: { call: (kv, key) => kv.increment(key) },
+    increment: sampleKind("increment"),
     "increment with a TTL": { call: (kv, key) => kv.increment(key, 1, TTL) },
   },
-  touch: { touch: { call: (kv, key) => kv.touch(key, TTL.ttlMs) } },
-  delete: { delete: { call: (kv, key) => kv.delete(key) } },
-  deleteRange: { deleteRange: { call: (kv, key) => kv.deleteRange(key), slow: "A range delete" } },
+  deleteRange: { deleteRange: { ...sampleKind("deleteRange"), slow: "A range delete" } },
   transaction: {
-    "transaction that puts": { call: (kv, key) => kv.transaction((tx) => tx.put(key, "1")) },
+    "transaction that puts": sampleKind("transaction"),
     "transaction that puts with a TTL": { call: (kv, key) => kv.transaction((tx) => tx.put(key, "1", TTL)) },
     incrementOnCommit: { call: (kv, key) => kv.transaction((tx) => incrementOnCommit(tx, key)) },
     "incrementOnCommit with a TTL": { call: (kv, key) => kv.transaction((tx) => incrementOnCommit(tx, key, 1, TTL)) },

@@ -7,10 +7,10 @@ import { readFileSync } from "node:fs";
 
 import { beforeAll, describe, expect, test } from "vitest";
 
-import { CALLS } from "../../../../kvraft/client/call-table.js";
 import type { Clerk } from "../../../../kvraft/index.js";
 import type { KvraftError, Runtime } from "../../../../runtime/index.js";
 import { CLUSTER_VERSION } from "../../../../service/internal.js";
+import { CALL_SAMPLES } from "../../../harness/samples.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { KINDS_BY_METHOD, SLOW_CALLS, type Kind, type SlowCall } from "./call-kinds.js";
 
@@ -93,7 +93,9 @@ async function tryPairs(pairs: readonly Pair[]): Promise<Trial[]> {
 }
 
 test("every method of the Clerk has a kind of call, or a reason why it is no call on one key", () => {
-  expect(new Set(Reflect.ownKeys(KINDS_BY_METHOD))).toEqual(new Set(Reflect.ownKeys(CALLS)));
+  expect(new Set(Reflect.ownKeys(KINDS_BY_METHOD))).toEqual(
+    new Set([...Object.keys(CALL_SAMPLES), Symbol.asyncDispose]),
+  );
   for (const row of Object.values(KINDS_BY_METHOD)) expect(Object.keys(row)).not.toHaveLength(0);
 });
 

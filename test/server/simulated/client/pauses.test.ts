@@ -8,6 +8,7 @@ import { MemberChangeError, type KvClient } from "../../../../server/index.js";
 import { NameServer } from "../../../../sim/internal.js";
 import type { NodeCluster } from "../../../../tools/sweep/nodes/index.js";
 import { collect } from "../../../harness/backups.js";
+import { CALL_SAMPLES, sampleArguments } from "../../../harness/samples.js";
 import { withNodes } from "../../../harness/sim/node-story.js";
 import { pausable } from "../../../harness/sim/pausable-client.js";
 import { folderIn, ShardedNodes } from "../../../harness/sim/sharded-nodes.js";
@@ -19,30 +20,21 @@ const DRY_RUN = { dryRun: true };
 /** A refusal with this code shows that a node has answered. */
 const refused = (code: string, call: Promise<unknown>) => expect(call).rejects.toMatchObject({ code });
 
-/** The arguments of the clerk's calls that do not take just a key. */
-const ARGUMENTS: Record<string, unknown[]> = {
-  put: ["f/k", "1"],
-  putJSON: ["f/k", 1],
-  putIf: ["f/k", "1", 0],
-  append: ["f/text", "1"],
-  increment: ["f/k", 1],
-  touch: ["f/k", 60_000],
-  transaction: [(tx) => tx.put("f/k", "1")],
-  compare: [[], [["put", "f/k", "1"]], []],
+const OPERANDS = { key: "f/k", value: "1", prefix: "f/", name: "f/lock" };
+/** The options that the samples of the clerk's calls need here. */
+const OPTIONS: Record<string, object[]> = {
   lease: [{ folder: "f" }],
-  semaphore: ["f/permits", 2],
-  elect: ["f/lock", "me"],
-  withLock: ["f/lock", { ttlMs: 120_000 }, () => {}],
-  watch: ["f/", { from: 1 }],
+  withLock: [{ ttlMs: 120_000 }],
+  watch: [{ from: 1 }],
 };
 
 async function callClerk({ clerk }: KvClient, name: string): Promise<unknown> {
   if (name === "every") return new Promise((resolve) => clerk.every("f/job", 1000, resolve));
-  const result = await clerk[name](...(ARGUMENTS[name] ?? ["f/k"]));
+  const result = await clerk[name](...sampleArguments(CALL_SAMPLES[name], OPERANDS, ...(OPTIONS[name] ?? [])));
   return result?.[Symbol.asyncIterator]?.().next();
 }
 
-const clerkCalls = Object.entries(CLERK_CALLS).flatMap(([name, { closes }]) => (closes ? [] : name));
+const clerkCalls = Object.keys(CALL_SAMPLES).filter((name) => !CLERK_CALLS[name].closes);
 
 const CALLS: Record<string, (client: KvClient) => Promise<unknown>> = {
   ...Object.fromEntries(clerkCalls.map((name) => [`clerk.${name}`, (client: KvClient) => callClerk(client, name)])),
@@ -89,7 +81,9 @@ test("the table has every call of the client", () =>
   withNode(async (cluster) => {
     const { client } = pausable(cluster);
     const calls = Object.entries(client).flatMap(([name, part]) => methodsOf(part).map((each) => `${name}.${each}`));
-    const listed = [...Object.keys(CALLS), ...LOCAL, ...INTERNAL];
+    // test/kvraft/samples.test.ts reports a method of the clerk that has no sample.
+    const unsampled = Object.keys(CLERK_CALLS).flatMap((name) => (name in CALL_SAMPLES ? [] : `clerk.${name}`));
+    const listed = [...Object.keys(CALLS), ...LOCAL, ...INTERNAL, ...unsampled];
     expect([...methodsOf(client), ...calls].sort(), "add the new call to CALLS").toEqual(listed.sort());
   }));
 
