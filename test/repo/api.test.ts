@@ -115,7 +115,8 @@ describe("the examples of Clerk", () => {
 
   test("every method has one", () => {
     expect(methods.length).toBeGreaterThan(10);
-    expect(methods.filter((method) => examplesOf(method).length === 0).map(({ name }) => name)).toEqual([]);
+    const bare = methods.filter((method) => examplesOf(method).length === 0).map(({ name }) => name);
+    expect(bare, "add an @example in kvraft/client/contract.ts").toEqual([]);
   });
 
   test("they type-check, and a wrong example does not", () => {
