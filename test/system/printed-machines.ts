@@ -1,10 +1,11 @@
 // The machines 10.0.0.1 to 10.0.0.4 of the operator's manual. Each is a folder with two ports on loopback, and bash
 // runs a page's commands there. Only addresses and paths are replaced.
 
+import assert from "node:assert/strict";
 import { cpSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 
-import { expect, onTestFinished } from "vitest";
+import { onTestFinished } from "vitest";
 
 import { connect } from "../../server/index.js";
 import { Child, freePorts } from "../../tools/launcher/index.js";
@@ -103,7 +104,7 @@ export class Machines {
   /** Runs a step on the first machine, compares its output with the page's, and returns that output. */
   async run({ commands, output }: Step): Promise<string> {
     const child = this.type(1, commands);
-    expect(await child.ended, `${commands}\n${child.tail}`).toBe(0);
+    assert.equal(await child.ended, 0, `${commands}\n${child.tail}`);
     this.#compare(child.stdout, output);
     return child.stdout;
   }
@@ -114,7 +115,7 @@ export class Machines {
     const node = this.type(id, `exec ${commands}`);
     this.#nodes.set(id, node);
     await until(WAIT_MS, `node ${id} listens`, () => node.stdout.endsWith("\n") || !node.isRunning);
-    expect(node.isRunning, node.tail).toBe(true);
+    assert.ok(node.isRunning, node.tail);
     this.#compare(node.stdout, output);
   }
 
@@ -154,13 +155,13 @@ export class Machines {
       .replace(/"10\.0\.0\.(\d)", "port": 7001/g, (_, host) => `"127.0.0.1", "port": ${this.#ports[host - 1]}`)
       .replace(/(?<="httpPort": |127\.0\.0\.1:)8001\b/, String(this.#ports[IDS.length + id - 1]))
       .replace(/\/(etc|var\/lib)\/kvraft/g, "./$1/kvraft");
-    expect(local, "an address of the page was not replaced").not.toContain("10.0.0.");
+    assert.ok(!local.includes("10.0.0."), `an address was not replaced in: ${local}`);
     return local;
   }
 
   #compare(actual: string, printed: string | undefined): void {
     if (printed === undefined) return;
     const local = this.#localized(1, printed).replaceAll("/root/", `${this.pathOn(1)}/`);
-    expect(stablePartOf(actual)).toBe(stablePartOf(local));
+    assert.equal(stablePartOf(actual), stablePartOf(local));
   }
 }
