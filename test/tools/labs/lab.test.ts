@@ -112,6 +112,17 @@ test("an infinite loop is stopped, and its line is reported", () => {
   expect(output).toMatch(/raft\.ts:\d+:\d+ {2}in ticker\n[^>]*>\s+\d+ \|\s+for \(;;\)/);
 });
 
+test.each([
+  ["lacks a function", "export const x = 1;", "must export the function makeRaft"],
+  ["throws", 'throw new Error("too early");', "too early"],
+  ["exits", "process.exit(3);", "while it was loading"],
+])("if a file %s as it loads, the last screen says so and blames no test", (_, source, cause) => {
+  writeFileSync(join(folder, "raft.ts"), source);
+  const screen = lastScreenOf(lab("2A").output);
+  expect(screen).toContain(cause);
+  expect(screen).not.toContain("rule:");
+});
+
 test("the first of many syntax errors stays on the screen", () => {
   writeFileSync(join(folder, "raft.ts"), "let a = ;\n".repeat(30));
   expect(lastScreenOf(lab("2A").output)).toMatch(/^raft\.ts:1:\d+ [^]*\nand 20 more$/);

@@ -54,6 +54,7 @@ class Supervisor {
   /** The gist of each report, by the title of its test. */
   readonly #causes = new Map<string, readonly string[]>();
   #isInTest = false;
+  #hasStartedTest = false;
 
   constructor(job: Job, options: Supervision) {
     this.#job = job;
@@ -87,7 +88,8 @@ class Supervisor {
 
   printRecap(): void {
     const first = this.tests.find(({ status }) => status === "failed");
-    if (first === undefined) return;
+    // A file that cannot load fails all tests without running one, and its error is already the last output.
+    if (first === undefined || !this.#hasStartedTest) return;
     const { seeds } = this.#job;
     const { title, message = "", seed = seeds[0]! } = first;
     // A process that has crashed has not said with which seed.
@@ -116,6 +118,7 @@ class Supervisor {
     switch (message.type) {
       case "started":
         this.#isInTest = true;
+        this.#hasStartedTest = true;
         break;
       case "result":
         this.#add(message.result);
