@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 
 import { defineConfig, type TestUserConfig } from "vitest/config";
 
+import { labRecap } from "./test/harness/runner/lab-recap.js";
 import { reportersOf } from "./test/harness/runner/lab-reporter.js";
 import { ResetsLast } from "./test/harness/runner/resets-last.js";
 import { needsBuild, oldFileNames, patternChanges, selectionOf } from "./test/harness/runner/selection.js";
@@ -76,6 +77,8 @@ export default defineConfig(({ mode }) => {
       staticExports(),
       oldFileNames(),
       workerDeaths(),
+      // Reporters print in the order of their plugins, and the recap must come last.
+      labRecap(),
       mode === "test" && patternChanges(process.argv.slice(2)),
     ],
     test: {

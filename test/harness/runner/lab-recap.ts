@@ -1,7 +1,9 @@
-// Keeps the recap of a failed lab for the end of vitest's output.
+// Ends vitest's output on the recap of a failed lab: its first broken rule, and the command that replays it.
 
 import type { ChildProcess } from "node:child_process";
+import { subscribe } from "node:diagnostics_channel";
 
+import type { Plugin } from "vitest/config";
 import type { Reporter, TestModule } from "vitest/node";
 
 declare module "vitest" {
@@ -11,8 +13,20 @@ declare module "vitest" {
   }
 }
 
-/** Prints the recap of the earliest lab that has failed, on Raft if possible. It must be the last reporter. */
-export class LabRecap implements Reporter {
+/** Adds the reporter that prints the recap. A plugin does that, because `--reporter` replaces the configured ones. */
+export function labRecap(): Plugin {
+  return {
+    name: "lab-recap",
+    configureVitest({ vitest }) {
+      const reporter = new RecapReporter();
+      subscribe("child_process", (message) => reporter.listenTo((message as { process: ChildProcess }).process));
+      vitest.config.reporters.push(reporter);
+    },
+  };
+}
+
+/** Prints the recap of the earliest lab that has failed, on Raft if possible. */
+class RecapReporter implements Reporter {
   /** The recap of a test that has hung. */
   #ofHang: string | undefined;
 

@@ -4,21 +4,17 @@ import { subscribe } from "node:diagnostics_channel";
 import type { Plugin } from "vitest/config";
 import type { Reporter } from "vitest/node";
 
-import { LabRecap } from "./lab-recap.js";
-
 /**
  * If a worker dies, vitest says neither how nor where. This prints its signal or exit code, and its first unfinished
- * test. The recap of a failed lab follows, so that it comes last with any reporter.
+ * test.
  */
 export function workerDeaths(): Plugin {
   return {
     name: "worker-deaths",
     configureVitest({ vitest }) {
       const ends = new Set<string>();
-      const recap = new LabRecap();
       subscribe("child_process", (message) => {
         const { process: child } = message as { process: ChildProcess };
-        recap.listenTo(child);
         child.once("exit", (code, signal) => {
           if (!child.killed) ends.add(signal ?? `exit code ${code}`);
         });
@@ -36,7 +32,7 @@ export function workerDeaths(): Plugin {
           ends.clear();
         },
       };
-      vitest.config.reporters.push(reporter, recap);
+      vitest.config.reporters.push(reporter);
     },
   };
 }
