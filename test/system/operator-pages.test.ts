@@ -2,13 +2,13 @@
 
 // Follows start.md, members.md and backup.md of docs/operate on real processes, and compares the output that they show.
 
-import { readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { gunzipSync, gzipSync } from "node:zlib";
 
 import { expect, test } from "vitest";
 
 import { Exit } from "../../tools/cli/outside.js";
-import { bare, readText, tableOf } from "../harness/documents.js";
+import { bare, blocksOf, readText, ROOT, tableOf } from "../harness/documents.js";
 import { Machines, sectionsOf, type Step } from "./printed-machines.js";
 
 const START = sectionsOf("start.md");
@@ -64,9 +64,26 @@ test("each block of commands is run below, except those for the fixed ports of `
   });
 });
 
+test("no command ends with a comment, which an interactive zsh would pass as arguments", () => {
+  const pages = readdirSync(`${ROOT}docs/operate`).filter((name) => name.endsWith(".md"));
+  const blocks = pages.flatMap((page) => blocksOf(readText(`docs/operate/${page}`)));
+  const lines = blocks.filter(({ language }) => language === "bash").flatMap(({ code }) => code.split("\n"));
+  expect(lines.filter((line) => /\S +#/.test(line))).toEqual([]);
+});
+
+test("the secret is private, and a second run of its commands leaves it unchanged", async () => {
+  const machines = await Machines.create();
+  const file = machines.pathOn(1, "etc/kvraft/secret");
+  await machines.run(createSecret);
+  expectPrivate(file);
+  const secret = readFileSync(file, "utf8");
+
+  expect(await machines.type(1, createSecret.commands).ended).not.toBe(0);
+  expect(readFileSync(file, "utf8")).toBe(secret);
+});
+
 test("one node grows to three, which keep a key through restarts, the loss of any node and changes of members", async () => {
   const machines = await startOneNode();
-  expectPrivate(machines.pathOn(1, "etc/kvraft/secret"));
   for (const id of [2, 3]) {
     machines.copy("etc/kvraft", id);
     machines.configure(id, THREE_NODES);
@@ -149,7 +166,10 @@ test("a piped backup is private, is not replaced by one that fails, and restores
   const [save, restore] = BACKUP["Through a pipe"].steps;
   const machines = await startOneNode();
   const file = machines.pathOn(1, "kv.backup.gz");
-  writeFileSync(file, "an earlier backup that everyone can read", { mode: 0o644 });
+  for (const earlier of [file, `${file}.part`]) {
+    writeFileSync(earlier, "an earlier file that everyone can read");
+    chmodSync(earlier, 0o644);
+  }
   await machines.run(save);
   expectPrivate(file);
   const whole = readFileSync(file);
