@@ -59,7 +59,7 @@ test("each block of commands is run below, except those for the fixed ports of `
     "With `kvraft cluster`": 1,
     Backup: 1,
     "Through a pipe": 2,
-    Restore: 2,
+    Restore: 3,
     "Testing a backup": 1,
   });
 });
@@ -135,7 +135,7 @@ test("three nodes begin together, and a fourth replaces one", async () => {
   await machines.run(MEMBERS["How many voters may fail"].steps[0]);
 });
 
-/** Follows steps 3 and 4 of "Restore", after the first machine's node has stopped. */
+/** Follows steps 3 to 5 of "Restore", after the first machine's node has stopped. */
 async function expectRestoredClusterToServe(machines: Machines): Promise<void> {
   renameSync(machines.pathOn(1, "var/lib/kvraft"), machines.pathOn(1, "old-data"));
   for (const id of [2, 3]) machines.copy("etc/kvraft", id);
@@ -149,7 +149,7 @@ async function expectRestoredClusterToServe(machines: Machines): Promise<void> {
   const { steps, text } = BACKUP["Restore"];
   const lastLine = (await machines.run(steps[1])).trim().split("\n").at(-1);
   expect(text).toContain(`"${lastLine}"`);
-  await machines.run(GET);
+  await machines.run(steps[2]);
 }
 
 test("a backup is private, passes a trial, and restores a cluster", async () => {
