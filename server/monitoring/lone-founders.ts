@@ -11,6 +11,8 @@ import type { NodeStatus, Sample } from "../protocol/status.js";
 
 type Addressed = Pick<Member, "id" | "address">;
 
+const IF_TWO = "two nodes stop serving while one restarts, so add a third first, or accept that and ";
+
 /** Whether the node would begin a new cluster on an empty disk, although its cluster has other members. */
 export function isLoneFounder({ foundsAlone = false, peers }: NodeStatus): boolean {
   return foundsAlone && peers.length > 0;
@@ -27,6 +29,6 @@ export function loneFounderWarnings(samples: readonly Sample[], members?: readon
     if (all.length < 2 || !all.some((member) => member.id === id)) return [];
     const nodes = all.map((member) => `${member.id}=${member.address}`).join(",");
     const what = `node ${id} would begin a new cluster if it lost its disk, because its nodes setting lists no other node`;
-    return `${what}; restart it with ${shell`--join --nodes ${nodes}`}`;
+    return `${what}; ${all.length === 2 ? IF_TWO : ""}restart it with ${shell`--join --nodes ${nodes}`}`;
   });
 }

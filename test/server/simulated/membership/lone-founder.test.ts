@@ -30,7 +30,8 @@ test(
     expect([(await members.list()).warnings, await gaugeOf(pool, 1)]).toEqual([[], "0"]);
     await pool.join(2, 1);
     const nodes = `1=${pool.at(1)},2=${pool.at(2)}`;
-    const warnings = [expect.stringMatching(`^node 1 would begin a new cluster .* --join --nodes ${nodes}$`)];
+    const advice = `add a third first, .* --join --nodes ${nodes}$`;
+    const warnings = [expect.stringMatching(`^node 1 would begin a new cluster .* ${advice}`)];
     expect(await members.replace(1, pool.net.addressOf(2), { dryRun: true })).toMatchObject({ warnings: [] });
     for (const dryRun of [true, false]) {
       expect(await members.add(pool.net.addressOf(2), { dryRun })).toMatchObject({ warnings });
