@@ -16,11 +16,13 @@ test("the status page shows the nodes of a running cluster, and then that one is
   const colorsOf = (selector: string): Promise<string[]> =>
     page.evaluate(`[...document.querySelectorAll("${selector}")].map((each) => getComputedStyle(each).color)`);
   const [neutral] = await colorsOf("body");
-  expect(await colorsOf(".role")).toEqual([neutral, neutral, neutral]);
+  await expect.poll(() => colorsOf(".role")).toEqual([neutral, neutral, neutral]);
 
   await nodes.stop(3);
   await expect.poll(() => page.isVisible("#alarm")).toBe(true);
   await expect.poll(() => page.textContent("#findings")).toMatch(/node 3/i);
-  expect(await colorsOf(".role")).toEqual([neutral, neutral, ...(await colorsOf("#alarm"))]);
+  // A refresh can see the node's last reply together with a peer that already misses it. The next one shows it as down.
+  const [bad] = await colorsOf("#alarm");
+  await expect.poll(() => colorsOf(".role")).toEqual([neutral, neutral, bad]);
   expect(errors).toEqual([]);
 });
