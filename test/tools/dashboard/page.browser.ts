@@ -21,7 +21,7 @@ test("the status page shows the nodes of a running cluster, and then that one is
   await nodes.stop(3);
   await expect.poll(() => page.isVisible("#alarm")).toBe(true);
   await expect.poll(() => page.textContent("#findings")).toMatch(/node 3/i);
-  // A refresh can see the node's last reply together with a peer that already misses it. The next one shows it as down.
+  // A finding can name node 3 while it still answers, as in an election. A later refresh shows it as down.
   const [bad] = await colorsOf("#alarm");
   await expect.poll(() => colorsOf(".role")).toEqual([neutral, neutral, bad]);
   expect(errors).toEqual([]);
