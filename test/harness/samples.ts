@@ -6,7 +6,7 @@ import { expect } from "vitest";
 import { OpKind, type WriteOp } from "../../kvraft/commands.js";
 import { StepKind } from "../../kvraft/etcd-commands.js";
 
-/** What a test gives a sample to work on. */
+/** The key, value and names from which a sample builds its arguments. */
 export interface Operands {
   readonly key: string;
   /** An integer, as text. */
@@ -21,7 +21,7 @@ export interface CallSample {
   /** The arguments ahead of the options. */
   readonly args: (operands: Operands) => unknown[];
   readonly afterOptions?: readonly unknown[];
-  /** What the result or first item matches, if `key` is "t/k" and holds "1". */
+  /** The expected result, or an iterator's first item, if `key` is "t/k" and holds "1". */
   readonly result: unknown;
   /** The rights that a user needs to the call's keys. */
   readonly needs: readonly ("read" | "write")[];
