@@ -21,6 +21,7 @@ import {
   RELEASE_0_8,
   RELEASE_0_9,
   RELEASE_0_10,
+  RELEASE_0_11,
 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -117,6 +118,7 @@ test.each([
   [RELEASE_0_8.name, "paxos", RELEASE_0_8],
   [RELEASE_0_9.name, "raft", RELEASE_0_9],
   [RELEASE_0_10.name, "paxos", RELEASE_0_10],
+  [RELEASE_0_11.name, "raft", RELEASE_0_11],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -132,6 +134,7 @@ test.each([
   [RELEASE_0_8.name, "raft", RELEASE_0_8],
   [RELEASE_0_9.name, "paxos", RELEASE_0_9],
   [RELEASE_0_10.name, "raft", RELEASE_0_10],
+  [RELEASE_0_11.name, "paxos", RELEASE_0_11],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

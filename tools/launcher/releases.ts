@@ -98,6 +98,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 5,
   },
+  {
+    name: "0.11.0",
+    version: "0.11.0",
+    commit: "d8b32fa649d84d28d5e669778587905c7ca6840a",
+    dataFormat: 2,
+    clusterVersion: 6,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
