@@ -15,8 +15,10 @@ import { callBytesOf } from "./limits.js";
 import type { Link } from "./links.js";
 
 const MALFORMED =
-  "Node refused an etcd request for a malformed HTTP/2 header, such as the :authority of etcd's Go client 3.5.0; " +
+  "Node refused an etcd client for malformed HTTP/2, such as the :authority header of etcd's Go client 3.5.0; " +
   "upgrade that client to 3.5.1 or later";
+/** The `errno` of a session that nghttp2 has closed because its client broke the protocol. */
+const NGHTTP2_ERR_PROTO = -505;
 
 /** The listener creates a `Connection` for each socket that it accepts. */
 export class Connection implements Evictable {
@@ -109,9 +111,16 @@ export class Connection implements Evictable {
     return true;
   }
 
-  /** node:http2 resets a malformed request without an event. Its only trace is a stream that has never arrived. */
-  reportMalformed(): void {
-    if (this.#hasSeenRequest || !this.session?.state.lastProcStreamID) return;
+  /**
+   * Logs a hint if node:http2 has refused the connection's first request. How it refuses depends on its build. With
+   * nghttp2 1.68, the session fails with `sessionError`, which does not name the header. Other versions reset the
+   * request without an event, so the only trace is a stream that has never arrived.
+   */
+  reportMalformed(sessionError?: NodeJS.ErrnoException): void {
+    if (this.#hasSeenRequest) return;
+    const isRefused = sessionError?.errno === NGHTTP2_ERR_PROTO || Boolean(this.session?.state.lastProcStreamID);
+    if (!isRefused) return;
+
     this.#hasSeenRequest = true;
     this.#host.logger.warn({ address: this.address }, MALFORMED);
   }

@@ -241,6 +241,7 @@ class Listener implements WireServer {
       session.on("stream", (stream, headers) => this.#route(new Http2Link(stream, headers), connection));
       // A client may leave before the next sweep, and a closed session has no state.
       for (const event of ["localSettings", "goaway"]) session.once(event, () => connection.reportMalformed());
+      session.once("error", (error: Error) => connection.reportMalformed(error));
       session.once("remoteSettings", () => {
         connection.isEstablished = true;
         if (!session.destroyed) session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);

@@ -71,7 +71,8 @@ describe("the JSON gateway", () => {
     await text(good.request({ ":path": "/version" }));
     await advance(1);
     expect(logged).toEqual([]);
-    for (let i = 0; i < 2; i++) {
+    // With nghttp2 1.68, the first refusal closes the connection. Other versions take a second request.
+    for (let i = 0; i < 2 && !old.destroyed; i++) {
       await once(old.request({ ":authority": `#initially=[127.0.0.1:${port}]` }), "error");
       await advance(1);
     }
