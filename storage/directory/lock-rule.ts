@@ -19,7 +19,7 @@ export interface Mount {
 
 /** Where a process runs, as its lock's record says. */
 export interface Place {
-  /** The platform, and on Linux the boot id, which all containers of one kernel share. */
+  /** The platform, and on Linux the boot id. Docker's containers share their host's, but LXC gives each its own. */
   readonly kernel: string;
   /** Undefined on other platforms, and for an empty record, which 0.10.0 or a full disk leaves. */
   readonly mount: Mount | undefined;
@@ -29,6 +29,8 @@ const WITHOUT_BOOT_ID = "linux-";
 const UNKNOWN_MOUNT: Mount = { device: "", type: "", host: "" };
 /** Only one kernel at a time mounts these file systems. */
 const LOCAL_TYPES: ReadonlySet<string> = new Set(["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs"]);
+/** These file systems pass their files on from no other kernel, so they show a socket wherever they show its record. */
+const TYPES_THAT_SHOW_SOCKETS: ReadonlySet<string> = new Set([...LOCAL_TYPES, "tmpfs", "overlay"]);
 
 /** Whether the owner of a lock that accepts no connection may still be alive. */
 export function mustAsk(owner: Place, contender: Place, hasSocket: boolean): boolean {
@@ -36,6 +38,10 @@ export function mustAsk(owner: Place, contender: Place, hasSocket: boolean): boo
   const theirs = owner.mount;
   const ours = contender.mount;
   if (theirs === undefined || ours === undefined) return hasSocket ? owner.kernel !== contender.kernel : !isSameBoot;
+
+  // A copy by tar, git or an image build keeps the record and drops the socket. The copy has no owner to ask.
+  const isCopy = !hasSocket && TYPES_THAT_SHOW_SOCKETS.has(theirs.type) && TYPES_THAT_SHOW_SOCKETS.has(ours.type);
+  if (isCopy) return false;
 
   const isSameFileSystem = isSameBoot && ours.device !== "" && theirs.device === ours.device;
   // This holds across a reboot, which changes the boot id, and may change the device number.
@@ -62,19 +68,29 @@ function mountOf(directory: string): Mount {
   }
 }
 
-/** Returns the type of the mount that holds a real path, from the text of /proc/self/mountinfo, or "" if none does. */
+/**
+ * Matches a mount's device numbers, mount point and type. Only U+0020 separates fields. The kernel does not escape
+ * other spaces and line separators in a path, at which `\S` and `.` would stop.
+ */
+const MOUNTINFO_LINE = /^\d+ \d+ ([^ ]+) [^ ]+ ([^ ]+) (?:[^ ]+ )+?- ([^ ]+)/;
+
+/** Returns the type of the mount that holds a real path, from the text of /proc/self/mountinfo, or "" if in doubt. */
 export function mountTypeIn(mountinfo: string, path: string, device: bigint): string {
   const enclosing = mountinfo
     .split("\n")
     .flatMap((line) => {
-      const [, numbers, point, type] = /^\d+ \d+ (\S+) \S+ (\S+) .*? - (\S+)/.exec(line) ?? [];
+      const [, numbers, point, type] = MOUNTINFO_LINE.exec(line) ?? [];
       return point === undefined || type === undefined ? [] : { numbers, point: unescaped(point), type };
     })
     .filter(({ point }) => point === "/" || `${path}/`.startsWith(`${point}/`))
     .sort((a, b) => a.point.length - b.point.length);
-  // The innermost mount may be hidden by a later one above it. But the device of a Btrfs subvolume is not listed.
-  const mount = enclosing.findLast(({ numbers }) => numbers === majorAndMinor(device)) ?? enclosing.at(-1);
-  return mount?.type ?? "";
+
+  // The innermost mount may be hidden by a later one above it, so the device decides.
+  const mount = enclosing.findLast(({ numbers }) => numbers === majorAndMinor(device));
+  if (mount !== undefined) return mount.type;
+
+  // The device of a Btrfs subvolume is not listed. Any other mismatch leaves the type unknown, so a contender asks.
+  return enclosing.at(-1)?.type === "btrfs" ? "btrfs" : "";
 }
 
 /** The kernel writes a space as \040. */

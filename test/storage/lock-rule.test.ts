@@ -24,7 +24,7 @@ const OVERLAY = linux("a", { device: "60", type: "overlay" });
 const TMPFS = linux("a", { device: "24", type: "tmpfs" });
 const NO_PROC = linux("", { type: "", host: "" });
 
-type Asks = "always" | "never" | "without a socket";
+type Asks = "always" | "never" | "with a socket" | "without a socket";
 
 test.for<[string, Place, Place, Asks]>([
   ["a restart", HERE, HERE, "never"],
@@ -36,9 +36,18 @@ test.for<[string, Place, Place, Asks]>([
   ["an owner that may not read the boot id", linux(""), HERE, "never"],
   ["a contender that may not read the boot id", HERE, linux(""), "never"],
 
-  ["a disk from another machine", linux("b", { host: "db" }), HERE, "always"],
-  ["a reboot with an overlay", { ...OVERLAY, kernel: "linux-b" }, OVERLAY, "always"],
-  ["a remounted overlay", linux("a", { device: "61", type: "overlay" }), OVERLAY, "always"],
+  ["a disk from another machine", linux("b", { host: "db" }), HERE, "with a socket"],
+  ["a reboot with an overlay", { ...OVERLAY, kernel: "linux-b" }, OVERLAY, "with a socket"],
+  ["a remounted overlay", linux("a", { device: "61", type: "overlay" }), OVERLAY, "with a socket"],
+  ["a copy from a disk to tmpfs", HERE, TMPFS, "with a socket"],
+  ["a copy from tmpfs to a disk", TMPFS, HERE, "with a socket"],
+  ["a copy in an image from another machine", linux("b", { host: "ci" }), OVERLAY, "with a socket"],
+  ["two containers of LXC on one volume", linux("b", { host: "db" }), linux("c"), "with a socket"],
+
+  ["a copy from tmpfs to a FUSE layer", TMPFS, FUSE, "always"],
+  ["a copy from 9p to an overlay", GVISOR, OVERLAY, "always"],
+  ["an owner on an unknown type", linux("a", { device: "70", type: "newfs" }), TMPFS, "always"],
+  ["a contender on a mount that was not found", TMPFS, linux("a", { type: "", host: "" }), "always"],
   ["an owner in gVisor", GVISOR, HERE, "always"],
   ["a contender in gVisor", HERE, GVISOR, "always"],
   ["two sandboxes that look alike", GVISOR, GVISOR, "always"],
@@ -62,7 +71,10 @@ test.for<[string, Place, Place, Asks]>([
   ["a contender in Docker Desktop", empty("darwin"), HERE, "always"],
 ])("%s", ([, owner, contender, asks]) => {
   const found = { withSocket: mustAsk(owner, contender, true), withoutSocket: mustAsk(owner, contender, false) };
-  expect(found).toEqual({ withSocket: asks === "always", withoutSocket: asks !== "never" });
+  expect(found).toEqual({
+    withSocket: asks === "always" || asks === "with a socket",
+    withoutSocket: asks === "always" || asks === "without a socket",
+  });
 });
 
 test.for(["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs"])("a reboot needs no question on %s", (type) => {
@@ -85,12 +97,19 @@ const MOUNTINFO = String.raw`
 
 test.for<[string, string, bigint, string]>([
   ["the root", "/var/data", 0x801n, "ext4"],
-  ["a name that only begins like a mount point", "/homework", 0x999n, "ext4"],
+  ["a name that only begins like a mount point", "/homework", 0x801n, "ext4"],
+  ["an unlisted device beside a Btrfs mount", "/homework", 0x999n, ""],
+  ["an unlisted device, which must not get its parent's type", "/var/data", 0x999n, ""],
   ["a mount point with a space", "/my data", 41n, "9p"],
   ["a mount that hides a deeper one", "/srv/old/data", 0x10_002cn, "fuse.bindfs"],
   ["a subvolume, whose device is not listed", "/home/ann", 77n, "btrfs"],
 ])("the mount's type is found for %s", ([, path, device, type]) => {
   expect(mountTypeIn(MOUNTINFO, path, device)).toBe(type);
+});
+
+test.for(["\u00a0", "\u3000", "\u2028", "\ufeff", "\r", "\v", "\f"])("a mount's paths may contain %j", (space) => {
+  const mountinfo = `${MOUNTINFO}35 28 0:44 /from${space}here /shared${space}folder rw shared:3 - fuse x rw\n`;
+  expect(mountTypeIn(mountinfo, `/shared${space}folder/store`, 44n)).toBe("fuse");
 });
 
 test("the mount's type is unknown without /proc", () => {
