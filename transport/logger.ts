@@ -55,6 +55,8 @@ export class RateLimitedLogger implements Logger {
   /** The kinds of each user. The lines of callers that have not authenticated belong to the user "". */
   readonly #kinds = new Map<string, Map<string, Kind>>();
   #timer: TimerHandle | undefined;
+  /** When `#forgetExpired` last ran. */
+  #forgotAtMs = -Infinity;
 
   constructor(inner: Logger, clock: Clock) {
     this.#inner = inner;
@@ -73,9 +75,11 @@ export class RateLimitedLogger implements Logger {
   }
 
   #add(level: keyof Logger, details: object, wholeMessage: string): void {
+    const nowMs = this.#clock.now();
+    if (nowMs - this.#forgotAtMs >= MINUTE_MS) this.#forgetExpired(nowMs);
+
     const message = clip(wholeMessage, MAX_MESSAGE_LENGTH);
     const kind = this.#kindOf(level, details, message);
-    const nowMs = this.#clock.now();
     if (nowMs - kind.sinceMs >= MINUTE_MS) {
       logSuppressed(kind);
       kind.sinceMs = nowMs;
@@ -83,6 +87,19 @@ export class RateLimitedLogger implements Logger {
     }
     if (++kind.lines <= MAX_LINES) kind.log(shortened(details), message);
     else this.#timer ??= this.#clock.setTimeout(this.#flushCounts, MINUTE_MS);
+  }
+
+  /** Drops the kinds whose minute is over, and the users without a kind. The timer runs only after a flood. */
+  #forgetExpired(nowMs: number): void {
+    this.#forgotAtMs = nowMs;
+    for (const [user, kinds] of this.#kinds) {
+      for (const [key, kind] of kinds) {
+        if (nowMs - kind.sinceMs < MINUTE_MS) continue;
+        kinds.delete(key);
+        logSuppressed(kind);
+      }
+      if (kinds.size === 0) this.#kinds.delete(user);
+    }
   }
 
   #kindOf(level: keyof Logger, details: object, message: string): Kind {

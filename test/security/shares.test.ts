@@ -1,5 +1,8 @@
 // @module-tag slow
 
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+
 import { describe, expect, test } from "vitest";
 
 import type { Call } from "../../etcd/rpc.js";
@@ -9,7 +12,7 @@ import { StreamKind } from "../../kvraft/stream-protocol.js";
 import type { Caller } from "../../labrpc/index.js";
 import type { NodeOptions } from "../../server/index.js";
 import { simulate } from "../../sim/index.js";
-import { Memory, RateLimitedLogger } from "../../transport/index.js";
+import { Memory, RateLimitedLogger, silentLogger } from "../../transport/index.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 import { budgetOf, header, serve, until } from "../etcd/wire/stubs.js";
 import { SEED } from "../harness/runner/depth.js";
@@ -178,6 +181,40 @@ describe("a large request is not blocked by its own user's waiting calls", () =>
     await until(() => memory.calls.total + memory.requests.total === 0);
   });
 });
+
+test("the limiter of log lines forgets users that have fallen silent", () => {
+  setFlagsFromString("--expose-gc");
+  const collect = runInNewContext("gc");
+  const heapBytes = () => (collect(), process.memoryUsage().heapUsed);
+  const users = 50_000;
+  let nowMs = 0;
+  const logger = new RateLimitedLogger(silentLogger, { now: () => nowMs });
+  const before = heapBytes();
+  for (let user = 0; user < users; user++) {
+    logger.warn({ audit: true, user: `build-${user}` }, "denied: read");
+    nowMs += 1000;
+  }
+  expect((heapBytes() - before) / users).toBeLessThan(100);
+  logger.close();
+});
+
+test("forgetting silent users loses no count, and lifts no limit early", () =>
+  simulate({ seed: SEED }, async ({ clock }) => {
+    const log = new LogBook();
+    const logger = new RateLimitedLogger(log, clock);
+    const deny = (user: string, lines: number) => times(lines, () => logger.warn({ user }, `denied ${user}`));
+    deny("ann", 10);
+    await clock.sleep(50_000);
+    deny("ann", 2);
+    deny("web", 10);
+    await clock.sleep(20_000);
+    deny("web", 1);
+    logger.close();
+    expect(log.lines.slice(20)).toEqual([
+      "warn: denied ann: 2 more times within a minute",
+      "warn: denied web: 1 more times within a minute",
+    ]);
+  }));
 
 test("a caller's text is cut before it is logged, and varying it gains no log lines", () =>
   simulate({ seed: SEED }, async ({ clock }) => {
