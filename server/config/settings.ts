@@ -54,7 +54,8 @@ const MAX_NAME_LENGTH = 64;
 export const nameCheck: Check<string> = (value, field) => {
   if (typeof value === "string" && value.length <= MAX_NAME_LENGTH && /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(value))
     return value;
-  throw mustBe(field, `a name of 1 to ${MAX_NAME_LENGTH} letters, digits, ".", "_" and "-"`, value);
+  const characters = `1 to ${MAX_NAME_LENGTH} letters, digits, ".", "_" and "-"`;
+  throw mustBe(field, `a name of ${characters} that begins with a letter or a digit`, value);
 };
 
 const milliseconds = (least: number): Check<number> => integer(least, MAX_TIMEOUT_MS, "milliseconds");

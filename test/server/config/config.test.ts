@@ -63,6 +63,7 @@ describe("settings of a node", () => {
     [{ groups: ["a", "a"] }, "groups[1]", /group "a" already exists/],
     [{ groups: ["node"] }, "groups[0]", /must not be "node"/],
     [{ groups: ["../x"] }, "groups[0]", /a name of 1 to 64 letters/],
+    [{ groups: ["_sessions"] }, "groups[0]", /begins with a letter or a digit, not "_sessions"/],
     [{ maxRaftState: 5 }, "maxRaftState", /at least 1000 bytes, or -1/],
     [{ httpHost: "0.0.0.0", httpPort: 80 }, "httpHost", /would expose status and metrics/],
     [{ httpHost: "127.0.0.1" }, "httpPort", /httpPort is missing/],
