@@ -1,6 +1,6 @@
 // Notices adapters that would share their keys by accident, because the program gave them no prefix.
 
-import { emitWarning, getOrMake } from "../runtime/index.js";
+import { emitWarning, getOrMake, visibleJson } from "../runtime/index.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
 
 /** For each Clerk, the number of adapters that have taken each default prefix. */
@@ -22,7 +22,7 @@ export function claimDefaultPrefix(
     counts.set(prefix, count);
     if (count === 2) {
       emitWarning(
-        `${name}: two stores on one Clerk have the default prefix ${JSON.stringify(prefix)}, so ${consequence}. ` +
+        `${name}: two stores on one Clerk have the default prefix ${visibleJson(prefix)}, so ${consequence}. ` +
           "Give each its own prefix, because only prefixes are safe across processes",
       );
     }

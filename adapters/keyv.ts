@@ -6,7 +6,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
-import { abortingOnReturn, emitWarning } from "../runtime/index.js";
+import { abortingOnReturn, emitWarning, visibleJson } from "../runtime/index.js";
 import { clerkSource } from "./clerk-source.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
@@ -55,7 +55,7 @@ export class KeyvKvraft extends EventEmitter {
       if (replaced !== undefined && this.listenerCount("error") > 1 && !hasWarned) {
         hasWarned = true;
         emitWarning(
-          `KeyvKvraft: the namespace ${JSON.stringify(next)} replaces ${JSON.stringify(replaced)}. If two Keyv instances share ` +
+          `KeyvKvraft: the namespace ${visibleJson(next)} replaces ${visibleJson(replaced)}. If two Keyv instances share ` +
             "this store, each clears the other's entries; give each its own KeyvKvraft",
         );
       }

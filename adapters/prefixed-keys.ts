@@ -24,6 +24,7 @@ import {
   isBytes,
   KvraftError,
   mustBe,
+  visibleJson,
   type CallOptions,
 } from "../runtime/index.js";
 import type { ClerkSource } from "./clerk-source.js";
@@ -207,7 +208,7 @@ export function prefixedKeys(
   }
   if (prefix.includes("/") && prefix.endsWith(":")) {
     throw new InvalidArgumentError(
-      `${name}: an adapter with a shorter prefix could clear the keys under "${prefix}"; write "${prefix.slice(0, -1)}/"`,
+      `${name}: an adapter with a shorter prefix could clear the keys under ${visibleJson(prefix)}; write ${visibleJson(`${prefix.slice(0, -1)}/`)}`,
     );
   }
   if (prefix.startsWith(LOCKS) || prefix.startsWith(JOBS)) {

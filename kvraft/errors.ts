@@ -1,6 +1,6 @@
 // The errors of the key/value store, and the conversion of a write that the store has refused into its error.
 
-import { errorOf, KvraftError } from "../runtime/index.js";
+import { errorOf, KvraftError, visibleJson } from "../runtime/index.js";
 import { Refused, type Refusal } from "./commands.js";
 
 /** The value would exceed the cluster's size limit, so nothing was written. Code `VALUE_TOO_LARGE`. */
@@ -180,7 +180,7 @@ export class GroupLeftError extends KvraftError {
   override maybeApplied = true;
 
   constructor(call: string, group: string) {
-    const what = `group ${JSON.stringify(group)} left the store before it replied`;
+    const what = `group ${visibleJson(group)} left the store before it replied`;
     super("GROUP_LEFT", `${call}: ${what}; read the key to find out whether this write was applied`);
   }
 }
@@ -220,5 +220,5 @@ function valueOf(key: string | undefined): string {
 
 /** Quotes a key for a message, truncated to 100 characters. */
 export function show(key: string): string {
-  return JSON.stringify(key.length > 100 ? `${key.slice(0, 100)}…` : key);
+  return visibleJson(key.length > 100 ? `${key.slice(0, 100)}…` : key);
 }

@@ -1,3 +1,5 @@
+import { visible } from "./visible.js";
+
 /**
  * The base class of every error that this package throws on purpose. `code` is stable, and the message says what to do.
  */
@@ -9,7 +11,8 @@ export class KvraftError extends Error {
   maybeApplied = false;
 
   constructor(code: string, message: string, options?: { cause?: unknown }) {
-    super(message, options);
+    // Messages quote keys, arguments and other errors, and end up on terminals. A user's subclass may pass no text.
+    super(typeof message === "string" ? visible(message) : message, options);
     this.name = stableNameOf(new.target) ?? new.target.name;
     this.code = code;
   }

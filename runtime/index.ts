@@ -128,6 +128,7 @@ export {
   type Resolved,
 } from "./options/settings.js";
 export { flagWords, shell, shellVariables, shellWord } from "./shell.js";
+export { visible, visibleJson, visibleLine } from "./visible.js";
 export { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./time/fake-timers.js";
 export * as Internal from "./internal-keys.js";
 export { ProcessRef } from "./process-ref.js";

@@ -16,6 +16,7 @@ import { requestCollection } from "./memory/gc-pacing.js";
 import { guardHeap, heapBytesOfProcess } from "./memory/heap-guard.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
+import { visible } from "./visible.js";
 
 /**
  * Returns the prototype of Node's `scheduler`. Test runners replace the methods of `scheduler` itself, but not those of
@@ -207,8 +208,8 @@ export function readOrEmpty(path: string): string {
 
 /** Emits a process warning. A browser has no process, so there the warning goes to the console. */
 export function emitWarning(message: string): void {
-  if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(message, "KvraftWarning");
-  else console.warn(message);
+  if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(visible(message), "KvraftWarning");
+  else console.warn(visible(message));
 }
 
 /** The simulator sets `queue` while simulated code runs, and emits its messages after each batch of events. */

@@ -1,7 +1,16 @@
 // The configurations of a sharded store, which say which group should own each shard, and the functions that derive the
 // next one after a join, a leave or a move. All functions here are pure.
 
-import { allOf, integer, InvalidArgumentError, listOf, mustBe, nonEmpty, type Check } from "../runtime/index.js";
+import {
+  allOf,
+  integer,
+  InvalidArgumentError,
+  listOf,
+  mustBe,
+  nonEmpty,
+  visibleJson,
+  type Check,
+} from "../runtime/index.js";
 
 /** A replicated group that holds shards: a key/value group of any cluster. */
 export interface ShardGroup {
@@ -36,7 +45,7 @@ const NAME = /^[\w][\w.-]{0,63}$/;
 
 export const groupName: Check<string> = (value, field) => {
   if (typeof value === "string" && NAME.test(value)) return value;
-  throw mustBe(field, 'up to 64 letters, digits and "_", "." or "-"', value);
+  throw mustBe(field, 'up to 64 letters, digits and "_", "." or "-", beginning with a letter, a digit or "_"', value);
 };
 const addresses: Check<readonly string[]> = (value, field) => {
   const list = listOf(nonEmpty, "addresses")(value, field);
@@ -76,7 +85,7 @@ export function checkConfig(given: unknown): ShardConfig {
     for (const address of servers) {
       const user = users.get(`${group} ${address}`) ?? name;
       if (user !== name)
-        throw new InvalidArgumentError(`${JSON.stringify(address)} is already a server of group "${user}"`);
+        throw new InvalidArgumentError(`${visibleJson(address)} is already a server of group "${user}"`);
       users.set(`${group} ${address}`, name);
     }
   }
@@ -86,7 +95,7 @@ export function checkConfig(given: unknown): ShardConfig {
 
 function unknownGroup({ groups }: ShardConfig, name: string): InvalidArgumentError {
   const known = groups.length === 0 ? "none has joined" : `known are ${groups.map((each) => each.name).join(", ")}`;
-  return new InvalidArgumentError(`there is no group ${JSON.stringify(name)}; ${known}`);
+  return new InvalidArgumentError(`there is no group ${visibleJson(name)}; ${known}`);
 }
 
 /** Returns configuration 0 of a store with `count` shards. It has no groups. */

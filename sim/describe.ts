@@ -1,13 +1,14 @@
 // Formats values, operations and messages as short strings, for the checker's explanations and for recorded runs.
 
+import { visibleJson } from "../runtime/index.js";
 import { HistoryValueAt, type HistoryList, type HistoryStep, type HistoryValue } from "./history.js";
 
 /** Quotes a string. If it is longer than `longest`, only its start and its end, which shows appends, are kept. */
 export function quote(text: string | null, longest: number): string {
   if (text === null) return "absent";
-  if (text.length <= longest) return JSON.stringify(text);
+  if (text.length <= longest) return visibleJson(text);
   const endLength = longest > 16 ? longest - 16 : 8;
-  const [start, end] = [text.slice(0, 8), text.slice(-endLength)].map((part) => JSON.stringify(part));
+  const [start, end] = [text.slice(0, 8), text.slice(-endLength)].map((part) => visibleJson(part));
   return `${start}..${end} (${text.length} characters)`;
 }
 

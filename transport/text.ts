@@ -1,3 +1,5 @@
+import { visibleJson } from "../runtime/index.js";
+
 /** Maximum length of an untrusted string in a log line, such as a name, address or reason. */
 export const MAX_QUOTED_LENGTH = 100;
 
@@ -13,7 +15,7 @@ export function clip(text: string, length: number): string {
 
 /** Truncates and quotes a caller's text for a log line or an error. Quotes and control characters in it are escaped. */
 export function quote(text: string): string {
-  return JSON.stringify(clip(text, MAX_QUOTED_LENGTH));
+  return visibleJson(clip(text, MAX_QUOTED_LENGTH));
 }
 
 /** Formats an untrusted value for a message. Objects are not converted, because `String()` can throw on them. */

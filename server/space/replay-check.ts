@@ -3,7 +3,7 @@
 // decided differently now. Only the release that wrote the log can still recover those writes, and a snapshot would
 // delete the log. It also tells how far the replay has come.
 
-import { Internal } from "../../runtime/index.js";
+import { Internal, visibleJson } from "../../runtime/index.js";
 import type { Group } from "../group/group.js";
 import type { Loading } from "../protocol/loading.js";
 
@@ -54,7 +54,7 @@ export class ReplayCheck {
 
 export function replayWarning(key: string, advice: string): string {
   return (
-    `${OPENING} the key ${JSON.stringify(key)} with text that a release ` +
+    `${OPENING} the key ${visibleJson(key)} with text that a release ` +
     "from 0.3.0 to 0.5.0 seems to have damaged, so this replay may decide that and later transactions differently. " +
     "To get them back, stop, copy the data directory, open the copy with the old release on the version of Node that " +
     `wrote it, back it up, and restore that backup. ${advice}. ` +

@@ -3,7 +3,7 @@
 // verifier: the public key with which nodes check its secret. After a change of secret, the `previous` one may stay
 // valid for a while, which is called the overlap.
 
-import { decode, encode, formatTimeOfDay, InvariantError, isBytes } from "../../runtime/index.js";
+import { decode, encode, formatTimeOfDay, InvariantError, isBytes, visibleJson } from "../../runtime/index.js";
 import { SINCE, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
 import type { UserRecord } from "../protocol/admin.js";
@@ -265,7 +265,7 @@ export function describeChange(command: UserCommand, users: Pick<UserStore, "fin
   if (kind === OpKind.retireKeys) return "store the signing keys of an earlier secret";
   if (kind === OpKind.alignRemoved) return `remember ${name.length} removed users, and forget ${role.length}`;
   if (kind === OpKind.remove) return `remove user "${name}"`;
-  const rights = `make "${name}" a user: ${role}, reads ${JSON.stringify(read)}, writes ${JSON.stringify(write)}`;
+  const rights = `make "${name}" a user: ${role}, reads ${visibleJson(read)}, writes ${visibleJson(write)}`;
   return [rights, ...describeSecret(users.find(name), verifier, details)].join("; ");
 }
 

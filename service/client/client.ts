@@ -26,6 +26,7 @@ import {
   rejectAtCaller,
   watchDeadline,
   withDeadline,
+  visibleJson,
   type CallOptions,
   type Clock,
   type LastReply,
@@ -424,7 +425,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const { key, release } = call;
     const sinceMs = this.#clock.now();
     const describe: WaitReporter = () => {
-      const subject = key === undefined ? name : `${name} of ${JSON.stringify(key)}`;
+      const subject = key === undefined ? name : `${name} of ${visibleJson(key)}`;
       return [`${subject}, since ${Math.round(sinceMs)} ms`];
     };
     describe[Internal.waitedMs] = () => (this.#longPolls.has(call) ? 0 : this.#clock.now() - sinceMs);

@@ -1,6 +1,7 @@
 // Puts the calls that manage shards into words, for the audit log.
 
 import { OpKind, TransactionAt, type WriteOp } from "../../kvraft/internal.js";
+import { visibleJson } from "../../runtime/index.js";
 import { checkConfig, type ShardConfig } from "../config.js";
 import { ABANDONED, CONFIG_KEY, CONFIGS, PAUSE_KEY } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, RoutedAt, ShardKind, type ShardCommand, type ShardQuery } from "../protocol.js";
@@ -27,7 +28,7 @@ export function describeStep(call: ShardCommand | ShardQuery): string | null {
       return "create the shard map";
     case ShardKind.enroll: {
       const [, [, name]] = call;
-      return `enroll as shard group ${JSON.stringify(name)}`;
+      return `enroll as shard group ${visibleJson(name)}`;
     }
     case ShardKind.claim:
     case ShardKind.export: {
@@ -65,7 +66,7 @@ export function describeMapWrite(write: WriteOp, group: GroupStore): string {
     return `abandon shard group ${JSON.stringify(abandoned.slice(ABANDONED.length).split("/")[0])}`;
   if (puts.has(PAUSE_KEY) && keys.length === 1) return "pause the moves of shards";
   const more = keys.length > MAX_NAMED_KEYS ? ` and ${keys.length - MAX_NAMED_KEYS} more keys` : "";
-  return `write ${JSON.stringify(keys.slice(0, MAX_NAMED_KEYS))}${more} in the shard map`;
+  return `write ${visibleJson(keys.slice(0, MAX_NAMED_KEYS))}${more} in the shard map`;
 }
 
 function configOf(value: unknown): ShardConfig | null {

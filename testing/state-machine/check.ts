@@ -1,6 +1,8 @@
 // `checkStateMachine`, a property-based test of a program's own state machine. For each seed it draws commands and
 // queries, and looks for a fault (trial.ts). It then shrinks the steps by delta debugging, and reports them.
 
+import { stripVTControlCharacters } from "node:util";
+
 import { checkIsOptions, integer, InvalidArgumentError, mustBe, refusal, someOf } from "../../runtime/index.js";
 import type { Random } from "../../runtime/index.js";
 import { FIRST_RULES, needsUniqueIndexes, NO_LIMITS, type StateMachine } from "../../service/internal.js";
@@ -106,7 +108,8 @@ export async function checkStateMachine(options: CheckStateMachineOptions): Prom
     throw new InvalidArgumentError(`isCommand or minRules has refused every command; ${remedy}`, "command");
   }
   if (queries.hasWorked || !("firstError" in queries)) return;
-  const problem = `the state machine's query() has thrown for every query, at first ${String(queries.firstError)}`;
+  const firstError = stripVTControlCharacters(String(queries.firstError));
+  const problem = `the state machine's query() has thrown for every query, at first ${firstError}`;
   throw new InvalidArgumentError(`${problem}; fix it, or let the option query return valid queries`, "query");
 }
 

@@ -1,7 +1,7 @@
 // A program's state machine, called as a server calls it (service/server/sessions.ts). Whatever a server would refuse
 // becomes a `Fault` that names the method.
 
-import { types } from "node:util";
+import { stripVTControlCharacters, types } from "node:util";
 
 import { concatBytes, decode, encode, isBytes, KvraftError, SnapshotBlob } from "../../runtime/index.js";
 import { extendChecksum, joinChunks, restoreInto, SnapshotChunks, snapshotOf } from "../../service/internal.js";
@@ -17,7 +17,8 @@ export class Fault extends KvraftError {
   readonly method: string;
 
   constructor(method: string, problem: string, cause?: unknown) {
-    super("SEED_FAILED", `${method}() ${problem}`, { cause });
+    // The problem may repeat the message of a failed assertion, which has colours.
+    super("SEED_FAILED", `${method}() ${stripVTControlCharacters(problem)}`, { cause });
     this.method = method;
   }
 }

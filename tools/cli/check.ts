@@ -3,7 +3,7 @@
 
 import type { Command } from "commander";
 
-import { boolean, integer, KvraftError, oneOf, positive, setting, TimeoutError } from "../../runtime/index.js";
+import { boolean, integer, KvraftError, oneOf, positive, setting, TimeoutError, visible } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
 import type { Resolved } from "../../runtime/index.js";
 import type { CheckResult } from "../../sim/internal.js";
@@ -11,7 +11,6 @@ import { addCommand, readFlags } from "./command.js";
 import { readEntries } from "./history/entries.js";
 import { judge, type Judgement } from "./history/judge.js";
 import type { Outside } from "./outside.js";
-import { visible } from "./visible.js";
 
 /** The exit code of `check` for each verdict. */
 const EXIT: Readonly<Record<CheckResult["verdict"], number>> = { linearizable: 0, "not-linearizable": 1, unknown: 2 };

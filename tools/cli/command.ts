@@ -4,13 +4,12 @@
 
 import { Option, type Command } from "commander";
 
-import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean } from "../../runtime/index.js";
+import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean, visible } from "../../runtime/index.js";
 import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/index.js";
 import { expandHome } from "../../server/config/typed-files.js";
 import { wrapFooter } from "./help.js";
 import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
 import { addSummary, namesOf, type CommandName } from "./summaries.js";
-import { visible } from "./visible.js";
 
 /** The unparsed value of each flag on the command line, by the path of its setting. */
 export type Texts = Readonly<Record<string, string>>;

@@ -1,9 +1,9 @@
 // The output formats of `kvraft lab grade`: a table, CSV, JSON, JUnit, Gradescope and GitHub Classroom. A hand-in is
 // one student's submission. Names and messages come from students, so each format escapes them for its own reader.
+import { visible } from "../../runtime/index.js";
 import type { Grade, GradedPart, GradedTest, Score } from "../labs/grading/grade.js";
 import { solves } from "../labs/student/shipped.js";
 import { table } from "./table.js";
-import { visible } from "./visible.js";
 
 const MAX_NOTE_LENGTH = 100;
 

@@ -1,6 +1,6 @@
+import { visible } from "../../runtime/index.js";
 import type { LogLevel } from "../../server/config/settings.js";
 import { isAuditLine, type Logger } from "../../transport/index.js";
-import { visible } from "./visible.js";
 
 /** The numeric log levels of pino. */
 const LEVELS = { debug: 20, info: 30, warn: 40, error: 50, silent: 100 } as const satisfies Record<LogLevel, number>;

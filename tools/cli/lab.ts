@@ -6,7 +6,16 @@ import { dirname, join, resolve } from "node:path";
 
 import type { Command } from "commander";
 
-import { flagOf, InvalidArgumentError, setting, integer, boolean, type Resolved, shell } from "../../runtime/index.js";
+import {
+  flagOf,
+  InvalidArgumentError,
+  setting,
+  integer,
+  boolean,
+  type Resolved,
+  shell,
+  visible,
+} from "../../runtime/index.js";
 import { compileProgram, CompileError } from "../labs/student/compile.js";
 import type { TestResult } from "../labs/student/job.js";
 import { TestProcess } from "../labs/student/process.js";
@@ -20,7 +29,6 @@ import type { Part } from "../labs/test.js";
 import { addCommand, readFlags, type CommandSpec } from "./command.js";
 import { grade, gradeFlags, pointsText } from "./lab-grade.js";
 import { Exit, type Outside } from "./outside.js";
-import { visible } from "./visible.js";
 
 /** The folder for the HTML pages of failed runs. */
 const FOLDER = "kvraft-lab";

@@ -8,7 +8,8 @@ import { fileURLToPath } from "node:url";
 import { Command, CommanderError } from "commander";
 
 import { GcPacer, setGcPacer } from "../../runtime/memory/gc-pacing.js";
-import { nearest } from "../../runtime/index.js";
+import { nearest, visibleLine, visible } from "../../runtime/index.js";
+import { warn } from "./command.js";
 import { HELP_HEADING, HELP_LAYOUT } from "./help.js";
 import { addCommandsFor, commandFirst } from "./index.js";
 import { handleStreamErrors, outliveTerminal } from "./output.js";
@@ -45,7 +46,7 @@ export async function main(given: readonly string[], outside: Outside = processO
     .commandsGroup(HELP_HEADING)
     .helpCommand("help [command]", "show the arguments and flags of a command")
     .exitOverride()
-    .configureOutput({ writeOut: outside.out, writeErr: outside.err });
+    .configureOutput({ writeOut: outside.out, writeErr: (text) => outside.err(visible(text)) });
   await addCommandsFor(program, outside, argv);
   for (const command of program.commands) command.copyInheritedSettings(program);
   const [typed = ""] = argv;
@@ -53,7 +54,7 @@ export async function main(given: readonly string[], outside: Outside = processO
   if (/^[^-]/.test(typed) && !known.includes(typed)) {
     const near = nearest(typed, known);
     const hint = near === undefined ? "" : `(did you mean ${near}?)\n`;
-    outside.err(`error: unknown command '${typed}'\n${hint}(run with --help for usage)\n`);
+    outside.err(`error: unknown command '${visibleLine(typed)}'\n${hint}(run with --help for usage)\n`);
     return outside.setExitCode(Exit.usage);
   }
   const called = program.commands.find((command) => [command.name(), ...command.aliases()].includes(typed));
@@ -72,6 +73,19 @@ export async function main(given: readonly string[], outside: Outside = processO
 
 /** How long a stopped node waits for the reader of its last log lines. */
 const FLUSH_MS = 1000;
+
+/** Prints the library's process warnings in the form of the command's own. Node still prints all other warnings. */
+function printWarningsAsOwn(): void {
+  // With --no-warnings, Node has no such listener.
+  const printAsNode = process.listeners("warning").find(({ name }) => name === "onWarning");
+  if (printAsNode === undefined) return;
+
+  process.off("warning", printAsNode);
+  process.on("warning", (warning) => {
+    if (warning.name === "KvraftWarning") warn(processOutside, warning.message);
+    else printAsNode(warning);
+  });
+}
 
 /** Runs the command line as this process's program. */
 async function runProgram(argv: readonly string[]): Promise<void> {
@@ -93,7 +107,10 @@ async function runProgram(argv: readonly string[]): Promise<void> {
     process.exitCode ??= Exit.bug;
     if (isOutputLost && process.exitCode === Exit.ok) process.exitCode = Exit.output;
   });
-  if (!isNode) return main(argv);
+  if (!isNode) {
+    printWarningsAsOwn();
+    return main(argv);
+  }
   outliveTerminal();
   setGcPacer(new GcPacer(process.memoryUsage.rss));
   const outside = nodeOutside();

@@ -13,6 +13,7 @@ import {
   setting,
   integer,
   TimeoutError,
+  visible,
   type Check,
   type Settings,
 } from "../../runtime/index.js";
@@ -23,7 +24,6 @@ import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.j
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { withFlags, type Invocation } from "./suggestions.js";
 import type { CommandName } from "./summaries.js";
-import { visible } from "./visible.js";
 
 /**
  * Returns a check for a duration such as "10s", "5m" or a bare number of milliseconds. Bounds and result are in

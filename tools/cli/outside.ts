@@ -3,11 +3,10 @@
 
 import { buffer } from "node:stream/consumers";
 
-import { KvraftError, type Runtime } from "../../runtime/index.js";
+import { KvraftError, visible, type Runtime } from "../../runtime/index.js";
 import type { Environment } from "../../server/config/sources.js";
 import { jsonLogger } from "./json-logger.js";
 import { lossy, nonBlocking, writeFully } from "./output.js";
-import { visible } from "./visible.js";
 
 /** A command's access to its process: environment, standard streams and exit code. Tests pass their own. */
 export interface Outside {

@@ -7,11 +7,10 @@
 // Users' text must stay as it is. It reaches a message in two ways: a stored key or prefix as a JSON string, and a word
 // of the command line in any form. The search for commands steps over both.
 
-import { flagWords, shell, sourcesOf, type Settings } from "../../runtime/index.js";
+import { flagWords, shell, sourcesOf, visible, visibleJson, type Settings } from "../../runtime/index.js";
 import type { FoundCluster } from "../../server/config/find-cluster.js";
 import { addressText } from "../../transport/index.js";
 import type { Texts } from "./command.js";
-import { visible } from "./visible.js";
 
 const COMMAND = /kvraft (?:status|member|shards|user|backup|usage|verify)\b/;
 /**
@@ -54,7 +53,7 @@ export function withFlags(message: string, settings: Settings, texts: Texts, inv
       return command.includes(` ${flag} `) ? [] : flagWords(flag, visible(text));
     });
   const typed = [...(invocation.operands ?? []), ...Object.values(texts)]
-    .flatMap((text) => (COMMAND.test(text) ? [`"${text}"`, text] : []))
+    .flatMap((text) => (COMMAND.test(text) ? [visibleJson(text), `"${text}"`, text] : []))
     .map((text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
   const pattern = new RegExp([...typed, QUOTED, FOR_OPERATOR.source, JSON_STRING.source].join("|"), "gm");
   const forOperator = withoutCredentials(texts, invocation);

@@ -1,6 +1,6 @@
 // Reports the errors and delays of a periodic job (`Clerk.every`) to the program, through `onError` or in warnings.
 
-import { emitWarning, KvraftError, realClockOf } from "../../../runtime/index.js";
+import { emitWarning, KvraftError, realClockOf, visibleJson } from "../../../runtime/index.js";
 import { ClockSkewError, describeMs } from "./clock.js";
 import type { JobStore } from "./store.js";
 
@@ -119,6 +119,6 @@ export class JobReporter {
   }
 
   #named(what: string): string {
-    return `job ${JSON.stringify(this.#store.name)}: ${what}`;
+    return `job ${visibleJson(this.#store.name)}: ${what}`;
   }
 }

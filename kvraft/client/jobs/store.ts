@@ -1,6 +1,6 @@
 // The shared code of a periodic job (`Clerk.every`): its access to the store, and helpers for the job's keys.
 
-import { Internal, KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
+import { Internal, KvraftError, visibleJson, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
 import type { Comparison, TxnResult, TxnOp } from "../transactions/compare.js";
 import type { LockQueue } from "../locks/lock.js";
@@ -74,7 +74,7 @@ export function countJob({ runtime, name }: JobStore, closing: AbortSignal): voi
   });
   if (others === 0) return;
   runtime.warn?.(
-    `job ${JSON.stringify(name)} is already started in this process, and the new function runs only after the earlier job ` +
+    `job ${visibleJson(name)} is already started in this process, and the new function runs only after the earlier job ` +
       "has closed; if hot reloading runs your module again, close the earlier job first",
   );
 }

@@ -1,7 +1,7 @@
 // `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own
 // revision.
 
-import { abortingOnReturn, Internal, refusal, type CallOptions } from "../../../runtime/index.js";
+import { abortingOnReturn, Internal, refusal, visibleJson, type CallOptions } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
 import type { TimedKeyValue } from "../../commands.js";
 import { entryOf, type Entry } from "../../entry.js";
@@ -47,7 +47,7 @@ function howToContinue({ at, limit }: ListOptions, lastKey: string | undefined, 
   if (lastKey === undefined)
     return `no key has been yielded. To read the latest revision, scan again${at === undefined ? "" : " without at"}`;
   const isQuoted = lastKey.length <= MAX_QUOTED_LENGTH;
-  const shown = isQuoted ? JSON.stringify(lastKey) : show(lastKey);
+  const shown = isQuoted ? visibleJson(lastKey) : show(lastKey);
   const changes = [`after: ${isQuoted ? shown : "<that whole key>"}`];
   if (limit && limit !== Infinity) changes.push(`limit: ${limit - count}`);
   return (

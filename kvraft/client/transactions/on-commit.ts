@@ -7,7 +7,7 @@
 // `DeleteBounds`. Each returns false if `this` is only a wrapper of a `tx`. A new kind of step, or a new option, gets a
 // method of its own, which an older `tx` then visibly lacks.
 
-import { Internal, InvalidArgumentError, mustBe } from "../../../runtime/index.js";
+import { Internal, InvalidArgumentError, mustBe, visibleJson } from "../../../runtime/index.js";
 import { checkSurplus } from "../../surplus-arguments.js";
 import { BOUNDS } from "../arguments.js";
 import type { DeleteBounds } from "../call-options.js";
@@ -125,7 +125,7 @@ function knownOptions<T extends object>(call: string, options: T, known: readonl
     throw mustBe(`the options of ${call}`, `an object such as ${example}`, options);
   for (const name in options) {
     if (!known.includes(name))
-      throw new InvalidArgumentError(`${call} has no option ${JSON.stringify(name)}; it takes ${known.join(", ")}`);
+      throw new InvalidArgumentError(`${call} has no option ${visibleJson(name)}; it takes ${known.join(", ")}`);
   }
   return options;
 }

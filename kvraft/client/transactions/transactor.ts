@@ -6,7 +6,7 @@
 // `FinalCommits` gives that place up early, `Contender` queues it behind other clients after repeated conflicts, and
 // `StaleReads` and `HeldCommits` skip a commit that would fail.
 
-import { Internal, KeySet, within, type CallOptions, type Stall } from "../../../runtime/index.js";
+import { Internal, KeySet, within, visibleJson, type CallOptions, type Stall } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
 import {
   isIncrementRefusal,
@@ -44,7 +44,7 @@ const LATE_ADVICE =
 const LATE_READS = `a transaction's function has returned while reads of tx were pending, so its commit waits for them. ${LATE_ADVICE}`;
 
 const lateWriteOf = (key: string): string =>
-  `a transaction has committed a write of ${JSON.stringify(key)} that was made after its function had returned. ` +
+  `a transaction has committed a write of ${visibleJson(key)} that was made after its function had returned. ` +
   `Only a throw cancels a transaction; a return commits it. ${LATE_ADVICE}`;
 
 /** `name` is the call's name in error messages. */

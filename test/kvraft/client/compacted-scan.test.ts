@@ -26,6 +26,7 @@ test.each<[string, ListOptions, string]>([
   ["at", { at: 1 }, ""],
   ["at and a limit", { at: 1, limit: 35 }, ""],
   ["keys that need quoting", {}, ' "a"; \\ \n\0 $& } é😀'],
+  ["keys with controls that JSON allows", {}, "\u009B\u202E"],
   ["long keys", {}, ".".repeat(500)],
 ])("a compacted scan with %s goes on as advised, and yields each key once", (_, given, end) =>
   clerkStory(1, SMALL_PAGES, async ({ clerk }) => {
@@ -37,6 +38,7 @@ test.each<[string, ListOptions, string]>([
     expect(error).toBeInstanceOf(CompactedError);
     expect(error).toMatchObject({ name: "CompactedError", code: "COMPACTED", oldest: expect.any(Number) });
     expect(error.stack).toContain(error.message);
+    expect(error.message).not.toMatch(/[\p{Cc}\u202E]/u);
     const rest = await keysOf(clerk.scan("k/", adviceOf(error, options)));
     expect([...seen, ...rest]).toEqual(wanted);
   }),

@@ -135,7 +135,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "orders-to-the-terminal",
     bug: "a stored value can inject escape sequences into the reader's terminal",
-    edits: [["tools/cli/visible.ts", "return text.replace(", 'if (text !== "") return text;\n  return text.replace(']],
+    edits: [["runtime/visible.ts", "return text.replace(", 'if (text !== "") return text;\n  return text.replace(']],
     scripts: ["test/security/terminal.test.ts"],
   },
   {

@@ -5,7 +5,16 @@ import { createHash } from "node:crypto";
 
 import type { Command } from "commander";
 
-import { boolean, integer, InvalidArgumentError, listOf, nonEmpty, oneOf, setting } from "../../../runtime/index.js";
+import {
+  boolean,
+  integer,
+  InvalidArgumentError,
+  listOf,
+  nonEmpty,
+  oneOf,
+  setting,
+  visible,
+} from "../../../runtime/index.js";
 import { backupFromDirectory } from "../../../server/backup/directory.js";
 import { toEtcdFormat } from "../../../server/backup/etcd-format.js";
 import { FORMATS, type BackupProgress, type CommonBackupOptions } from "../../../server/backup/options.js";
@@ -16,7 +25,6 @@ import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes } from "../table.js";
-import { visible } from "../visible.js";
 import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
 import { addToSeries } from "./retention.js";
 

@@ -3,6 +3,7 @@ import { join } from "node:path";
 
 import type { Command } from "commander";
 
+import { visible } from "../../../runtime/index.js";
 import { inspectBackup } from "../../../server/backup/inspect.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { inspect } from "../../../server/group/inspect.js";
@@ -10,7 +11,6 @@ import { formatInspection } from "../../../storage/index.js";
 import { addCommand } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
-import { visible } from "../visible.js";
 import { describeEtcdFile, refuseEtcdDirectory, withHints } from "./etcd-report.js";
 import { describeBackup, fileBytes } from "./files.js";
 

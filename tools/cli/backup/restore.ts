@@ -5,7 +5,7 @@ import { addAbortSignal, Readable } from "node:stream";
 
 import type { Command } from "commander";
 
-import { boolean, integer, nonEmpty, setting } from "../../../runtime/index.js";
+import { boolean, integer, nonEmpty, setting, visible } from "../../../runtime/index.js";
 import * as retrying from "../../../runtime/retrying-fs.js";
 import { revisionOfClock, SMALL_LIMIT } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
@@ -17,7 +17,6 @@ import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
-import { visible } from "../visible.js";
 import { describeHistory, describeMove, listed, nameOfFile, refuseEtcdDirectory, withHints } from "./etcd-report.js";
 import { counted, describeLeases, describeShards } from "./files.js";
 

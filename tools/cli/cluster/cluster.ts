@@ -6,14 +6,13 @@ import { join } from "node:path";
 
 import type { Command } from "commander";
 
-import { nonEmpty, oneOf, realRuntime, setting, shell, shellWord, integer } from "../../../runtime/index.js";
+import { nonEmpty, oneOf, realRuntime, setting, shell, shellWord, integer, visible } from "../../../runtime/index.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, ENGINE_NAMES, nodeSettings } from "../../../server/config/settings.js";
 import { partOfMemory } from "../../../server/config/state-limits.js";
 import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { onHangUpInTerminal, onStop } from "../signals.js";
-import { visible } from "../visible.js";
 import { ClusterSupervisor, type Report } from "./cluster-supervisor.js";
 import { DEFAULT_PORT } from "./found-data.js";
 import { HOST, HTTP_OFFSET, prepareDirectory, SECRET_FILE } from "./plan.js";

@@ -1,6 +1,7 @@
 // `kvraft status --watch`, which polls the nodes every second, and shows their state with sparklines of the throughput,
 // latency and replication lag.
 
+import { visible, visibleLine } from "../../../runtime/index.js";
 import type { KvClient } from "../../../server/connect.js";
 import type { Diagnosis } from "../../../server/monitoring/diagnosis.js";
 import { count } from "../../../server/monitoring/figures.js";
@@ -9,7 +10,6 @@ import { loadBetween, viewOf, type Load } from "../../../server/monitoring/rates
 import type { Sample } from "../../../server/protocol/status.js";
 import type { Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
-import { visible } from "../visible.js";
 import { closingLines, troubleLines, withFindings, type Diagnoser } from "./status-report.js";
 import { describe } from "./status-table.js";
 
@@ -116,7 +116,7 @@ function lineOf(
     `${count(reads.perSecond)} reads/s p99 ${ms(reads.p99Ms)}`,
     `${lag} entries behind`,
     ...(away.length === 0 ? [] : [`in trouble: node ${away.join(", ")}`]),
-    ...general.map(({ text }) => text),
+    ...general.map(({ text }) => visibleLine(text)),
   ].join("; ");
 }
 

@@ -3,7 +3,7 @@
 
 import type { Command } from "commander";
 
-import { boolean, InvalidArgumentError, setting, shell } from "../../../runtime/index.js";
+import { boolean, InvalidArgumentError, setting, shell, visibleJson, visibleLine } from "../../../runtime/index.js";
 import { checkNode, type MemberChange, type MemberChangeOptions } from "../../../server/membership/cluster-members.js";
 import type { MemberOverview } from "../../../server/monitoring/member-overview.js";
 import { memberProblemLines, verdictOf } from "../../../server/monitoring/verdict.js";
@@ -12,7 +12,6 @@ import { addActions, type ClientContext, type CommandResult } from "../options.j
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { table } from "../table.js";
-import { visible } from "../visible.js";
 
 const memberFlags = {
   learner: setting(boolean, false, "", "add a node that gets the data but does not vote"),
@@ -49,7 +48,9 @@ export function memberCommand(program: Command, outside: Outside): void {
       const action = typed.toLowerCase();
       const args = given.filter((arg) => arg !== undefined);
       if (!Object.hasOwn(USAGE, action)) {
-        throw new InvalidArgumentError(`member: unknown action "${typed}"; use list, add, remove or replace`);
+        throw new InvalidArgumentError(
+          `member: unknown action ${visibleJson(typed)}; use list, add, remove or replace`,
+        );
       }
       const [form, pattern] = USAGE[action] as (typeof USAGE)[string];
       if (!pattern.test(args.join(" ")))
@@ -82,7 +83,7 @@ export function describeMembers(overview: MemberOverview): string {
   const headings = ["node", "address", "role", "state", "leads", "lag", "change"];
   return [
     table([headings, ...rows]),
-    ...memberProblemLines(overview),
+    ...memberProblemLines(overview).map(visibleLine),
     ...(overview.warnings ?? []),
     verdictOf(overview),
   ].join("\n");
@@ -108,7 +109,7 @@ async function makeChange(
     if (isTerminal && result.isNew) err("the change is accepted, and goes on if you interrupt this command\n");
     const bar = new ProgressBar({ write: err, isTerminal, columns: process.stderr.columns });
     await members
-      .follow(result, ({ fraction, message }) => bar.update(fraction, visible(message)))
+      .follow(result, ({ fraction, message }) => bar.update(fraction, visibleLine(message)))
       .finally(() => bar.clear());
   }
   const id = Number.parseInt(first);

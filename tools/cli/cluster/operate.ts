@@ -1,6 +1,14 @@
 import type { Command } from "commander";
 
-import { InvalidArgumentError, readText, realRuntime, setting, integer, boolean } from "../../../runtime/index.js";
+import {
+  InvalidArgumentError,
+  readText,
+  realRuntime,
+  setting,
+  integer,
+  boolean,
+  visibleLine,
+} from "../../../runtime/index.js";
 import { isWell } from "../../../server/monitoring/diagnosis.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
@@ -39,7 +47,7 @@ export function operateCommands(program: Command, outside: Outside): void {
       const verdict = canStop ? "can be stopped: every group keeps a caught-up majority" : "must not be stopped now:";
       return {
         json: { node, canStop, reasons },
-        text: [`node ${node} ${verdict}`, ...reasons].join("\n"),
+        text: [`node ${node} ${verdict}`, ...reasons.map(visibleLine)].join("\n"),
         isNo: !canStop,
       };
     }

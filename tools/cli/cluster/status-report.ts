@@ -2,6 +2,7 @@
 // (status-table.ts).
 
 import type { Clock } from "../../../runtime/index.js";
+import { visibleLine } from "../../../runtime/index.js";
 import { diagnose, type Diagnosis } from "../../../server/monitoring/diagnosis.js";
 import type { Finding } from "../../../server/monitoring/findings.js";
 import { GroupClients } from "../../../server/monitoring/group-clients.js";
@@ -44,7 +45,9 @@ export class Diagnoser {
 }
 
 export function linesOf({ text, advice }: Finding): string[] {
-  return advice === undefined ? [text] : [text, `  what to do: ${advice}`];
+  const lines = advice === undefined ? [text] : [text, `  what to do: ${advice}`];
+  // A finding may quote what a state machine has thrown.
+  return lines.map(visibleLine);
 }
 
 /** Returns what is wrong and what to do, followed by an empty line, or nothing if all is well. */
@@ -60,7 +63,7 @@ export function closingLines({ findings, shardGroups, verdict }: Diagnosis): str
   return [
     ...(rows.length === 0 ? [] : ["", table([headings, ...rows]), ""]),
     ...findings.filter(({ severity }) => severity === "note").flatMap(linesOf),
-    ...(verdict === null ? [] : [`health: ${verdict}`]),
+    ...(verdict === null ? [] : [`health: ${visibleLine(verdict)}`]),
   ];
 }
 

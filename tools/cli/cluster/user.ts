@@ -16,6 +16,8 @@ import {
   setting,
   boolean,
   shell,
+  visible,
+  visibleJson,
   type Setting,
 } from "../../../runtime/index.js";
 import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
@@ -26,7 +28,6 @@ import { addActions, type CommandResult, type ClientContext } from "../options.j
 import { Exit, type Outside } from "../outside.js";
 import { textIn, writePrivately } from "../private-files.js";
 import { table } from "../table.js";
-import { visible } from "../visible.js";
 
 const prefixes = listOf(nonEmpty, "prefixes of keys");
 /**
@@ -82,7 +83,7 @@ export function userCommand(program: Command, outside: Outside): void {
     async ([typed = "", name]) => {
       const action = typed.toLowerCase();
       if (!Object.hasOwn(actions, action))
-        throw new InvalidArgumentError(`user: unknown action "${typed}"; use add, list or remove`);
+        throw new InvalidArgumentError(`user: unknown action ${visibleJson(typed)}; use add, list or remove`);
       if (name === undefined && action !== "list")
         throw new InvalidArgumentError(`user ${action}: the user name is missing`);
       return [action, name ?? ""];

@@ -3,7 +3,7 @@
 
 import type { Command } from "commander";
 
-import { KvraftError } from "../../../runtime/index.js";
+import { KvraftError, visibleLine } from "../../../runtime/index.js";
 import type { ReplicaVerification, Verification } from "../../../server/client/verification.js";
 import type { KvClient } from "../../../server/connect.js";
 import { addActions, type ClientContext, type CommandResult } from "../options.js";
@@ -84,7 +84,7 @@ async function checkShardGroups(
 }
 
 function describe({ name, error, replicas }: ClusterReport): string[] {
-  if (error !== null) return [`shard group ${name}: ${error}`];
+  if (error !== null) return [`shard group ${name}: ${visibleLine(error)}`];
   const rows = replicas.map(({ group, node, index, digest, outcome, damagedFiles }) => {
     const files = outcome === "unchecked" ? "-" : damagedFiles === 0 ? "intact" : `${damagedFiles} damaged`;
     return [group, String(node), String(index ?? "-"), digest ?? "-", outcome, files];
@@ -93,7 +93,7 @@ function describe({ name, error, replicas }: ClusterReport): string[] {
     const damage = damagedFiles === 0 ? [] : ["it replaces the damaged files by itself; check its disk"];
     const copy = isCopy ? ["its state is a copy of another node's, so the two count once"] : [];
     const lines = [reason ?? ADVICE[outcome] ?? [], copy, damage].flat();
-    return lines.map((line) => `node ${node}, group ${group}: ${line}`);
+    return lines.map((line) => `node ${node}, group ${group}: ${visibleLine(line)}`);
   });
   const title = name === null ? [] : [`shard group ${name}:`];
   return [...title, table([["group", "node", "entry", "digest", "state", "files"], ...rows]), ...notes];

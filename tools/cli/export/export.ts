@@ -14,6 +14,7 @@ import {
   realRuntime,
   setting,
   timeOfDay,
+  visible,
 } from "../../../runtime/index.js";
 import { bytes, count } from "../../../server/monitoring/figures.js";
 import { supports } from "../../../service/features.js";
@@ -27,7 +28,6 @@ import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import type { ProgressBar } from "../progress.js";
 import { isUnknownRequest, readableParts, resumingScan, withProgress } from "../survey/reading.js";
 import { checkArguments } from "../value.js";
-import { visible } from "../visible.js";
 import { batchesOf } from "./batches.js";
 import { endLine, headerLine, isLockKey, recordLine } from "./format.js";
 

@@ -4,10 +4,9 @@
 
 import { isInQueue, isTtl, JOBS, LOCKS, MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { keyFromBytes, keyToBytes, type Value } from "../../../kvraft/internal.js";
-import { formatTimeOfDay, InvalidArgumentError, isWellFormed } from "../../../runtime/index.js";
+import { formatTimeOfDay, InvalidArgumentError, isWellFormed, visible } from "../../../runtime/index.js";
 import { fieldOf } from "../keys/cells.js";
 import { decodeBytes } from "../value.js";
-import { visible } from "../visible.js";
 
 const FORMAT = 1;
 

@@ -6,7 +6,16 @@ import { stat } from "node:fs/promises";
 import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
-import { boolean, KeyMap, KvraftError, nonEmpty, realRuntime, setting, timeOfDay } from "../../../runtime/index.js";
+import {
+  boolean,
+  KeyMap,
+  KvraftError,
+  nonEmpty,
+  realRuntime,
+  setting,
+  timeOfDay,
+  visible,
+} from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { counted, fileBytes } from "../backup/files.js";
 import { addCommand, readFlags, type CommandSpec } from "../command.js";
@@ -14,7 +23,6 @@ import { isSame } from "../keys/cells.js";
 import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import { withProgress } from "../survey/reading.js";
-import { visible } from "../visible.js";
 import { batchesOf } from "./batches.js";
 import type { KeyRecord } from "./format.js";
 import { atLine, recordsOf, type NumberedRecord } from "./records.js";

@@ -33,6 +33,9 @@ export function cellOf(value: Value, isTable = false): string {
   return value.replace(isTable ? IN_TABLE : IN_PIPE, (found) => NAMED[found] ?? escapeOf(found));
 }
 
+/** Whether text has something that reads as an escape: one of `cellOf`, or of a bidirectional override. */
+export const hasEscape = (text: string): boolean => /\\([\\nt]|u00|u20|U0010fe)/.test(text);
+
 /** Returns a character's escape, in the notation of the shell's $'...'. */
 function escapeOf(character: string): string {
   const code = (character.codePointAt(0) as number).toString(16);

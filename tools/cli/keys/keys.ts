@@ -12,7 +12,16 @@ import {
   type Entry,
   type ListOptions,
 } from "../../../kvraft/internal.js";
-import { InvalidArgumentError, TimeoutError, setting, integer, boolean, nonEmpty } from "../../../runtime/index.js";
+import {
+  InvalidArgumentError,
+  TimeoutError,
+  setting,
+  integer,
+  boolean,
+  nonEmpty,
+  visible,
+  visibleJson,
+} from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
 import { blame, type CommandResult } from "../options.js";
@@ -20,8 +29,8 @@ import { addStoreActions, storeFlags, withStore, type StoreContext } from "../st
 import { Exit, type Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
 import { checkArguments } from "../value.js";
-import { visible } from "../visible.js";
 import { cellOf, fieldOf, rowsOf, timeLeftOf } from "./cells.js";
+import { warnOfStart, withinPrefix } from "./list-start.js";
 import { parseTransaction, type Parsed } from "./txn.js";
 
 /**
@@ -43,6 +52,11 @@ const listFlags = {
 const watchFlags = {
   from: setting(integer(1), undefined, "<revision>", "start at this revision (default: the next change)"),
 };
+
+const LIST_FOOTER = `
+--from and --after take a key as it is stored. A printed key may have escapes, such as \\n or \\\\, so a script that
+reads pages should take the last key from --json.
+`;
 
 const TXN_FOOTER = `
 Each line is a comparison or an operation. Put strings with spaces in double quotes, as in JSON.
@@ -70,10 +84,13 @@ export function keyCommands(program: Command, outside: Outside): void {
     texts: Texts,
   ): Promise<CommandResult> => {
     const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
-    const form = listOptions(flags);
-    checkArguments([form.from ?? "", form.after ?? ""]);
-    if (form.from !== undefined && form.after !== undefined)
+    const typed = listOptions(flags);
+    checkArguments([typed.from ?? "", typed.after ?? ""]);
+    if (typed.from !== undefined && typed.after !== undefined)
       throw new InvalidArgumentError("give either --from, which includes its key, or --after, which skips it");
+    await warnOfStart(context, prefix, typed, outside);
+
+    const form = withinPrefix(prefix, typed);
     if (count) return countList(context, prefix, limit, form);
     const { keysOnly, withTtl } = flags;
     const { entries, revision, more } = await listPages(context, prefix, limit, form).catch((error: unknown) => {
@@ -82,7 +99,8 @@ export function keyCommands(program: Command, outside: Outside): void {
       return scanShards(context, prefix, limit, form).catch(blame("list"));
     });
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
-    if (entries.length === 0) return { json, text: `no key${describeStart(form)} begins with "${prefix}"`, isNo: true };
+    if (entries.length === 0)
+      return { json, text: `no key${describeStart(typed)} begins with ${visibleJson(prefix)}`, isNo: true };
     const rowOf = (entry: Entry): Entry["value"][] => [
       entry.key,
       ...(withTtl ? [timeLeftOf(entry)] : []),
@@ -91,7 +109,7 @@ export function keyCommands(program: Command, outside: Outside): void {
     const rows = texts["json"] ? [] : entries.map(rowOf);
     return { json, text: rowsOf(rows, outside.isTerminal) };
   };
-  add("list", list, listFlags, checked);
+  add("list", list, listFlags, checked, LIST_FOOTER);
 
   addCommand(
     program,
@@ -150,8 +168,8 @@ export function keyCommands(program: Command, outside: Outside): void {
 }
 
 function describeStart({ from, after }: ListOptions): string {
-  if (after !== undefined) return ` after "${after}"`;
-  return from === undefined ? "" : ` from "${from}" on`;
+  if (after !== undefined) return ` after ${visibleJson(after)}`;
+  return from === undefined ? "" : ` from ${visibleJson(from)} on`;
 }
 
 interface Listing {
@@ -188,10 +206,10 @@ async function countList(
   { client, limits }: StoreContext,
   prefix: string,
   limit: number,
-  { from, after, reverse }: ListOptions,
+  { from, after, before, reverse }: ListOptions,
 ): Promise<CommandResult> {
   // `countKeys` has no `reverse`, so the start of a descending list becomes the end of its range.
-  const bounds = reverse ? { before: from === undefined ? after : `${from}\0` } : { from, after };
+  const bounds = reverse ? { before: from === undefined ? after : `${from}\0` } : { from, after, before };
   const count = Math.min(limit, await countKeys(client.clerk, prefix, { ...limits, ...bounds }));
   return { json: { count }, text: String(count) };
 }

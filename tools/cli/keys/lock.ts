@@ -7,12 +7,21 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 
 import type { Holder, Lock } from "../../../kvraft/internal.js";
-import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, integer } from "../../../runtime/index.js";
+import {
+  InvalidArgumentError,
+  KvraftError,
+  nonEmpty,
+  setting,
+  TimeoutError,
+  integer,
+  visible,
+  visibleJson,
+  visibleLine,
+} from "../../../runtime/index.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
 import { storeFlags, withStore, type StoreContext } from "../store-options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import { checkArguments } from "../value.js";
-import { visible } from "../visible.js";
 import { exitCodeOf, runUnder, Signals } from "./locked-command.js";
 
 const MAX_MS = 2 ** 31 - 1;
@@ -101,8 +110,8 @@ async function holderOf({ client, limits }: StoreContext, name: string, signal?:
 async function show(context: StoreContext, name: string, texts: Texts, outside: Outside): Promise<number> {
   const holder = await holderOf(context, name);
   if (texts["json"]) outside.out(visible(`${JSON.stringify(holder)}\n`));
-  else if (holder === null) outside.err(visible(`the lock "${name}" is not held\n`));
-  else outside.out(visible(`${holder.value || "(a lock without a name)"}, token ${holder.token}\n`));
+  else if (holder === null) outside.err(`the lock ${visibleJson(name)} is not held\n`);
+  else outside.out(`${visibleLine(holder.value || "(a lock without a name)")}, token ${holder.token}\n`);
   return holder === null ? Exit.no : Exit.ok;
 }
 
@@ -131,7 +140,9 @@ async function hold(
   }
   if (signals.first !== null) return exitCodeOf(signals.first);
   say(
-    wait === 0 ? `the lock "${name}" is held by another process` : `did not get the lock "${name}" within ${wait} ms`,
+    wait === 0
+      ? `the lock ${visibleJson(name)} is held by another process`
+      : `did not get the lock ${visibleJson(name)} within ${wait} ms`,
   );
   return Exit.no;
 }
@@ -153,7 +164,7 @@ async function acquire(
   const lock = await clerk.tryLock(name, { ...options, value, ...context.limits });
   const timeoutMs = Math.ceil(deadline - performance.now());
   if (lock !== null || timeoutMs <= 0) return lock;
-  const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), WAIT_NOTICE_MS);
+  const timer = setTimeout(() => say(`waiting for the lock ${visibleJson(name)} ...`), WAIT_NOTICE_MS);
   try {
     return await clerk.elect(name, value, { ...options, ...(timeoutMs < Infinity && { timeoutMs }) });
   } catch (error) {

@@ -5,7 +5,15 @@ import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { countKeys, VersionError, type Value } from "../../../kvraft/internal.js";
-import { InvalidArgumentError, readText, setting, integer, boolean, TimeoutError } from "../../../runtime/index.js";
+import {
+  InvalidArgumentError,
+  readText,
+  setting,
+  integer,
+  boolean,
+  TimeoutError,
+  visibleJson,
+} from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
 import { blame, duration, type CommandResult } from "../options.js";
 import { addStoreActions, type StoreContext } from "../store-options.js";
@@ -88,7 +96,8 @@ export function storeCommands(program: Command, outside: Outside): void {
     texts: Texts,
   ): Promise<CommandResult> => {
     const found = await client.clerk.entry(key, limits).catch(blame("get"));
-    if (found === null) return { json: { key, value: null, version: 0 }, text: `no key "${key}"`, isNo: true };
+    if (found === null)
+      return { json: { key, value: null, version: 0 }, text: `no key ${visibleJson(key)}`, isNo: true };
     const { value, version } = found;
     const json = { key, ...fieldOf(value), version };
     if (typeof value === "string") return { json, text: value, isExact: true };
@@ -111,7 +120,7 @@ export function storeCommands(program: Command, outside: Outside): void {
       return { json: { prefix: key, deleted }, text: describeDelete("deleted", deleted, key), isNo: deleted === 0 };
     }
     const existed = await client.clerk.delete(key, limits);
-    return { json: { key, existed }, text: existed ? "deleted" : `no key "${key}"`, isNo: !existed };
+    return { json: { key, existed }, text: existed ? "deleted" : `no key ${visibleJson(key)}`, isNo: !existed };
   };
   add("get", get, {}, checked);
   addWrite("put", put, putFlags, withValue);
@@ -137,7 +146,7 @@ async function previewDelete({ client, limits }: StoreContext, prefix: string): 
 }
 
 function describeDelete(verb: string, count: number, prefix: string): string {
-  return count === 0 ? `no key begins with "${prefix}"` : `${verb} ${count} key${count === 1 ? "" : "s"}`;
+  return count === 0 ? `no key begins with ${visibleJson(prefix)}` : `${verb} ${count} key${count === 1 ? "" : "s"}`;
 }
 
 async function increment(
@@ -152,16 +161,16 @@ async function increment(
 
 async function touch({ client, limits }: StoreContext, [key, ttlMs]: [string, number]): Promise<CommandResult> {
   const existed = await client.clerk.touch(key, ttlMs, limits);
-  return { json: { key, existed }, text: existed ? "ok" : `no key "${key}"`, isNo: !existed };
+  return { json: { key, existed }, text: existed ? "ok" : `no key ${visibleJson(key)}`, isNo: !existed };
 }
 
 async function timeLeft({ client, limits }: StoreContext, [key = ""]: readonly string[]): Promise<CommandResult> {
   const found = await client.clerk.entry(key, limits).catch(blame("ttl"));
-  if (found === null) return { json: { key, exists: false }, text: `no key "${key}"`, isNo: true };
+  if (found === null) return { json: { key, exists: false }, text: `no key ${visibleJson(key)}`, isNo: true };
   const { remainingMs = null, ttlMs = null, lease } = found;
   if (ttlMs !== null && remainingMs === null)
     throw new VersionError(
-      `"${key}" has a TTL of ${ttlMs} ms, but its time left needs cluster version 3; see "kvraft status"`,
+      `${visibleJson(key)} has a TTL of ${ttlMs} ms, but its time left needs cluster version 3; see "kvraft status"`,
     );
   return { json: { key, exists: true, remainingMs, ttlMs, lease: lease?.id ?? null }, text: timeLeftOf(found) };
 }
@@ -187,7 +196,11 @@ async function compareAndSet(
   do {
     const found = await clerk.entry(key, limits).catch(blame("cas"));
     if (found === null) {
-      return { json: { key, ok: false, value: null, version: 0 }, text: `no: there is no key "${key}"`, isNo: true };
+      return {
+        json: { key, ok: false, value: null, version: 0 },
+        text: `no: there is no key ${visibleJson(key)}`,
+        isNo: true,
+      };
     }
     if (!isSame(found.value, expected)) {
       const shown = typeof found.value === "string" ? JSON.stringify(found.value) : cellOf(found.value);
@@ -198,5 +211,8 @@ async function compareAndSet(
     // If the put failed, another client wrote the key in between, perhaps with the same value, so read it again.
     if (ok) return { json: { key, ok, version }, text: `ok, version ${version}` };
   } while (performance.now() < deadline);
-  throw new TimeoutError(`cas: other clients kept writing "${key}" for ${limits.timeoutMs} ms; try again`, false);
+  throw new TimeoutError(
+    `cas: other clients kept writing ${visibleJson(key)} for ${limits.timeoutMs} ms; try again`,
+    false,
+  );
 }

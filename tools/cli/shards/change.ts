@@ -1,7 +1,7 @@
 // `kvraft shards join`, `leave` and `move`, which change the groups that hold the shards of a sharded store. The
 // cluster moves the shards by itself, so these commands only request the change and show its progress.
 
-import { boolean, KvraftError, nonEmpty, setting } from "../../../runtime/index.js";
+import { boolean, KvraftError, nonEmpty, setting, visible } from "../../../runtime/index.js";
 import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";
 import type { ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
 import { groupsOf, ifLost, LEAVE_GRACE_MS } from "../../../shards/internal.js";
@@ -11,7 +11,6 @@ import type { ClientContext, CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
-import { visible } from "../visible.js";
 import { counted, numberText } from "./status.js";
 
 export const changeFlags = {

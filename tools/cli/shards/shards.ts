@@ -12,6 +12,7 @@ import {
   nonEmpty,
   readText,
   setting,
+  visibleJson,
 } from "../../../runtime/index.js";
 import { MAP_IS_LOST } from "../../../server/shards/lost-group.js";
 import { DEFAULT_SHARDS, MAX_SHARDS } from "../../../shards/internal.js";
@@ -94,7 +95,7 @@ function parse([typed = "status", ...given]: readonly string[], texts: Texts): r
   if (!Object.hasOwn(ACTIONS, name)) {
     const near = nearest(name, Object.keys(ACTIONS));
     const hint = near === undefined ? `use ${Object.keys(ACTIONS).join(", ")}` : `did you mean ${near}?`;
-    throw new InvalidArgumentError(`shards: unknown action "${typed}"; ${hint}`);
+    throw new InvalidArgumentError(`shards: unknown action ${visibleJson(typed)}; ${hint}`);
   }
   const { operands, flags } = ACTIONS[name] as Action;
   checkArguments(given);

@@ -1,7 +1,7 @@
 // The output of `kvraft shards`: a table of the groups, one of the busiest shards, and notes on whatever needs
 // attention.
 
-import { KvraftError } from "../../../runtime/index.js";
+import { KvraftError, visibleLine } from "../../../runtime/index.js";
 import type { ShardsStatus } from "../../../server/shards/store-status.js";
 import { folderOf, shardOf } from "../../../shards/internal.js";
 import { blame, type ClientContext, type CommandResult } from "../options.js";
@@ -134,7 +134,9 @@ function shardTable(shards: readonly Shard[], all: boolean): string {
 
 function notesOn(status: ShardsStatus, folder: string | undefined): string[] {
   const { groups, shards, isPaused } = status;
-  const notes = groups.flatMap(({ name, error }) => (error === null ? [] : `group ${name} is down: ${error}`));
+  const notes = groups.flatMap(({ name, error }) =>
+    error === null ? [] : `group ${name} is down: ${visibleLine(error)}`,
+  );
   if (groups.length === 0) notes.push('no group has joined; add one: "kvraft shards join NAME HOST:PORT,..."');
   const pending = shards.filter(({ to, target }) => (to ?? target) !== null).length;
   if (pending > 0) notes.push(`${counted(pending, "shard")} ${pending === 1 ? "has" : "have"} yet to move`);

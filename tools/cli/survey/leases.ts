@@ -4,7 +4,7 @@ import type { Command } from "commander";
 
 import type { Int64 } from "../../../kvraft/internal.js";
 import type { SharedLeaseRow } from "../../../kvraft/survey.js";
-import { integer, InvalidArgumentError, KvraftError, setting } from "../../../runtime/index.js";
+import { integer, InvalidArgumentError, KvraftError, setting, visibleJson } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { readFlags, type Texts } from "../command.js";
 import type { CommandResult } from "../options.js";
@@ -54,10 +54,13 @@ async function parse(args: readonly string[]): Promise<Request> {
   checkArguments(args);
   const [action = "list", operand = ""] = args;
   if (action === "list") return { prefix: operand };
-  if (action !== "revoke") throw new InvalidArgumentError(`leases: unknown action "${action}"; use list or revoke`);
+  if (action !== "revoke")
+    throw new InvalidArgumentError(`leases: unknown action ${visibleJson(action)}; use list or revoke`);
   const id = /^-?\d+$/.test(operand) ? BigInt(operand) : 0n;
   if (id === 0n || BigInt.asIntN(64, id) !== id)
-    throw new InvalidArgumentError(`leases revoke: "${operand}" is not a lease's id; copy one from the list of leases`);
+    throw new InvalidArgumentError(
+      `leases revoke: ${visibleJson(operand)} is not a lease's id; copy one from the list of leases`,
+    );
   return { revoke: Number.isSafeInteger(Number(id)) ? Number(id) : id };
 }
 

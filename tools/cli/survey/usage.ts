@@ -5,7 +5,7 @@ import type { Command } from "commander";
 
 import { ITEM_BYTES, toByteString } from "../../../kvraft/internal.js";
 import type { SizeRow } from "../../../kvraft/survey.js";
-import { integer, realRuntime, setting } from "../../../runtime/index.js";
+import { integer, realRuntime, setting, visibleJson } from "../../../runtime/index.js";
 import { bytes, count, percent } from "../../../server/monitoring/figures.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { blame, type CommandResult } from "../options.js";
@@ -88,7 +88,7 @@ async function* sizesOfValues(context: StoreContext, prefix: string): AsyncGener
 
 function describe(tally: Tally, root: string): string {
   const { total } = tally;
-  if (total.keys === 0) return root === "" ? "no keys" : `no key begins with "${root}"`;
+  if (total.keys === 0) return root === "" ? "no keys" : `no key begins with ${visibleJson(root)}`;
   const prefixes = tally.largestPrefixes();
   const rest = (field: keyof Size): number => prefixes.reduce((left, size) => left - size[field], total[field]);
   const others = { keys: rest("keys"), bytes: rest("bytes"), memoryBytes: rest("memoryBytes") };
