@@ -30,9 +30,13 @@ const PRELOAD = `
     typeof path === "string" && /lock-\\d.*\\.sock(\\.rpc)?$/.test(path) && !path.includes("lock-" + process.pid + "-");
 
   const { readFileSync, readdirSync, statSync } = fs;
+  // Like a kernel, the model lists the device that the temporary folders report.
+  const dev = device ?? statSync(__dirname).dev;
+  const numbers = ((dev >> 8) & 0xfff) + ":" + ((dev & 0xff) | ((dev >>> 12) & 0xfff00));
+  const mountinfo = "1 1 " + numbers + " / / rw - " + type + " none rw";
   fs.readFileSync = (path, ...rest) => {
     if (bootId !== undefined && String(path).endsWith("boot_id")) return bootId;
-    if (type !== undefined && String(path).endsWith("mountinfo")) return "1 1 0:1 / / rw - " + type + " none rw";
+    if (type !== undefined && String(path).endsWith("mountinfo")) return mountinfo;
     return readFileSync(path, ...rest);
   };
   if (host !== undefined) require("node:os").hostname = () => host;
