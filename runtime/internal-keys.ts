@@ -32,6 +32,7 @@ export const refusals = Symbol.for("kvraft.key.refusals");
 
 // Disks
 export const probe = Symbol.for("kvraft.key.probe");
+export const closedEnd = Symbol.for("kvraft.key.closedEnd");
 
 // Sockets
 export const resolver = Symbol.for("kvraft.key.resolver");

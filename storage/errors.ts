@@ -19,14 +19,14 @@ function repair(remains: string | null): string {
 }
 
 /**
- * Replaces the advice in an error about damaged or missing files, and returns the error. With `keepsOld`, the old
- * advice follows the new one. Any other error stays as it is.
+ * Replaces the advice in an error about damaged or missing files, and returns the error. `advise` gets the usual
+ * advice. Any other error stays as it is.
  */
-export function withAdvice(error: unknown, advice: string, keepsOld = false): unknown {
+export function withAdvice(error: unknown, advise: (usual: string) => string): unknown {
   if (!isDamage(error)) return error;
   const { message, stack = "" } = error;
   const start = message.lastIndexOf(LOST);
-  error.message = message.slice(0, start) + advice + (keepsOld ? message.slice(start) : "");
+  error.message = message.slice(0, start) + advise(message.slice(start));
   error.stack = stack.replace(message, () => error.message);
   return error;
 }

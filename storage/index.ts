@@ -23,11 +23,19 @@ export { openStorage, type StorageOptions } from "./open.js";
 export { PagedBytes, type ChunkWrite, type IncomingChunk } from "./paging.js";
 export { Reserve } from "./directory/reserve.js";
 export { Persister } from "./persister.js";
-export type { LogWitness } from "./open.js";
+export type { ClosedEnd } from "./log/wal.js";
+export type { LogWitness, Witnessed } from "./recovery/witness.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 export * from "./types.js";
 export { openStored, readStored, type OpenedState } from "./recovery/read.js";
-export { discard, hideClusterFromGit, hideNodeFromGit, IGNORE_FILE, storesIn } from "./directory/git-ignore.js";
+export {
+  discard,
+  hideClusterFromGit,
+  hideNodeFromGit,
+  holdsNodeLog,
+  IGNORE_FILE,
+  storesIn,
+} from "./directory/git-ignore.js";
 export { absolutePath, joinPath } from "./paths.js";
 export { FILES_ARE_GONE, FilesGoneError, FileWatch } from "./directory/file-watch.js";
 export { isLockedElsewhere, isTakenOver } from "./directory/lock-record.js";

@@ -2,14 +2,12 @@
 // (recovery/survey.ts), so a damaged directory stays as it was found. Only then does it remove obsolete files, cut off
 // a torn tail, and sync the end of the log.
 //
-// A log that has lost its newest segment looks whole. So the caller keeps that segment's number outside the log, in the
-// witness. For example, the directory has segments 4 and 5. If the witness says 6, acknowledged writes may be gone, and
-// the open fails with MissingLogError. If it says 4, a crash came before it was updated, and recovery sets it to 5.
+// The caller may keep a witness, by which recovery detects a log that has lost its end (recovery/witness.ts).
 
 import { checkOptions, forkRandom, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
-import { CorruptLogError, DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
+import { DiskFailedError, DiskFullError, isDiskFull } from "./errors.js";
 import { Directory, KEPT_PREFIX, writeAll } from "./files.js";
 import { checksum, oldSnapshotName, segmentName, snapshotName } from "./format.js";
 import { type Checksum, EMPTY, wholeOf, type Paging, type PagingOptions, type StoredState } from "./types.js";
@@ -24,7 +22,8 @@ import type { RecoveredStorage } from "./recovery/recovered.js";
 import { WalStorage } from "./storage.js";
 import { survey, type Found, type Survey } from "./recovery/survey.js";
 import { readVersion1 } from "./recovery/version-1.js";
-import { createSegment, Wal, type WalTools } from "./log/wal.js";
+import { NO_WITNESS, problemOf, type LogWitness } from "./recovery/witness.js";
+import { createSegment, Wal, type ClosedEnd, type WalTools } from "./log/wal.js";
 
 /** Where `openStorage` keeps its files, and within which limits. Only `dir` is required. */
 export interface StorageOptions extends Partial<StorageLimits> {
@@ -53,21 +52,8 @@ export interface StorageOptions extends Partial<StorageLimits> {
    * after which it is called again.
    */
   lineageBarrier?: () => Promise<void>;
-}
-
-export interface LogWitness {
-  /** The number of the newest WAL segment ever created, or 0 if there was none. */
-  readonly newest: number;
-  /**
-   * The random salt in that segment's header, if it was stored. It tells the segment from another log's with the same
-   * number.
-   */
-  readonly salt?: number | undefined;
-  /**
-   * Stores a new segment's number and salt durably outside the log. @throws DiskFullError; the storage then retries
-   * later.
-   */
-  note(newest: number, salt?: number): Promise<void>;
+  /** @internal Called at a clean stop, before the directory is unlocked, to store where the log ends. It may fail. */
+  noteClosedEnd?: (end: ClosedEnd) => Promise<void>;
 }
 
 const OPTION_NAMES = [
@@ -79,9 +65,9 @@ const OPTION_NAMES = [
   "onHealth",
   "paging",
   "lineageBarrier",
+  "noteClosedEnd",
   ...Object.keys(storageLimits),
 ];
-const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
 
 /**
  * Opens a server's durable storage and recovers every acknowledged write, and possibly writes that were in flight when
@@ -105,6 +91,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     onHealth,
     paging,
     lineageBarrier,
+    noteClosedEnd,
     ...given
   } = options ?? ({} as StorageOptions);
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
@@ -125,7 +112,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     try {
       const recovered = await recover(directory, tools, upgrade, witness, paging);
       recovered.snapshots.beforeSave = lineageBarrier;
-      return new WalStorage({ directory, lock, ...recovered }, runtime, limits, onHealth);
+      return new WalStorage({ directory, lock, ...recovered }, runtime, limits, { onHealth, noteClosedEnd });
     } catch (error) {
       await lock.release();
       throw error;
@@ -146,15 +133,9 @@ async function recover(
   paging: PagingOptions | undefined,
 ): Promise<Recovered> {
   const found = await survey(directory, tools.checksum, paging);
-  const { log, names, newest, segments, oldSegments } = found;
-  const problem = found.problem ?? foreignSegmentIn(found, witness) ?? foreignLogIn(directory, found, witness);
-  const isMissing = (names.segments.at(-1) ?? 0) < witness.newest;
-  if (problem !== null || isMissing || log === null) await found.close();
-  // Report missing segments first, because they may be the cause of any other inconsistency.
-  if (isMissing) {
-    const isAll = names.segments.length === 0 && names.snapshots.length === 0;
-    throw new MissingLogError(directory.pathOf(segmentName(witness.newest)), isAll);
-  }
+  const { log, newest, segments, oldSegments } = found;
+  const problem = problemOf(directory, found, witness);
+  if (problem !== null || log === null) await found.close();
   if (problem !== null) throw problem;
   if (log === null) {
     const state = oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));
@@ -202,28 +183,6 @@ function pagingOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
     read: (from, to) => reader.read(from, to),
     retainAfter: (index) => (wal.retainedAfter = index),
   };
-}
-
-/**
- * Reports a newest segment whose first disk block belongs to another log, after a stale read or a misdirected write.
- * All its checksums are right, and the segment's own records after it would pass for a torn tail.
- */
-function foreignSegmentIn({ segments }: Survey, witness: LogWitness): CorruptLogError | null {
-  const segment = segments.find(({ number }) => number === witness.newest)?.content;
-  if (!segment || segment.salt === (witness.salt ?? segment.salt)) return null;
-  // A segment with only its first record is exempt. A rotation that is repeated on a full disk creates its segment
-  // again, and may be interrupted before the witness has the new salt.
-  if (segment.frames.length === 1 && segment.tail === null) return null;
-  return new CorruptLogError(segment.file, 0, "its header is that of another log");
-}
-
-/**
- * Reports a directory that mixes two logs: the witness's newest segment is followed by some that do not continue it.
- */
-function foreignLogIn(directory: Directory, { leftovers }: Survey, { newest }: LogWitness): CorruptLogError | null {
-  if (!leftovers.includes(newest)) return null;
-  const reason = "it is recorded as the newest segment, but there are later ones that do not continue it";
-  return new CorruptLogError(directory.pathOf(segmentName(newest)), 0, reason);
 }
 
 /**

@@ -19,7 +19,7 @@ import { scrub, type Pace } from "./scrub.js";
 import type { Snapshots } from "./snapshots/snapshots.js";
 import { IdleTimer, Pauses } from "./timers.js";
 import { wholeOf, type Paging, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
-import type { Wal } from "./log/wal.js";
+import type { ClosedEnd, Wal } from "./log/wal.js";
 import {
   advanceSnapshot,
   bytesToWrite,
@@ -40,6 +40,12 @@ const MIN_SHRINK_BYTES = 4096;
 /** The interval between attempts to remove the obsolete files that another program has open. */
 const HELD_RETRY_MS = 1000;
 
+/** The callbacks of `StorageOptions` (open.ts) that an open storage calls. */
+interface Callbacks {
+  readonly onHealth?: ((health: StorageHealth) => void) | undefined;
+  readonly noteClosedEnd?: ((end: ClosedEnd) => Promise<void>) | undefined;
+}
+
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
   readonly [Internal.paging]: Paging | undefined;
@@ -49,7 +55,7 @@ export class WalStorage implements DurableStorage {
   readonly #wal: Wal;
   readonly #runtime: Runtime;
   readonly #limits: StorageLimits;
-  readonly #onHealth: ((health: StorageHealth) => void) | undefined;
+  readonly #callbacks: Callbacks;
   /** The size of each entry after all accepted writes, including those that are not durable yet. */
   readonly #contents: Contents<number>;
   #health: StorageHealth = { state: "ok" };
@@ -81,12 +87,7 @@ export class WalStorage implements DurableStorage {
   #largestGroup = 0;
   #damagedFilesFound = 0;
 
-  constructor(
-    recovered: RecoveredStorage,
-    runtime: Runtime,
-    limits: StorageLimits,
-    onHealth?: (health: StorageHealth) => void,
-  ) {
+  constructor(recovered: RecoveredStorage, runtime: Runtime, limits: StorageLimits, callbacks: Callbacks) {
     const { state } = recovered;
     this.recovery = recovered.recovery;
     this[Internal.paging] = recovered.paging;
@@ -96,7 +97,7 @@ export class WalStorage implements DurableStorage {
     this.#runtime = runtime;
     this.#limits = limits;
     this.#segmentBytes = limits.segmentBytes;
-    this.#onHealth = onHealth;
+    this.#callbacks = callbacks;
     this.#loaded = state;
     this.#snapshots = recovered.snapshots;
     this.#contents = new Contents<number>(sizeOfRow, (size) => size);
@@ -464,7 +465,7 @@ export class WalStorage implements DurableStorage {
   #setHealth(health: StorageHealth): void {
     if (this.#health.state === "failed" || (this.#health.state === "full" && health.state === "full")) return;
     this.#health = health;
-    this.#onHealth?.(health);
+    this.#callbacks.onHealth?.(health);
   }
 
   #fail(cause: unknown): void {
@@ -493,8 +494,20 @@ export class WalStorage implements DurableStorage {
     await this.#saving;
     await Promise.allSettled([this.#taking, this.#cleaning]);
     if (this.#health.state === "ok") await this.#seal();
+    if (this.#health.state !== "failed") await this.#markClosed();
     await this.#snapshots.close();
     await this.#wal.close();
     await this.#lock.release();
+  }
+
+  /** Guards the log against incomplete copies. The log is whole without these steps, so they may fail. */
+  async #markClosed(): Promise<void> {
+    try {
+      // This fails if the files were moved or taken over. The segment may then be another process's, and must stay.
+      await this.#callbacks.noteClosedEnd?.(this.#wal.closedEnd);
+      await this.#wal.trim();
+    } catch {
+      // The end that an earlier stop has stored stays valid, because a segment only grows.
+    }
   }
 }

@@ -141,3 +141,6 @@ export function withWrite(inner: Storage, write: Storage["write"]): Storage {
  * it.
  */
 export type Checksum = (bytes: Uint8Array, seed: number) => number;
+
+/** Returns the term or ballot. Both engines store it first in entries, snapshot metadata and the hard state. */
+export const termIn = ([term]: Row): number | null => (typeof term === "number" ? term : null);

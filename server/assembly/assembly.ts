@@ -12,7 +12,7 @@ import { joinPath, nodeDisk, realDiskFor } from "../../storage/index.js";
 import { ConnectionBudget, memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
 import type { Logger, TransportServer } from "../../transport/index.js";
 import { NodeBackups } from "../backup/node-backups.js";
-import { adviseSalvage } from "../backup/only-copy.js";
+import { adviseSalvage } from "../identity/only-copy.js";
 import { addressText } from "../config/address-text.js";
 import { clientFlagsOf } from "../config/client-flags.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -276,10 +276,12 @@ export class Assembly implements NodeParts {
       await this.#ownClients?.close(0);
       await this.#stop(0);
       releaseMachines(this, this.groups.values());
-      if (this.#peers === undefined || config.nodes.length > 1) throw error;
+      if (this.#peers === undefined) throw error;
       const customGroups = Object.keys(this.options.stateMachines ?? {});
       const { directory, isAlone } = this.identity;
-      throw adviseSalvage(error, { directory, isAlone, groups: config.groups, customGroups });
+      // If the settings name no peer but the members have changed, only the damaged logs could tell.
+      const peers = config.nodes.length > 1 ? "some" : isAlone ? "none" : "unknown";
+      throw adviseSalvage(error, { directory, groups: config.groups, customGroups }, peers);
     }
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;

@@ -27,8 +27,9 @@ import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.
 import { engines } from "../group/engines.js";
 import { DIVERGED_FILE } from "../group/rebuilder.js";
 import { WrongDirectoryError } from "../identity/identity.js";
-import { decode, UNFINISHED } from "../identity/identity-file.js";
+import { decode, UNFINISHED, witnessIn, type Content } from "../identity/identity-file.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
+import { salvageCommand } from "../identity/only-copy.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
 import { bytesOf, partsOfGroup } from "./parts.js";
 
@@ -58,13 +59,12 @@ export interface DirectoryBackupOptions extends CommonBackupOptions {
 }
 
 /** The fields of node.json that a backup needs. */
-interface NodeFile {
+interface NodeFile extends Pick<Content, "groups" | "salts" | "ends"> {
   readonly format: number | string;
   readonly clusterId: string;
   readonly clusterIdentity?: string | undefined;
   readonly nodes?: readonly number[];
   readonly engine?: string;
-  readonly groups?: Readonly<Record<string, number>>;
 }
 
 const NODE_FILE = "node.json";
@@ -81,7 +81,8 @@ const names = listOf(nonEmpty, "group names");
  * writes may be missing**, because a majority may have stored them without this node. If the cluster still has a
  * leader, use `backup()`.
  * @throws InvalidArgumentError at once. From the stream: DirectoryLockedError if the node is running;
- * WrongDirectoryError; ConfigError if the options do not name every group; CorruptLogError; FormatTooNewError.
+ * WrongDirectoryError; ConfigError if the options do not name every group; CorruptLogError; KvraftError (DATA_LOST) if
+ * the newest log file is missing; FormatTooNewError.
  * @example
  * await restore(backupFromDirectory("data/node-2"), { dataDir: "new", nodes });
  */
@@ -222,6 +223,9 @@ async function readCluster(
     const damage = new CorruptLogError(joinPath(dir, name), 0, "all its files are missing");
     groups.push({ name, snapshot: null, entries: [], damage });
   }
+  const advise = (error: unknown): never => {
+    throw withAdvice(error, () => (salvages ? HOPELESS : salvageAdvice(dir, kinds)));
+  };
   const doubts: string[] = [];
   for (const name of present) {
     check();
@@ -232,14 +236,13 @@ async function readCluster(
     }
     let damage: CorruptLogError | undefined;
     const onDamage = (error: CorruptLogError): void => void (damage = error);
-    const advise = (error: unknown): never => {
-      throw withAdvice(error, salvages ? HOPELESS : "Use another node, or add --salvage to save what is intact");
-    };
     const path = joinPath(dir, name);
-    const files = salvages ? undefined : await openStored(path, upgrade, pagingOf(MEMORY_BYTES, true)).catch(advise);
+    const witness = witnessIn(node, name);
+    const files = salvages
+      ? undefined
+      : await openStored(path, upgrade, witness, pagingOf(MEMORY_BYTES, true)).catch(advise);
     if (files !== undefined) opened.push(files);
-    const salvaging = { onDamage, newestSegment: node.groups?.[name] ?? 0 };
-    const state = files?.state ?? (await readStored(path, upgrade, salvaging).catch(advise));
+    const state = files?.state ?? (await readStored(path, upgrade, witness, onDamage).catch(advise));
     // Only the hard state of Paxos has three fields.
     if (found === null && state.head?.length === 3) engine = "paxos";
     groups.push({
@@ -253,7 +256,7 @@ async function readCluster(
   // An empty backup must not look like a success.
   const stores = groups.filter(({ name }) => name !== USERS_GROUP);
   const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
-  if (stores.length > 0 && stores.every(isLost)) throw withAdvice(stores[0]?.damage, HOPELESS);
+  if (stores.length > 0 && stores.every(isLost)) throw withAdvice(stores[0]?.damage, () => HOPELESS);
   const unknown = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
   const ownLoss = found === null ? [`${joinPath(dir, NODE_FILE)} is missing or damaged: ${unknown}`] : [];
   return {
@@ -263,6 +266,12 @@ async function readCluster(
     groups,
     ownLoss: [...ownLoss, ...doubts],
   };
+}
+
+function salvageAdvice(directory: string, kinds: ReadonlyMap<string, GroupKind>): string {
+  const namesOf = (kind: GroupKind): string[] => [...kinds.keys()].filter((name) => kinds.get(name) === kind);
+  const command = salvageCommand({ directory, groups: namesOf("kv"), customGroups: namesOf("custom") });
+  return `Use another node, or add --salvage to a backup, which saves what is intact: run "${command}"`;
 }
 
 /**

@@ -1,8 +1,10 @@
-import { dirname, resolve } from "node:path";
+import { basename, dirname, resolve } from "node:path";
 
+import { ignoreExpected } from "../../runtime/index.js";
 import { inspect as inspectStorage, nodeDisk, type Inspection } from "../../storage/index.js";
-import { type EngineName } from "../config/settings.js";
-import { engineOf } from "../identity/identity.js";
+import { adviseSalvage } from "../identity/only-copy.js";
+import { DEFAULT_GROUP, type EngineName } from "../config/settings.js";
+import { engineIn, read, witnessIn } from "../identity/identity-file.js";
 import { engines } from "./engines.js";
 
 /**
@@ -10,7 +12,17 @@ import { engines } from "./engines.js";
  * torn. The engine is taken from node.json in the parent directory, and is unknown without that file.
  */
 export async function inspect(dir: string): Promise<Inspection> {
-  const engine = await engineOf(dirname(resolve(dir)), nodeDisk);
-  const isKnown = engine !== null && Object.hasOwn(engines, engine);
-  return inspectStorage(dir, nodeDisk, isKnown ? engines[engine as EngineName].describer : undefined);
+  const directory = dirname(resolve(dir));
+  // node.json is read first, because a running node's log only grows beyond what that file says.
+  const node = await read(directory, nodeDisk).catch(ignoreExpected);
+  if (!node) return inspectStorage(dir);
+
+  const engine = engineIn(node);
+  const describer = Object.hasOwn(engines, engine) ? engines[engine as EngineName].describer : undefined;
+  const inspection = await inspectStorage(dir, nodeDisk, describer, witnessIn(node, basename(resolve(dir))));
+
+  // A directory does not record the kinds of its groups. If it has others, the command asks for them.
+  const data = { directory, groups: [DEFAULT_GROUP], customGroups: [] };
+  adviseSalvage(inspection.problem, data, node.nodes.length > 1 ? "some" : "unknown");
+  return inspection;
 }

@@ -6,7 +6,14 @@
 
 import { Internal, poll, type Disk, type Runtime } from "../../runtime/index.js";
 import { DeferredStorage, Directory, DiskFullError, openStorage } from "../../storage/index.js";
-import type { DurableStorage, LogWitness, PagingOptions, StorageHealth, StoredState } from "../../storage/index.js";
+import type {
+  ClosedEnd,
+  DurableStorage,
+  LogWitness,
+  PagingOptions,
+  StorageHealth,
+  StoredState,
+} from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import { Lineage } from "./lineage.js";
 import { DIVERGED_FILE, readMarker } from "./rebuilder.js";
@@ -22,6 +29,8 @@ export interface GroupStorageOptions {
    * detected.
    */
   readonly witness: () => LogWitness;
+  /** Adds to that record where the log ends at a clean stop. */
+  readonly noteClosedEnd: (end: ClosedEnd) => Promise<void>;
   readonly upgrade: (old: StoredState) => StoredState;
   readonly paging: PagingOptions;
   readonly disk: Disk;
@@ -107,7 +116,7 @@ export class GroupStorage {
   }
 
   async #open(): Promise<DurableStorage> {
-    const { group, dir, disk, logger, paging, runtime, upgrade, witness } = this.#options;
+    const { group, dir, disk, logger, noteClosedEnd, paging, runtime, upgrade, witness } = this.#options;
     const onHealth = (health: StorageHealth): void => {
       if (health.state === "ok") logger.info({ group }, "the disk has space again");
       else logger.error({ group, err: health.error }, `the disk is ${health.state}`);
@@ -116,6 +125,7 @@ export class GroupStorage {
     const durable = await openStorage({
       dir,
       witness: witness(),
+      noteClosedEnd,
       runtime,
       upgrade,
       disk,

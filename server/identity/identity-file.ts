@@ -1,7 +1,7 @@
 // Reads, writes and checks node.json, the file that says which cluster and node a data directory belongs to. It is JSON
 // with a checksum in its first line. identity.ts decides what goes into it.
 
-import { crc32, errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
+import { crc32, errorOf, Internal, shell, type Disk } from "../../runtime/index.js";
 import {
   diagnosisOf,
   Directory,
@@ -10,6 +10,8 @@ import {
   isDiskFull,
   isUnreadable,
   joinPath,
+  type ClosedEnd,
+  type Witnessed,
 } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { KnownPeer } from "../protocol/admin.js";
@@ -49,6 +51,8 @@ export interface Content extends StoredState {
   readonly groups?: Readonly<Record<string, number>>;
   /** The salt in the header of each of those files, if this release has created it. */
   readonly salts?: Readonly<Record<string, number>>;
+  /** Where each group's log ended at the last clean stop. A shorter log has lost data. */
+  readonly ends?: Readonly<Record<string, ClosedEnd>>;
   /**
    * The groups whose files belong to an earlier incarnation, and are moved aside once the cluster has accepted this
    * one.
@@ -70,11 +74,26 @@ export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
  */
 const CHECKSUM_LINE = /^\{ "checksum": ".*",\n/;
 
+/**
+ * The field `ends` counts only if it fills one line. Releases 0.3.0 to 0.11.0 do not check the ends, so they may
+ * continue a log that was cut short, and the end is then wrong. But they rewrite this file at their start if it is not
+ * in their own layout, and that spreads the field over several lines.
+ */
+const ENDS_LINE = /^ {2}"ends": \{.*\},$/m;
+
 const checksumOf = (lines: string): string => crc32(lines).toString(16).padStart(8, "0");
 
-export function encode(content: StoredContent): string {
-  const lines = `${JSON.stringify(content, null, 2).slice("{\n".length)}\n`;
+export function encode({ ends = {}, ...others }: StoredContent): string {
+  const endsLine = Object.keys(ends).length === 0 ? "" : `  "ends": ${JSON.stringify(ends)},\n`;
+  const lines = `${endsLine}${JSON.stringify(others, null, 2).slice("{\n".length)}\n`;
   return `{ "checksum": "${checksumOf(lines)}",\n${lines}`;
+}
+
+/** Whether two texts of node.json are intact, and differ at most in the ends of the logs. */
+export function isSameButForEnds(one: string, other: string): boolean {
+  const first = decode(one);
+  const second = decode(other);
+  return first !== null && second !== null && encode({ ...first, ends: {} }) === encode({ ...second, ends: {} });
 }
 
 /** Returns null if the text is damaged. Earlier releases wrote no checksum. */
@@ -89,10 +108,20 @@ export function decode(text: string): StoredContent | null {
     const { checksum: _, ...content } = JSON.parse(text) as StoredContent & { checksum?: string };
     // An earlier release keeps the salts too, but does not update them.
     if (!hasChecksum) Reflect.deleteProperty(content, "salts");
+    if (!hasChecksum || !ENDS_LINE.test(text)) Reflect.deleteProperty(content, "ends");
     return "format" in content ? content : null;
   } catch {
     return null;
   }
+}
+
+/** Returns what node.json records about a group's log. */
+export function witnessIn(
+  { groups, salts, ends }: Pick<Content, "groups" | "salts" | "ends">,
+  group: string,
+): Witnessed {
+  const newest = groups?.[group] ?? 0;
+  return newest === 0 ? { newest } : { newest, salt: salts?.[group], [Internal.closedEnd]: ends?.[group] };
 }
 
 export async function write(directory: string, content: Content, disk: Disk): Promise<void> {
@@ -140,13 +169,7 @@ export function check(
   if (String(found.nodes) !== String(expected.nodes)) throw differs("a cluster of nodes", found.nodes, expected.nodes);
 }
 
-/** Returns the engine that node.json in `directory` names, or null if the file cannot be read. */
-export async function engineOf(directory: string, disk: Disk): Promise<string | null> {
-  const found = (await read(directory, disk).catch(ignoreExpected)) ?? null;
-  return found && engineIn(found);
-}
-
-function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {
+export function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {
   return engine;
 }
 

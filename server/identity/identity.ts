@@ -1,11 +1,12 @@
 // The file node.json identifies a data directory: its cluster, node id and engine, the founders, and a random id, the
-// incarnation. It also records the incarnations of the peers and the newest log file of each group. With these a node
-// detects that it was started on the wrong directory, that log files are missing, or that a peer has lost its data. See
-// admission.ts. The file also holds the membership state; see ../membership/README.md.
+// incarnation. It also records the incarnations of the peers, the newest log file of each group, and where that file
+// ended at the last clean stop. With these a node detects that it was started on the wrong directory, that log files
+// are missing or cut short, or that a peer has lost its data. See admission.ts. The file also holds the membership
+// state; see ../membership/README.md.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";
-import { joinPath, type LogWitness } from "../../storage/index.js";
+import { joinPath, type ClosedEnd, type LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { ConfigError } from "../config/error.js";
@@ -14,10 +15,18 @@ import { firstState, nextState, takesPart, withState, type MemberEvent, type Mem
 import { newClusterIdentity } from "../protocol/instance.js";
 import { keepIdentity, moveIdentityAside, moveLogsAside } from "./damage.js";
 import { check, decode, encode, FILE, groupsWithLogs, holdsData, holdsLog } from "./identity-file.js";
-import { lostIdentityError, makeDirectory, oldestLogs, readText, write } from "./identity-file.js";
+import {
+  isSameButForEnds,
+  lostIdentityError,
+  makeDirectory,
+  oldestLogs,
+  readText,
+  witnessIn,
+  write,
+} from "./identity-file.js";
 import type { Content } from "./identity-file.js";
 
-export { engineOf, WrongDirectoryError } from "./identity-file.js";
+export { WrongDirectoryError } from "./identity-file.js";
 
 const INCARNATION_BYTES = 12;
 
@@ -46,6 +55,8 @@ export class Identity {
   #newest: Record<string, number> = {};
   /** The salt in the header of each group's newest log file. */
   readonly #salts: Record<string, number> = {};
+  /** Where each group's newest log file ended at the last clean stop, if it existed then. */
+  readonly #ends: Record<string, ClosedEnd>;
   #pendingRecord: Promise<void> | null = null;
   /** Serializes the changes, so that each builds on what the previous one made durable. */
   #lastChange: Promise<unknown> = Promise.resolve();
@@ -69,6 +80,7 @@ export class Identity {
     this.#config = config;
     this.#disk = disk;
     this.#content = content;
+    this.#ends = { ...content.ends };
     this.#state = this.#firstState();
   }
 
@@ -259,18 +271,27 @@ export class Identity {
    * detected.
    */
   witnessOf(group: string): LogWitness {
-    const newest = this.isPersistent ? (this.#content.groups?.[group] ?? 0) : 0;
-    const salt = newest === 0 ? undefined : this.#content.salts?.[group];
-    return { newest, salt, note: (newer, newSalt) => this.#recordNewest(group, newer, newSalt as number) };
+    const note = (newest: number, salt?: number): Promise<void> => {
+      this.#newest[group] = newest;
+      this.#salts[group] = salt as number;
+      // A log that replaces a lost one reuses the numbers of its files, so the old end must not apply to it.
+      delete this.#ends[group];
+      return this.#recordLogs();
+    };
+    return { ...witnessIn(this.isPersistent ? this.#content : {}, group), note };
+  }
+
+  /** Records where a group's log ends at a clean stop. @throws as `advance` */
+  recordEnd(group: string, end: ClosedEnd): Promise<void> {
+    this.#ends[group] = end;
+    return this.#recordLogs();
   }
 
   /**
-   * Records a group's newest log file. Many groups may start at once, so updates during a write are batched into the
-   * next one.
+   * Persists what is known of the groups' logs. Many groups may start or stop at once, so updates during a write are
+   * batched into the next one.
    */
-  #recordNewest(group: string, newest: number, salt: number): Promise<void> {
-    this.#newest[group] = newest;
-    this.#salts[group] = salt;
+  #recordLogs(): Promise<void> {
     this.#pendingRecord ??= this.#change(() => {
       this.#pendingRecord = null;
       const { groups, salts } = this.#content;
@@ -278,6 +299,7 @@ export class Identity {
         ...this.#content,
         groups: { ...groups, ...this.#newest },
         salts: { ...salts, ...this.#salts },
+        ends: { ...this.#ends },
       });
     });
     return this.#pendingRecord;
@@ -392,7 +414,8 @@ export class Identity {
     return this.#change(async () => {
       const text = await readText(this.directory, this.#disk);
       if (text === encode(this.#content)) return false;
-      const isDamaged = text !== this.#text;
+      // A start reads the file before it locks the logs, so the previous process may have recorded its stop since then.
+      const isDamaged = text !== this.#text && !isSameButForEnds(text ?? "", this.#text ?? "");
       if (isDamaged) this.damageFound++;
       // Keep a copy instead of renaming the file, so that no crash leaves the directory without a node.json.
       if (isDamaged && text) await keepIdentity(this.directory, text, this.#disk);

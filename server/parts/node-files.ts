@@ -13,9 +13,6 @@
 // A directory is outdated if the cluster has since replaced it with another (../peers/outdated.ts). It goes through the
 // same steps, with all its groups.
 
-import { existsSync } from "node:fs";
-import { dirname, resolve } from "node:path";
-
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import {
@@ -27,16 +24,15 @@ import {
   joinPath,
   NO_INODES,
   Reserve,
-  storesIn,
 } from "../../storage/index.js";
 import type { CorruptLogError, StorageStats } from "../../storage/index.js";
 import { reportTo, silentLogger, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
-import { CLUSTER_FILE } from "../config/find-cluster.js";
 import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
 import { Identity } from "../identity/identity.js";
+import { overlookedDataWarning } from "../identity/misplaced.js";
 import type { Loading } from "../protocol/loading.js";
 import { isOutdated } from "../peers/outdated.js";
 import { timedDisk, type GroupObserver } from "../group/observer.js";
@@ -109,33 +105,10 @@ export class NodeFiles {
     this.#identity = await Identity.open(config, runtime, this.reserve.disk);
     if (config.enableDataPersistence && isRealDisk(disk)) {
       hideNodeFromGit(this.#identity.directory, { warn: (message) => this.#warn(message) });
-      this.#warnOfOtherId();
+      const warning = overlookedDataWarning(config);
+      if (warning !== undefined) this.#warn(warning);
     }
     return this.#identity;
-  }
-
-  /**
-   * Warns if a single node starts empty near existing data. It has no peer that would notice that it has returned under
-   * another id, or one directory too deep or too high.
-   */
-  #warnOfOtherId(): void {
-    const { dataDir, join, myid, nodes } = this.#options.config;
-    if (nodes.length > 1 || join) return;
-    const stores = storesIn(dataDir);
-    const path = resolve(dataDir);
-    if (existsSync(resolve(path, "g1", CLUSTER_FILE)))
-      this.#warn(
-        `node ${myid} serves none of the keys of the sharded store in ${path}; start that store with "kvraft cluster", and use connect`,
-      );
-    if (stores.length === 0 && /node-\d+$/.test(path) && storesIn(dirname(path)).includes(path))
-      this.#warn(
-        `node ${myid} starts an empty store inside the data in ${path}; to use that data, set dataDir to ${dirname(path)}`,
-      );
-    if (stores.length === 0 || stores.some((store) => store.endsWith(`node-${myid}`))) return;
-    this.#warn(
-      `node ${myid} starts an empty store beside the data in ${stores.join(", ")}; ` +
-        "to use that data, start a node with the id in that directory's name",
-    );
   }
 
   /** An embedded node often has no logger, and then emits a process warning. */
@@ -295,6 +268,11 @@ export class NodeFiles {
       group,
       dir: groupDirectory(config.dataDir, config.myid, group),
       witness: () => identity.witnessOf(group),
+      noteClosedEnd: async (end) => {
+        // A start that fails because another group is damaged leaves node.json as it was.
+        const hasRun = this.#groups.some(({ name }) => name === group);
+        if (hasRun) await identity.recordEnd(group, end);
+      },
       upgrade: (old) => engines[config.engine].upgrade(old, identity.founders),
       paging: pagingOf(logMemoryBytes, isStore(group)),
       disk: observer === undefined ? disk : timedDisk(disk, runtime.clock, observer),

@@ -10,6 +10,7 @@ import { isLockedElsewhere, nodeDisk, storesIn } from "../../storage/index.js";
 import { CLUSTER_FILE } from "../config/find-cluster.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { FILE, read, WrongDirectoryError } from "../identity/identity-file.js";
+import { isNodeDirectoryName } from "../identity/misplaced.js";
 import { memberError, storeNodeOptions } from "../store-node.js";
 import { openShared, type SharedHandle } from "./handle.js";
 import { OWNER_SERVICE, type OwnerStatus } from "./link.js";
@@ -63,8 +64,15 @@ async function checkIsStore(dataDir: string, mayCreate: boolean): Promise<void> 
   const ofNode = [resolve(dataDir), resolve(dataDir, "..")].find(
     (path) => existsSync(join(path, FILE)) && existsSync(join(path, DEFAULT_GROUP)),
   );
-  if (ofNode !== undefined)
+  if (ofNode !== undefined && isNodeDirectoryName(ofNode)) {
     throw new WrongDirectoryError(`${dataDir} is inside a data directory; name ${dirname(ofNode)} instead`);
+  }
+  if (ofNode !== undefined) {
+    throw new WrongDirectoryError(
+      `the node's files in ${ofNode} lie one level too high; move them to ${join(ofNode, "node-1")}, and name ${ofNode}`,
+    );
+  }
+
   const stored = await read(join(dataDir, "node-1"), nodeDisk);
   const stores = storesIn(dataDir);
   const hasOtherNodes = stores.some((path) => basename(path) !== "node-1") || (stored?.nodes.length ?? 1) > 1;

@@ -54,8 +54,12 @@ export interface IgnoreOptions {
 
 /** Returns the paths of the node directories in `dataDir` that hold a log. */
 export function storesIn(dataDir: string): string[] {
-  const hasLog = (group: string): boolean => parseNames(namesIn(group)).segments.length > 0;
-  return pathsIn(dataDir, NODE_DIRECTORY).filter((node) => pathsIn(node).some(hasLog));
+  return pathsIn(dataDir, NODE_DIRECTORY).filter(holdsNodeLog);
+}
+
+/** Whether any group in a node's directory has a log. */
+export function holdsNodeLog(nodeDirectory: string): boolean {
+  return pathsIn(nodeDirectory).some((group) => parseNames(namesIn(group)).segments.length > 0);
 }
 
 /** Writes the ignore files for a node. Call it before the node creates its first log. */

@@ -10,7 +10,7 @@ import { DiskFullError, isDiskFull } from "../errors.js";
 import { writeAll, type Directory } from "../files.js";
 import { encodeFrames, encodeHeader, HEADER_BYTES, segmentName } from "../format.js";
 import type { Extent, LogReader } from "./log-reader.js";
-import type { Checksum, StorageWrite } from "../types.js";
+import { termIn, type Checksum, type StorageWrite } from "../types.js";
 import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
 
 /** One file of the log. */
@@ -24,6 +24,16 @@ export interface Segment {
   bytes: number;
   /** The highest entry index in all earlier segments. */
   readonly start: number;
+}
+
+/** Where a log ended when its storage was closed. */
+export interface ClosedEnd {
+  /** The number of the newest segment. */
+  readonly segment: number;
+  /** The offset after that segment's last record. */
+  readonly bytes: number;
+  /** The term or promised ballot. */
+  readonly term: number;
 }
 
 /** The WAL's injected dependencies, which keep it free of its own clock and randomness. */
@@ -72,6 +82,12 @@ export class Wal {
   /** The total size of all segments in bytes. */
   get bytes(): number {
     return this.segments.reduce((sum, segment) => sum + segment.bytes, 0);
+  }
+
+  /** Where the log ends if it is closed now. */
+  get closedEnd(): ClosedEnd {
+    const { sequence, bytes } = this.active;
+    return { segment: sequence, bytes, term: termIn(this.#end.head ?? []) ?? 0 };
   }
 
   /**
@@ -169,6 +185,16 @@ export class Wal {
       await this.#directory.remove([segmentName((this.segments[0] as Segment).sequence)]);
       this.segments.shift();
     }
+  }
+
+  /**
+   * Trims one byte of the preallocated space, so that a closed segment never has a size that it had while it was open.
+   * rsync would otherwise skip the last writes, because it compares only sizes, and times in whole seconds. The rest of
+   * that space stays: if the disk fills up before the store has a reserve, the next start and its deletes need it.
+   */
+  async trim(): Promise<void> {
+    const size = await this.#file.size();
+    if (size > this.active.bytes) await this.#file.truncate(size - 1);
   }
 
   async close(): Promise<void> {

@@ -9,7 +9,8 @@ import { nodeDisk } from "../node-disk.js";
 import { decodeRecord } from "../log/records.js";
 import { unsealedFrom, type ScannedSegment } from "../log/replay.js";
 import { survey, type Found } from "./survey.js";
-import type { PagingOptions, Row, StoredSnapshot } from "../types.js";
+import { termIn, type PagingOptions, type Row, type StoredSnapshot } from "../types.js";
+import { NO_WITNESS, problemOf, type Witnessed } from "./witness.js";
 
 type Range = readonly [first: number, last: number];
 
@@ -89,18 +90,24 @@ interface Findings {
 /**
  * Reads a data directory without changing or locking it. A running server's current write may look like a torn tail.
  */
-export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: Describer): Promise<Inspection> {
+export async function inspect(
+  dir: string,
+  disk: Disk = nodeDisk,
+  describer?: Describer,
+  witness: Witnessed = NO_WITNESS,
+): Promise<Inspection> {
   try {
     await disk.list(dir);
   } catch (cause) {
     throw new InvalidArgumentError(`${dir} cannot be read as a data directory: ${(cause as Error).message}`);
   }
   const inspected: InspectedSegment[] = [];
-  const found = await survey(new Directory(dir, disk), checksum, NO_PAYLOADS, (each) =>
-    inspected.push(inspectSegment(each)),
-  );
+  const directory = new Directory(dir, disk);
+  const found = await survey(directory, checksum, NO_PAYLOADS, (each) => inspected.push(inspectSegment(each)));
   await found.close();
-  const { names, snapshots, oldSegments, segments, log, problem } = found;
+  const { names, snapshots, oldSegments, segments } = found;
+  const problem = problemOf(directory, found, witness);
+  const log = problem === null ? found.log : null;
   const leftovers = new Set(log === null ? [] : found.leftovers.map(segmentName));
   const findings: Findings & Sealing = {
     dir,
@@ -155,9 +162,6 @@ function inspectSegment({ name, bytes, content, problem }: Found<ScannedSegment>
   };
 }
 
-/** Returns the term or ballot, which is the first field of entries and snapshot metadata in both engines. */
-const termIn = ([term]: Row): number | null => (typeof term === "number" ? term : null);
-
 function rangeOf(numbers: readonly number[]): Range | null {
   if (numbers.length === 0) return null;
   return [numbers.reduce((a, b) => Math.min(a, b)), numbers.reduce((a, b) => Math.max(a, b))];
@@ -180,7 +184,8 @@ export function formatInspection(inspection: Findings): string {
     const content = bad ? `  BAD: ${bad.message}` : `, ${records} records, ${log ?? "no entries"}`;
     lines.push(`${file}  ${bytes} bytes${content}`);
     if (isLeftover) lines.push("  not needed, will be set aside");
-    else if (torn) lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
+    else if (torn && problem === null)
+      lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
   }
   for (const name of temporary) lines.push(`${name}  unfinished, will be removed`);
   if (wasOld) lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");

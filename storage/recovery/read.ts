@@ -4,20 +4,15 @@
 import { KvraftError } from "../../runtime/index.js";
 import { skippingBadSectors } from "./bad-sectors.js";
 import { checkUnlocked } from "../directory/directory-lock.js";
-import { CorruptLogError, DiskFailedError } from "../errors.js";
+import { CorruptLogError, DiskFailedError, MissingLogError } from "../errors.js";
 import { Directory } from "../files.js";
-import { checksum, segmentName } from "../format.js";
+import { checksum } from "../format.js";
 import { nodeDisk } from "../node-disk.js";
 import { salvage } from "./salvage.js";
 import { survey, type Survey } from "./survey.js";
 import { EMPTY, type PagingOptions, type Row, type StoredState } from "../types.js";
 import { readVersion1 } from "./version-1.js";
-
-export interface SalvageOptions {
-  /** The number of the newest segment that the server has ever created, or 0 if that is unknown. */
-  readonly newestSegment: number;
-  readonly onDamage: (error: CorruptLogError) => void;
-}
+import { NO_WITNESS, problemOf, type Witnessed } from "./witness.js";
 
 /** A stopped server's state, whose large parts are still on disk. */
 export interface OpenedState {
@@ -31,6 +26,7 @@ export interface OpenedState {
 export async function openStored(
   dir: string,
   upgrade: (old: StoredState) => StoredState,
+  witness: Witnessed,
   paging: PagingOptions,
 ): Promise<OpenedState> {
   const directory = new Directory(dir, nodeDisk);
@@ -40,6 +36,8 @@ export async function openStored(
     found = await survey(directory, checksum, paging);
     // The server may have started meanwhile.
     await checkUnlocked(dir);
+    const problem = problemOf(directory, found, witness);
+    if (problem !== null) throw problem;
     const { close, log } = found;
     const read = async (from: number, to: number): Promise<(Row | undefined)[]> =>
       (await log?.reader?.read(from, to)) ?? [];
@@ -55,42 +53,47 @@ async function stateOf(
   found: Survey,
   upgrade: (old: StoredState) => StoredState,
 ): Promise<StoredState> {
-  if (found.problem !== null) throw found.problem;
   if (found.log !== null) return found.log.state;
   return found.oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));
 }
 
 /**
  * Loads what recovery would find in a stopped server's directory. It changes no data and takes no lock, so it works on
- * a full or read-only disk. `upgrade` is as in `openStorage`. With `salvaging`, it reports damage there, and returns
- * what is intact.
- * @throws DirectoryLockedError if the server is running; CorruptLogError; FormatTooNewError; DiskFailedError
+ * a full or read-only disk. `upgrade` is as in `openStorage`. With `onDamage`, it salvages: it reports damage there,
+ * and returns what is intact.
+ * @throws DirectoryLockedError if the server is running; CorruptLogError; MissingLogError; FormatTooNewError;
+ * DiskFailedError
  */
 export async function readStored(
   dir: string,
   upgrade: (old: StoredState) => StoredState,
-  salvaging?: SalvageOptions,
+  witness: Witnessed = NO_WITNESS,
+  onDamage?: (error: CorruptLogError) => void,
 ): Promise<StoredState> {
   let unreadable: CorruptLogError | undefined;
   const onUnreadable = (file: string, offset: number): void =>
     void (unreadable ??= new CorruptLogError(file, offset, "the disk cannot read that sector"));
-  const directory = new Directory(dir, salvaging === undefined ? nodeDisk : skippingBadSectors(nodeDisk, onUnreadable));
+  const directory = new Directory(dir, onDamage === undefined ? nodeDisk : skippingBadSectors(nodeDisk, onUnreadable));
   try {
     await checkUnlocked(dir);
     const found = await survey(directory, checksum);
     await found.close();
     // The server may have started meanwhile.
     await checkUnlocked(dir);
-    const { newestSegment = 0 } = salvaging ?? {};
-    const isMissing = (found.names.segments.at(-1) ?? 0) < newestSegment;
-    const missing = new CorruptLogError(directory.pathOf(segmentName(newestSegment)), 0, "the file is missing");
-    const damage = found.problem ?? (isMissing ? missing : null);
-    if (damage instanceof CorruptLogError && salvaging !== undefined) {
-      salvaging.onDamage(unreadable ?? damage);
+
+    const problem = problemOf(directory, found, witness);
+    const damage =
+      problem instanceof MissingLogError
+        ? (found.problem ?? new CorruptLogError(problem.file, 0, "the file is missing"))
+        : problem;
+    if (damage instanceof CorruptLogError && onDamage !== undefined) {
+      onDamage(unreadable ?? damage);
       return salvage(found);
     }
+    if (damage !== null) throw damage;
+
     // An unreadable sector at the end of the log looks like a torn tail, but may hold acknowledged writes.
-    if (unreadable !== undefined) salvaging?.onDamage(unreadable);
+    if (unreadable !== undefined) onDamage?.(unreadable);
     return await stateOf(directory, found, upgrade);
   } catch (error) {
     throw error instanceof KvraftError ? error : new DiskFailedError(dir, error);

@@ -37,12 +37,24 @@ export const storageFaultMutants: readonly Mutant[] = [
     bug: "a server whose log or log tail is missing continues with what is left",
     edits: [
       [
-        "storage/open.ts",
+        "storage/recovery/witness.ts",
         "const isMissing = (names.segments.at(-1) ?? 0) < witness.newest;",
         "const isMissing = witness.newest < 0;",
       ],
     ],
     scripts: ["test/server/simulated/identity/lost-files.test.ts", "test/server/simulated/identity/old-copies.test.ts"],
+  },
+  {
+    name: "cut-log-opens",
+    bug: "a log that was cut short after a clean stop opens, and its node outvotes an intact one",
+    edits: [
+      [
+        "storage/recovery/witness.ts",
+        "if (segment.end >= closed.bytes) return null;",
+        "if (segment.end >= 0) return null;",
+      ],
+    ],
+    scripts: ["test/server/simulated/identity/cut-log.test.ts"],
   },
   {
     name: "noted-before-it-is-there",
