@@ -33,6 +33,7 @@ export class MemberCalls {
     return {
       latest: history.at(Infinity),
       committed: history.at(commitIndex),
+      inEffect: this.#state.members.list,
       isChanging: this.#state.isChangingMembers(),
       isRemoved: removal !== null && history.provesRemoval(removal.list, removal.index, commitIndex),
     };

@@ -36,8 +36,8 @@ export function clusterViews(parts: ReportParts): Pick<HttpOptions, "cluster" | 
     healthOf: async (group) => healthOf(await others.samplesOf(group, TIMEOUT_MS)),
   };
   const gather = async (): Promise<Report> => {
-    const samples = await clusterStatus(parts);
-    return { ...(await diagnose(healthOf(samples), probe)), samples };
+    const health = healthOf(await clusterStatus(parts));
+    return { ...(await diagnose(health, probe)), samples: health.samples };
   };
   let pending: Promise<Report> | undefined;
   return {

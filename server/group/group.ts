@@ -284,6 +284,7 @@ export class Group {
       ...this.integrity.status(),
       ...(this.preference.pausedMs > 0 && { preferencePausedMs: this.preference.pausedMs }),
       members: this.raft.members().committed,
+      membersInEffect: this.raft.members().inEffect,
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.snapshotBytes,
       disk:

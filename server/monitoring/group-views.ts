@@ -1,9 +1,9 @@
 // Derives each group's members, and the change that each member has yet to make, from the statuses of the nodes.
 
-import type { DesiredMembers, Member } from "../../consensus/index.js";
+import type { DesiredMembers, Member, MemberList } from "../../consensus/index.js";
 import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
 
-/** A group, as the node that has committed most of it sees it. */
+/** A group's members, and its status on the node that has committed most of it. */
 export interface GroupView {
   readonly name: string;
   readonly status: GroupStatus;
@@ -11,7 +11,36 @@ export interface GroupView {
   readonly members: readonly Member[];
 }
 
+/**
+ * Returns each group with the members of which it needs a majority. Those are the committed members, if a leader has
+ * told a node which they are. Otherwise they are the members that an election would use, because a restarted Raft node
+ * knows of no commit beyond its snapshot.
+ */
 export function groupViews(samples: readonly Sample[]): GroupView[] {
+  return committedViews(samples).map((view) => {
+    const replicas = samples.flatMap(({ status }) => allGroups(status)[view.name] ?? []);
+    if (replicas.some(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false)) return view;
+
+    const isPaxos = samples.some(({ status }) => status?.engine === "paxos");
+    const list = electionMembersOf(replicas, isPaxos);
+    // A node of an older release reports only its committed members, and they may be the newer ones.
+    return list === undefined || list.generation < view.generation ? view : { ...view, ...list };
+  });
+}
+
+/**
+ * Returns the members in effect on the replica that is furthest ahead. With Raft, that replica has the most up-to-date
+ * log. With Paxos, it knows the most chosen values.
+ */
+function electionMembersOf(replicas: readonly GroupStatus[], isPaxos: boolean): MemberList | undefined {
+  const aheadFirst = (a: GroupStatus, b: GroupStatus): number =>
+    isPaxos ? b.commitIndex - a.commitIndex : b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
+  const lists = replicas.toSorted(aheadFirst).flatMap(({ membersInEffect }) => membersInEffect ?? []);
+  return lists.find(({ members }) => members.length > 0);
+}
+
+/** Returns each group with the newest members that some node knows to be committed. */
+export function committedViews(samples: readonly Sample[]): GroupView[] {
   const views = new Map<string, GroupView>();
   // Older releases report no members. All their nodes vote.
   const listed = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
@@ -31,6 +60,26 @@ export function groupViews(samples: readonly Sample[]): GroupView[] {
 /** Returns the newest desired members that any node has applied. */
 export function desiredOf(samples: readonly Sample[]): DesiredMembers | null {
   return samples.flatMap(({ status }) => status?.desired ?? []).sort((a, b) => b.generation - a.generation)[0] ?? null;
+}
+
+/** Like `desiredOf`, but returns null if a group has newer members. A restarted node may not have applied those yet. */
+export function currentDesiredOf(samples: readonly Sample[]): DesiredMembers | null {
+  const desired = desiredOf(samples);
+  const isOutdated = desired !== null && groupViews(samples).some(({ generation }) => generation > desired.generation);
+  return isOutdated ? null : desired;
+}
+
+/**
+ * Leaves out the former members that do not answer. A restarted node goes on calling those until it learns that their
+ * removal is committed.
+ */
+export function withoutFormerMembers(samples: readonly Sample[]): readonly Sample[] {
+  const replicas = samples.flatMap(({ status }) => Object.values(allGroups(status)));
+  const committed = replicas.flatMap(({ members }) => members ?? []);
+  const present = [...groupViews(samples), currentDesiredOf(samples) ?? { members: [] }];
+  const isFormer = (id: number): boolean =>
+    committed.some((list) => memberOf(list, id)) && !present.some((list) => memberOf(list, id));
+  return samples.filter(({ id, status }) => status !== null || !isFormer(id));
 }
 
 /** Returns the change that turns a group's `member` into `wanted`, or null if none is needed. */

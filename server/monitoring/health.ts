@@ -8,7 +8,7 @@
 // The nodes notice a cut link within five seconds, and a full disk within two.
 
 import type { DesiredMembers } from "../../consensus/index.js";
-import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
+import { changeOf, desiredOf, groupViews, memberOf, withoutFormerMembers, type GroupView } from "./group-views.js";
 import {
   allGroups,
   DISK_IS_FULL,
@@ -55,7 +55,8 @@ export interface Health {
 export type Targets = ReadonlyMap<string, number>;
 
 /** Judges a cluster. Without `targets`, each node's own word on whether it has caught up is enough. */
-export function healthOf(samples: readonly Sample[], targets?: Targets): Health {
+export function healthOf(asked: readonly Sample[], targets?: Targets): Health {
+  const samples = withoutFormerMembers(asked);
   const views = groupViews(samples);
   const desired = desiredOf(samples);
   const answering = samples.filter(({ id, status }) => status !== null && views.some((view) => votes(view, id)));
@@ -122,7 +123,7 @@ function isLed(name: string, samples: readonly Sample[]): boolean {
 }
 
 /**
- * Returns the committed voters, and those that the group may have at any moment from now. A change goes on by itself,
+ * Returns the present voters, and those that the group may have at any moment from now. A change goes on by itself,
  * so a promise must hold for its next steps too. A step that waits for a learner that is not ready is not among them.
  */
 function voterSetsOf(view: GroupView, desired: DesiredMembers | null, ready: readonly Sample[]): number[][] {

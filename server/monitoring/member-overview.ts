@@ -4,7 +4,7 @@ import type { DesiredMembers } from "../../consensus/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { majorityOf, reaches, type Health } from "./health.js";
 import { allGroups, type Sample } from "../protocol/status.js";
-import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
+import { changeOf, committedViews, currentDesiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { nodesStoppedIn, stoppedMachinesOf, withoutGroups } from "./stopped-machines.js";
 
@@ -66,7 +66,7 @@ const NOT_REACHED = "it has not been reached yet";
 
 export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: Health): MemberOverview {
   const views = groupViews(samples);
-  const desired = desiredOf(samples);
+  const desired = currentDesiredOf(samples);
   const all = [...(desired?.members ?? []), ...views.flatMap(({ members }) => members)];
   const members = [...new Set(all.map(({ id }) => id))]
     .sort((a, b) => a - b)
@@ -99,7 +99,7 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
   const lacking = views.filter((view) => !hasMajority(view, nodesStoppedIn(view.name, samples)));
   const areOnlyStopped = lacking.length > 0 && lacking.every((view) => hasMajority(view));
   return {
-    generation: desired?.generation ?? 0,
+    generation: desired?.generation ?? Math.max(0, ...views.map(({ generation }) => generation)),
     members,
     isChanging: members.some(({ change }) => change !== null),
     hasMajority: views.length > 0 && lacking.length === 0,
@@ -112,7 +112,7 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
 
 /** Returns how far all groups are with making the nodes `ids` what `target` wants them to be. */
 export function progressOf(samples: readonly Sample[], target: DesiredMembers, ids: readonly number[]): MemberProgress {
-  const steps = groupViews(samples).flatMap((view) => ids.map((id) => stepOf(view, id, target, samples)));
+  const steps = committedViews(samples).flatMap((view) => ids.map((id) => stepOf(view, id, target, samples)));
   if (steps.length === 0) return { fraction: 0, message: "no node answers" };
   const open = steps.filter(({ fraction }) => fraction < 1);
   const [first] = open;

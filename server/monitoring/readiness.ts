@@ -4,6 +4,7 @@
 import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
 import { allGroups, type Sample } from "../protocol/status.js";
+import { groupViews, memberOf } from "./group-views.js";
 import { canElect, healthOf, majorityOf, type Health } from "./health.js";
 import { slowMsOf } from "./slowness.js";
 import { problemLines } from "./verdict.js";
@@ -81,8 +82,12 @@ export function stopVerdict(health: Health, id: number): StopVerdict {
   const reasons =
     statuses.length === 0 ? ["no node answers"] : (listed.length > 0 ? listed : lacking).map(([, reason]) => reason);
   if (reasons.length === 0) return { canStop: true, reasons };
+
+  const views = groupViews(health.samples);
   const others = [...members].flatMap((other) => {
-    const missing = { id: other, problems: ["it is not in the list of nodes given"], unreached: [] };
+    // A restarted node's peers can include a former member.
+    const isMember = views.some((view) => memberOf(view, other));
+    const missing = isMember ? { id: other, problems: ["it is not in the list of nodes given"], unreached: [] } : [];
     return other === id ? [] : (health.nodes.find((node) => node.id === other) ?? missing);
   });
   return { canStop: false, reasons: [...reasons, ...problemLines(others)] };

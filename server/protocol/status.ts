@@ -57,8 +57,16 @@ export interface GroupStatus {
   readonly rules?: number;
   /** The newest version of a custom state machine that this node can apply. */
   readonly newestRules?: number;
-  /** The committed members. In the list with which a cluster began, addresses and incarnations are "". */
+  /**
+   * The members that this node knows to be committed. After a restart, they can be outdated until there is a leader. In
+   * the list with which a cluster began, addresses and incarnations are "".
+   */
   readonly members?: MemberList;
+  /**
+   * The members by which this node counts votes. With Raft, that is the last list in its log, committed or not.
+   * Releases before 0.12.0 do not report it.
+   */
+  readonly membersInEffect?: MemberList;
   /** Whether the group has not reached the desired members yet. */
   readonly isChangingMembers?: boolean;
   /**

@@ -6,6 +6,7 @@ import { ignoreExpected, KvraftError, pausesOf, withDeadline, type CallOptions }
 import { GroupInUseError, ShardMemberAt } from "../../shards/internal.js";
 import type { GroupReport, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import { groupViews } from "../monitoring/group-views.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import type { GroupProbe, ShardsAccess } from "./access.js";
@@ -82,10 +83,10 @@ function isNodeOf({ clusterIdentity, groups }: NodeStatus, { store }: ShardMapSt
 }
 
 function isMajority(statuses: readonly NodeStatus[], { group = DEFAULT_GROUP }: ShardGroup): boolean {
-  return statuses.some(({ groups }) => {
-    const voters = groups[group]?.members?.members.filter(({ isVoter }) => isVoter) ?? [];
-    return 2 * voters.filter(({ id }) => statuses.some((status) => status.id === id)).length > voters.length;
-  });
+  const samples = statuses.map((status) => ({ id: status.id, address: status.address, status, error: null }));
+  const view = groupViews(samples).find(({ name }) => name === group);
+  const voters = view?.members.filter(({ isVoter }) => isVoter) ?? [];
+  return 2 * voters.filter(({ id }) => statuses.some((status) => status.id === id)).length > voters.length;
 }
 
 /**

@@ -49,7 +49,9 @@ function show(report: Report, atMs: number): void {
   const all = alive === 1 ? "the only node answers" : `all ${alive} nodes answer`;
   const nodes = alive === samples.length ? all : `${alive} of ${samples.length} nodes answer`;
   const leads = view.leader === null ? "No node leads" : `Node ${view.leader} leads term ${view.term}`;
-  const change = view.nodes.some((node) => node.group?.isChangingMembers) ? "; the members are changing" : "";
+  // Without a leader, a restarted node cannot tell that its last change of members has finished.
+  const isChanging = view.leader !== null && view.nodes.some((node) => node.group?.isChangingMembers);
+  const change = isChanging ? "; the members are changing" : "";
   showSummary(`${leads}; ${nodes}${change}${verdict === null ? "" : `; ${verdict}`}.`);
   showFindings(findings);
   const status = samples.find((sample) => sample.status !== null)?.status;

@@ -3,13 +3,15 @@
 import type { NodeView } from "../../server/monitoring/rates.js";
 
 /**
- * Returns the ids of a group's learners. It trusts the node that has committed most, because a learner that is still
+ * Returns the ids of a group's learners. It trusts the node that is furthest ahead, because a learner that is still
  * copying data has an old member list or none.
  */
 export function learnersOf(nodes: readonly NodeView[]): number[] {
   const groups = nodes.flatMap(({ group }) => (group?.members ? [group] : []));
-  const [newest] = groups.sort((a, b) => b.commitIndex - a.commitIndex);
-  return newest?.members?.members.filter(({ isVoter }) => !isVoter).map(({ id }) => id) ?? [];
+  // After a restart, the commit indexes may all be 0.
+  const [newest] = groups.sort((a, b) => b.commitIndex - a.commitIndex || b.lastIndex - a.lastIndex);
+  const list = newest?.membersInEffect ?? newest?.members;
+  return list?.members.filter(({ isVoter }) => !isVoter).map(({ id }) => id) ?? [];
 }
 
 /** Returns the role that the page shows for a node. */

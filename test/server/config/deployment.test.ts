@@ -200,4 +200,6 @@ test("the status page shows learners as the most advanced node knows them", () =
   ];
   const roles = nodes.map((node) => roleOf(node, learnersOf(nodes)));
   expect(roles).toEqual(["follower", "leader", "learner", "unreachable learner"]);
+  const restarted = view(1, { commitIndex: 3, members: membersOf([2], [1]), membersInEffect: membersOf([1, 2], [3]) });
+  expect(learnersOf([restarted])).toEqual([3]);
 });

@@ -5,6 +5,7 @@ import { visible, visibleLine } from "../../../runtime/index.js";
 import type { KvClient } from "../../../server/connect.js";
 import type { Diagnosis } from "../../../server/monitoring/diagnosis.js";
 import { count } from "../../../server/monitoring/figures.js";
+import { withoutFormerMembers } from "../../../server/monitoring/group-views.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { loadBetween, viewOf, type Load } from "../../../server/monitoring/rates.js";
 import type { Sample } from "../../../server/protocol/status.js";
@@ -39,19 +40,19 @@ export interface WatchOptions {
  * Shows the cluster every second until Ctrl-C: full-screen on a terminal, and otherwise as one line per sample. Returns
  * the last statuses.
  */
-export async function watch(options: WatchOptions, outside: Outside): Promise<Sample[]> {
+export async function watch(options: WatchOptions, outside: Outside): Promise<readonly Sample[]> {
   const { client, group, timeoutMs, json, diagnoser, complete } = options;
   const screen = outside.isTerminal && !json ? new Screen(outside.out) : null;
   const stop = new AbortController();
   const leave = onLeave(() => stop.abort());
   const points: DataPoint[] = [];
-  let samples: Sample[] = await client.status({ timeoutMs });
+  let samples: readonly Sample[] = await client.status({ timeoutMs });
   let atMs = performance.now();
   try {
     while (!stop.signal.aborted) {
       await pause(REFRESH_MS, stop.signal);
       if (stop.signal.aborted) break;
-      const next = await client.status({ timeoutMs: Math.min(timeoutMs, REFRESH_MS) });
+      const next = withoutFormerMembers(await client.status({ timeoutMs: Math.min(timeoutMs, REFRESH_MS) }));
       const nowMs = performance.now();
       const seconds = (nowMs - atMs) / 1000;
       const load = (kind: "reads" | "writes"): Load => loadBetween(samples, next, { group, kind, seconds });

@@ -9,7 +9,7 @@ import { nodeOf } from "../../../server/config/address-text.js";
 import { ConfigError } from "../../../server/config/error.js";
 import type { EngineName, NodeAddress } from "../../../server/config/settings.js";
 import { FILE as IDENTITY_FILE } from "../../../server/identity/identity-file.js";
-import { desiredOf, groupViews } from "../../../server/monitoring/group-views.js";
+import { committedViews, desiredOf } from "../../../server/monitoring/group-views.js";
 import type { Sample } from "../../../server/protocol/status.js";
 
 export const ROSTER_FILE = "members.json";
@@ -27,7 +27,7 @@ export interface Roster {
 export function rosterOf(samples: readonly Sample[], engine: EngineName): Roster | null {
   const desired = desiredOf(samples);
   if (desired === null) return null;
-  const all = [desired, ...groupViews(samples)].flatMap(({ members }) => members);
+  const all = [desired, ...committedViews(samples)].flatMap(({ members }) => members);
   // A group that has not begun the first change has no addresses yet.
   const addressOf = (id: number): string => samples.find((sample) => sample.id === id)?.address ?? "";
   const members = new Map<string, Roster["members"][number]>();

@@ -25,9 +25,9 @@ const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, n
   ["history", ({ store }) => (store === null ? "-" : bytes(store.historyBytes))],
 ];
 
-function roleOf({ failure, members, role }: GroupStatus, { id }: NodeStatus): string {
+function roleOf({ failure, members, membersInEffect = members, role }: GroupStatus, { id }: NodeStatus): string {
   if (failure !== null) return "failed";
-  return members?.members.some((member) => member.id === id && !member.isVoter) ? "learner" : role;
+  return membersInEffect?.members.some((member) => member.id === id && !member.isVoter) ? "learner" : role;
 }
 
 const rangeOf = (first: number, last: number): string => (last < first ? "empty" : `${first}-${last}`);
