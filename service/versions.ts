@@ -7,7 +7,7 @@
 
 import { ignoreExpected, Internal, isCount, type Clock, type TimerHandle } from "../runtime/index.js";
 import { callPeer, type ClientEnd } from "../labrpc/internal.js";
-import { isSameList, type ReplicatedLog } from "../consensus/index.js";
+import { isSameList, type MemberList, type ReplicatedLog } from "../consensus/index.js";
 import { supports } from "./features.js";
 import { OkReplyAt, Status, type Reply } from "./messages.js";
 import type { StateLimits } from "./state-machine.js";
@@ -38,8 +38,13 @@ export interface ClusterView {
    * version.
    */
   isNew(): boolean;
-  /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
-  reachedVersion(): number;
+  /**
+   * The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. If
+   * `adopters` is given, only the logs that have all these members count.
+   */
+  reachedVersion(adopters?: MemberList): number;
+  /** @internal Whether another group has a member that `polled` lacks, and that may not support a higher version. */
+  readonly [Internal.hasUnpolledMembers]?: (polled: MemberList) => Promise<boolean>;
   /** @internal If set, the cluster version rises above this one only for a client that needs more. */
   readonly [Internal.restingVersion]?: number;
 }
@@ -142,17 +147,23 @@ export class Upgrader {
   }
 
   async #runRound(): Promise<void> {
-    const { inForce, log, propose, readBarrier } = this.#options;
+    const { inForce, log, propose, readBarrier, view } = this.#options;
     // After a restart, a version entry may be in the log but not applied yet. Once caught up, skip the read barrier.
     if (log.lag?.().isCurrent !== true) await readBarrier();
     const peers = this.#options.peers();
     const members = log.members?.().latest;
     const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
+    const answers = reports.filter((report) => report !== null);
+
+    // The other groups adopt a version that this one chooses, so the poll must have covered their members too.
+    const choosesVersion = this.#agreed(answers, peers.length).cluster > this.#adoptedVersion();
+    const mustWait = choosesVersion && members !== undefined && (await view[Internal.hasUnpolledMembers]?.(members));
     // A server that was added during the poll has not been asked, so the next poll decides.
     if (members !== undefined && !isSameList(members, log.members().latest)) return;
-    const answers = reports.filter((report) => report !== null);
+
     const now = inForce();
-    const next = this.#agreed(answers, peers.length);
+    const agreed = this.#agreed(answers, peers.length);
+    const next = mustWait ? { ...agreed, cluster: this.#adoptedVersion() } : agreed;
     if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
   }
 
@@ -163,6 +174,12 @@ export class Upgrader {
     return reply?.[0] === Status.ok && isCount(reply[OkReplyAt.answers][0])
       ? (reply[OkReplyAt.answers] as VersionReport)
       : null;
+  }
+
+  /** Returns the cluster version that needs no poll, because this group or another with its members has reached it. */
+  #adoptedVersion(): number {
+    const { inForce, log, view } = this.#options;
+    return Math.max(inForce().cluster, view.reachedVersion(log.members?.().latest));
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */
@@ -176,10 +193,9 @@ export class Upgrader {
     const mayChoose = others.length === asked || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
     const cluster = mayChoose ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
-    const now = inForce();
     return {
-      cluster: Math.max(Math.min(cluster, this.#goal), now.cluster, view.reachedVersion()),
-      rules: Math.max(rules, now.rules, FIRST_RULES),
+      cluster: Math.max(Math.min(cluster, this.#goal), this.#adoptedVersion()),
+      rules: Math.max(rules, inForce().rules, FIRST_RULES),
     };
   }
 }

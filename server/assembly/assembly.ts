@@ -22,7 +22,6 @@ import { USERS_GROUP } from "../config/settings.js";
 import { memoryOf } from "../config/state-limits.js";
 import { addServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
-import { clusterViewOf } from "../group/cluster-view.js";
 import { Group, type AnyStateMachine } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { type Identity } from "../identity/identity.js";
@@ -47,6 +46,7 @@ import { Dismissals } from "../users/native-port.js";
 import { NodeCredentials } from "../users/node-credentials.js";
 import { Rotation } from "../users/rotation.js";
 import type { UserStore } from "../users/users.js";
+import { clusterViewOf } from "./cluster-view.js";
 import { loadEtcdPort } from "./etcd-port.js";
 import { GoneFiles } from "./gone-files.js";
 import { EventRelay } from "../parts/node-events.js";
@@ -101,7 +101,11 @@ export class Assembly implements NodeParts {
   readonly groups = new Map<string, Group>();
   /** The groups that a program sees: all but the system group of a cluster without authentication. */
   readonly listed = new Map<string, Group>();
-  readonly clusterView: ClusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
+  readonly clusterView: ClusterView = clusterViewOf(
+    this.groups,
+    () => this.#transport?.connections() ?? [],
+    () => this.#transport && clusterStatus(this),
+  );
   #peers: Peers | undefined;
   #connectionBudget: ConnectionBudget | undefined;
   #ownClients: OwnClients | undefined;

@@ -77,9 +77,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       maxSessions: config.maxSessions,
       limits: stateLimitsOf(config, runtime),
       maxClusterVersion: config.maxClusterVersion,
-      clusterView: hasPort
-        ? node.clusterView
-        : { ...node.clusterView, [Internal.restingVersion]: RESTING_CLUSTER_VERSION },
+      clusterView: hasPort ? node.clusterView : embeddedView(node.clusterView),
     },
     integrity: {
       intervalMs: config.verifyInterval,
@@ -99,6 +97,15 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   const takesSnapshots = (given ?? maxRaftState) !== -1;
   warnOfMachine(node, started, takesSnapshots);
   return node.files.adopt(started, takesSnapshots, isByDefault);
+}
+
+/** Returns the view of an embedded store, which rests at an older cluster version, and has no peers to wait for. */
+function embeddedView(view: ClusterView): ClusterView {
+  return {
+    isNew: () => view.isNew(),
+    reachedVersion: () => view.reachedVersion(),
+    [Internal.restingVersion]: RESTING_CLUSTER_VERSION,
+  };
 }
 
 /**

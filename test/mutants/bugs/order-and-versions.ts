@@ -57,6 +57,36 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     sweep: 400,
   },
   {
+    name: "version-rises-before-other-groups",
+    bug: "a group that has removed an old node raises the cluster version while another group still has that node",
+    edits: [["service/versions.ts", "const next = mustWait ?", "const next = mustWait && now.cluster < 0 ?"]],
+    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+  },
+  {
+    name: "version-waits-for-stopped-group",
+    bug: "a group that has stopped or is being dropped holds the cluster version for good",
+    edits: [
+      [
+        "server/assembly/cluster-view.ts",
+        "running.length >= majorityOf(voters)",
+        "running.length >= 0 * majorityOf(voters)",
+      ],
+    ],
+    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+  },
+  {
+    name: "version-adopted-with-old-member",
+    bug: "a group adopts the cluster version of another that has removed one of its members",
+    edits: [
+      [
+        "service/versions.ts",
+        "view.reachedVersion(log.members?.().latest)",
+        "view.reachedVersion(log.members && undefined)",
+      ],
+    ],
+    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+  },
+  {
     name: "version-of-the-newest-server",
     bug: "the cluster version rises as soon as one server supports it",
     edits: [["service/versions.ts", "Math.min(...reports.map(([, max =", "Math.max(...reports.map(([, max ="]],

@@ -1,0 +1,82 @@
+// Keeps all groups of a cluster to one cluster version, the number that says which kinds of entry nodes may write.
+//
+// Each log needs its own version entry, because replicas must switch at the same index. The first such entry is the
+// cluster's decision, and the other groups adopt it. A group polls only its own members (service/versions.ts), but the
+// groups change their members one by one. So two rules protect an old node that is being removed:
+//
+// - No group chooses a version while another has a member that it has not polled. A group that has stopped or is being
+//   dropped does not count, because it may never remove that member.
+// - A group adopts a version only from one that has all its members. So a stopped group that is started again first
+//   removes the old node, whose vote it may need for that.
+
+import type { MemberList } from "../../consensus/index.js";
+import { Internal } from "../../runtime/index.js";
+import { supports, type ClusterView } from "../../service/internal.js";
+import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index.js";
+import type { Group } from "../group/group.js";
+import { committedViews } from "../monitoring/group-views.js";
+import { majorityOf } from "../monitoring/health.js";
+import { mayBe } from "../protocol/standing.js";
+import { allGroups, type Sample } from "../protocol/status.js";
+
+/**
+ * Returns what each group needs to know of the other groups. `statuses` asks every node for its status. It returns
+ * undefined until this node listens.
+ */
+export function clusterViewOf(
+  groups: ReadonlyMap<string, Group>,
+  connections: () => readonly ConnectionInfo[],
+  statuses: () => Promise<readonly Sample[]> | undefined,
+): ClusterView {
+  // "Unused" means that no release without cluster versions has run the group. That holds for an empty group, and also
+  // for one above cluster version 1.
+  const isUnused = ({ service }: Group): boolean =>
+    service.lastApplied === 0 || supports(service.versions.cluster, "versionEntries");
+  const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>
+    role === "peer" && protocol === MIN_PROTOCOL_VERSION;
+  return {
+    // A cluster is new only if all its logs are empty: an old one may have a group that is unused, or that was just
+    // added.
+    isNew: () =>
+      groups.size > 0 &&
+      [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&
+      !connections().some(isOldPeer),
+    reachedVersion: (adopters) => {
+      const sources = [...groups.values()].filter((group) => adopters === undefined || hasAll(group, adopters));
+      return Math.max(1, ...sources.map(({ service }) => service.versions.cluster));
+    },
+    [Internal.hasUnpolledMembers]: async (polled) => {
+      // Until the members first change, all groups have the same ones.
+      if ([...groups.values()].every(({ raft }) => raft.members().latest.generation === 0)) return false;
+
+      // The peers are asked, because a group may be missing or stopped on this node alone.
+      const samples = await statuses();
+      return samples === undefined || hasUnpolledMembers(samples, polled);
+    },
+  };
+}
+
+function hasAll({ raft }: Group, { members }: MemberList): boolean {
+  const own = raft.members().latest.members;
+  return members.every((member) => own.some((each) => mayBe(each, member)));
+}
+
+/** Whether a running group has a member that `polled` lacks. */
+function hasUnpolledMembers(samples: readonly Sample[], polled: MemberList): boolean {
+  const running = committedViews(samples).filter(({ name }) => isRunByMajority(name, samples, polled));
+  const members = running.flatMap((view) => [...view.members, ...(view.status.membersInEffect?.members ?? [])]);
+  // An unknown incarnation matches no known one here, because a new node may have replaced an old one under its id.
+  return members.some(
+    ({ id, incarnation }) => !polled.members.some((each) => each.id === id && each.incarnation === incarnation),
+  );
+}
+
+/** Whether a majority of these members' voters runs the group. A node that sends no status is assumed to run it. */
+function isRunByMajority(group: string, samples: readonly Sample[], { members }: MemberList): boolean {
+  const voters = members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+  const running = voters.filter((id) => {
+    const status = samples.find((sample) => sample.id === id)?.status ?? null;
+    return status === null || allGroups(status)[group]?.failure === null;
+  });
+  return running.length >= majorityOf(voters);
+}
