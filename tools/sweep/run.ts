@@ -12,6 +12,7 @@ import { checkLinearizable, simulate, type HistoryEvent, type Pace, type SimRunt
 import type { Intervention, ClusterAction } from "./plan/actions.js";
 import { Budget } from "./coverage/budget.js";
 import { scheduleClockFaults } from "./cluster/clock-faults.js";
+import { CLIENT_WAITS_MS } from "./plan/members.js";
 import { cleanUpMs } from "./plan/slow.js";
 import { forwardingMs } from "./plan/stress.js";
 import { checkNodeClocks, CLOCK_CHECK_MS } from "./workload/node-clocks.js";
@@ -80,7 +81,8 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
   const run = plan.shards === undefined ? new Run(plan, options) : new ShardedRun(plan, plan.shards, options);
   const { pace, signal } = options;
   const checksMs = (plan.clocks?.checks.length ?? 0) * CLOCK_CHECK_MS;
-  const limitMs = plan.chaosMs + (plan.members === undefined ? 3 : 4) * plan.limits.livenessMs + checksMs;
+  const membersMs = plan.members === undefined ? 0 : plan.limits.livenessMs + CLIENT_WAITS_MS;
+  const limitMs = plan.chaosMs + 3 * plan.limits.livenessMs + membersMs + checksMs;
   let report = { traceHash: "", events: 0, virtualMs: 0 };
   /** An error thrown by an observer, which is not a violation. */
   let watcherError: unknown = null;
@@ -189,10 +191,9 @@ class Run {
     await sim.gather();
     sim.settle(sim.core);
     if (plan.hidesLeader === true) hideLeader(sim);
-    const endBound = sim.boundLiveness(
-      (late) => this.#tooLate(sim, load, late),
-      () => load.oldestCallAtMs,
-    );
+    const endBound = sim.boundLiveness((late) => this.#tooLate(sim, load, late), {
+      oldestCallAtMs: () => load.oldestCallAtMs,
+    });
     await working;
     // These are the operations that a user has started by hand.
     for (const done of load.byHand) await done;

@@ -3,7 +3,7 @@
 // accepted or refused it. The chaos phase is the part of the run in which faults strike.
 
 import { forkRandom } from "../../../runtime/index.js";
-import type { MemberChange, MembersPlan } from "../plan/members.js";
+import { CLIENT_WAITS_MS, type MemberChange, type MembersPlan } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
 import type { KvMachine } from "./machine.js";
 import { finalCore, LOOK_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
@@ -210,7 +210,8 @@ export class NodeOperator implements Operator {
     const { cluster, plan } = this.#sim;
     this.#isOver = true;
     this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
-    const endBound = this.#sim.boundLiveness((late) => this.#sim.fail("membersReached", `${late}, ${this.#state}`));
+    const onLate = (late: string): void => this.#sim.fail("membersReached", `${late}, ${this.#state}`);
+    const endBound = this.#sim.boundLiveness(onLate, { extraMs: CLIENT_WAITS_MS });
     await this.#queue;
     const members = await this.#rest(true);
     endBound();

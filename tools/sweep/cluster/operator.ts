@@ -25,7 +25,7 @@ export interface OperatedCluster {
   readonly cluster: Cluster<KvMachine>;
   readonly interventions: Interventions;
   leader(): KvMachine | null;
-  boundLiveness(onLate: (late: string) => void): () => void;
+  boundLiveness(onLate: (late: string) => void, options?: { extraMs?: number }): () => void;
   settle(core: CorePlan): void;
   fail(rule: Invariant, message: string): void;
   failBy(where: string, error: unknown): void;

@@ -142,11 +142,14 @@ export class SimulatedCluster implements ClusterState {
   /**
    * Starts the liveness bound, and returns a function that ends it. In a slow plan (one with lasting slow disks or
    * links) it counts from the latest progress, or from `oldestCallAtMs` if that is earlier. `onLate` gets the beginning
-   * of a message.
+   * of a message. `extraMs` is added to the plan's bound.
    */
-  boundLiveness(onLate: (late: string) => void, oldestCallAtMs = (): number => Infinity): () => void {
+  boundLiveness(
+    onLate: (late: string) => void,
+    { oldestCallAtMs = (): number => Infinity, extraMs = 0 } = {},
+  ): () => void {
     const { clock, plan } = this;
-    const { livenessMs } = plan.limits;
+    const livenessMs = plan.limits.livenessMs + extraMs;
     let sinceMs = clock.now();
     const check = (): void => {
       if (plan.slow === undefined) return onLate(`${livenessMs} ms after healing`);

@@ -38,6 +38,12 @@ export const membersPlan = allOf(
 );
 export type MembersPlan = Of<typeof membersPlan>;
 
+/**
+ * The time that a replacement on whole nodes may spend waiting for clients to learn the new members. The manual allows
+ * 10 s before the promotion, and 10 s before the removal.
+ */
+export const CLIENT_WAITS_MS = 2 * 10_000;
+
 /** The smallest pool of machines. It lets three members grow to five. */
 export const LEAST_POOL = 5;
 
