@@ -89,10 +89,15 @@ export function describeEntry(entry: KvEntry): string {
         ? `rules ${entry[RulesEntryAt.rules]} begin`
         : `cluster version ${entry[TaggedRulesEntryAt.clusterVersion]} begins`;
     case EntryKind.settings:
-      return `time ${entry[SettingsEntryAt.timeMs]} ms, limits ${entry.slice(2).join("/")}`;
+      return `time ${entry[SettingsEntryAt.timeMs]} ms, limits ${describeLimits(entry.slice(2))}`;
     default:
       return "a command that this version does not know";
   }
+}
+
+/** Lists the limits of a settings entry. It omits their basis, the object that holds each member's memory. */
+function describeLimits(limits: readonly unknown[]): string {
+  return limits.filter((limit) => typeof limit === "number").join("/");
 }
 
 export function describeRequest(session: number, firstSeq: number, slots: readonly Slot<WriteOp>[]): string {

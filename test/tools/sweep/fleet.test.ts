@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 
 import { pairLines } from "../../../tools/cli/sweep/fleet.js";
+import { describeStop } from "../../../tools/cli/sweep/format.js";
 import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
 import { checkFleetPlan, FEATURES, generateFleetPlan, pairsOf, runFleet } from "../../../tools/sweep/fleet/index.js";
 import { Ledger } from "../../../tools/sweep/fleet/ledger.js";
@@ -83,6 +84,18 @@ describe("the plan of a fleet", () => {
       steps.some((step) => step.choices === choices) ? failed : PASSED,
     );
     expect(shrunk?.plan.steps).toMatchObject([{ choices, faults: [] }]);
+  });
+
+  test("stops shrinking at a signal, with the smallest plan so far", async () => {
+    const before = generateFleetPlan(1);
+    const failed = { ...PASSED, ok: false, violation: { rule: "a rule", message: "", atMs: 0, seq: 1 } };
+    const stop = new AbortController();
+    const shrunk = await shrinkFleet(before, async () => failed, {
+      signal: stop.signal,
+      onSmaller: () => stop.abort(),
+    });
+    expect(shrunk).toMatchObject({ runs: 2, isDone: false });
+    expect(describeStop(shrunk!, before, "small.json", { fleet: true })).toContain("sweep --fleet --shrink small.json");
   });
 });
 

@@ -1,6 +1,6 @@
 // @module-tag slow
 
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
 import { keepAsPage, keepResults, readPlan } from "../../../tools/cli/sweep/files.js";
+import { STORED_PLANS } from "../../../tools/cli/sweep/format.js";
 import { readLesson } from "../../../tools/inspector/lesson-files.js";
 import { planOfLesson } from "../../../tools/inspector/lesson.js";
 import { generatePlan, runPlan, testOfPlan, type Plan } from "../../../tools/sweep/index.js";
@@ -130,7 +131,40 @@ describe("unwritable output paths are detected before the first run", () => {
   });
 });
 
+test("--replay prints the limits of whole nodes as numbers", async () => {
+  const plan = join(ROOT, STORED_PLANS, "nodes-raft-removal-waits-twice-for-clients.json");
+  const { out } = await command("--replay", plan);
+  expect(out).toMatch(/ms, limits \d+(\/\d+){4}\n/);
+  expect(out).not.toContain("[object Object]");
+});
+
 describe("--shrink", () => {
+  // On Windows, `process.kill` ends a process at once.
+  test.runIf(!isWindows)("writes the smallest plan so far if it is interrupted", () => {
+    // The command gets its signal when it first reports a smaller plan.
+    const preload = inFolder("interrupt.cjs");
+    writeFileSync(
+      preload,
+      'process.stderr.write = () => { process.stderr.write = () => {}; process.kill(process.pid, "SIGINT"); };',
+    );
+    const to = inFolder("small.json");
+    const args = [
+      "--require",
+      preload,
+      join(ROOT, "kvraft.cjs"),
+      "sweep",
+      "--shrink",
+      inFolder("plan.json"),
+      "--to",
+      to,
+    ];
+
+    const { status, stdout } = spawnSync(process.execPath, args, { encoding: "utf8" });
+    expect(stdout).toContain(`before all was tried; to go on from here: npx kvraft sweep --shrink ${to}\n`);
+    expect(status).toBe(1);
+    expect(readPlan(to).faults.length).toBeLessThan(failing.faults.length);
+  });
+
   test("writes the smaller plan and a test of it", async () => {
     const to = inFolder("small.test.ts");
     const { code, out } = await command("--shrink", inFolder("plan.json"), "--to", to);

@@ -8,9 +8,10 @@ import { checkFleetPlan, describeFleet, FEATURES, generateFleetPlan, isSupported
 import { pairName, runFleet, type Feature, type FleetPlan } from "../../sweep/fleet/index.js";
 import type { EngineName } from "../../sweep/index.js";
 import { checkFleetRun, shrinkFleet, type Tally } from "../../sweep/runner/index.js";
+import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { readPlanFile, seedOf, writePlan, type KeepFailure } from "./files.js";
-import { verdictLine } from "./format.js";
+import { describeStop, verdictLine } from "./format.js";
 
 interface FleetFlags {
   readonly about: string | undefined;
@@ -50,9 +51,8 @@ export async function shrinkFleetPlan(
     throw new InvalidArgumentError(`--to ${file}: a fleet is shrunk to a plan, so the name must end in .json`);
   }
   checkWritable(to === undefined ? "the plan" : "--to", file);
-  const shrunk = await shrinkFleet(before, runFleet, (plan, runs) =>
-    err(`after ${runs} runs: ${describeFleet(plan)}\n`),
-  );
+  const onSmaller = (plan: FleetPlan, runs: number): void => err(`after ${runs} runs: ${describeFleet(plan)}\n`);
+  const shrunk = await interruptible((signal) => shrinkFleet(before, runFleet, { signal, onSmaller }));
   if (shrunk === null) {
     out(`seed ${before.seed} violates no invariant, so there is nothing to shrink\n`);
     return Exit.ok;
@@ -61,6 +61,7 @@ export async function shrinkFleetPlan(
   out(
     `${verdictLine(shrunk.outcome)}\n${shrunk.runs} runs; what is left: ${describeFleet(shrunk.plan)}\nthe plan is in ${file}\n`,
   );
+  out(describeStop(shrunk, before, file, { fleet: true }));
   return Exit.no;
 }
 

@@ -85,11 +85,15 @@ export const STORED_PLANS = "test/tools/sweep/regressions";
 export function keepLines(seed: number, record: string | null, planFile: string, { fleet }: Modes): string {
   const target = `${STORED_PLANS}/NAME.json`;
   if (record === null) return `seed ${seed}: to keep it, add a field "about" to ${planFile} and move it to ${target}\n`;
-  const shrink = `npx kvraft sweep ${fleet ? "--fleet " : ""}--shrink ${shellWord(planFile)}`;
+  const shrink = shrinkCommand(planFile, { fleet });
   return (
     `seed ${seed}: open ${record}${fleet ? "" : " in a browser"} to see what happened\n` +
     `seed ${seed}: to keep it, run this before the fix: ${shrink} --to ${target} --about "what it exercises"\n`
   );
+}
+
+function shrinkCommand(planFile: string, { fleet }: Modes): string {
+  return `npx kvraft sweep ${fleet ? "--fleet " : ""}--shrink ${shellWord(planFile)}`;
 }
 
 /** Formats the outcome of one run. */
@@ -101,12 +105,17 @@ export function verdictLine({ seed, violation, hash, events, simulatedMs, operat
 }
 
 /** Returns a line that says that shrinking stopped early, or "" if it finished. `before` is the original plan. */
-export function describeStop({ plan, runs, isDone }: Shrunk, before: Plan, planFile: string): string {
+export function describeStop<P>(
+  { plan, runs, isDone }: Shrunk<P>,
+  before: P,
+  planFile: string,
+  { fleet }: Modes = {},
+): string {
   if (isDone) return "";
   const stopped = `stopped after ${runs.toLocaleString("en-US")} runs`;
   // Do not suggest continuing if nothing shrank, because the same runs would give the same result.
   if (plan === before) return `${stopped}, in which nothing smaller violated the same invariant\n`;
-  return `${stopped}, before all was tried; to go on from here: npx kvraft sweep --shrink ${planFile}\n`;
+  return `${stopped}, before all was tried; to go on from here: ${shrinkCommand(planFile, { fleet })}\n`;
 }
 
 /** Summarizes the results of a sweep. */

@@ -35,6 +35,7 @@ import {
   type Drawing,
 } from "../../sweep/runner/index.js";
 import { addCommand, readFlags } from "../command.js";
+import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { keepAsPage, keepResults, makeFolder, readPlan, seedOf, writePage, writePlan } from "./files.js";
 import { codeLines, coverageLines, describePlan, describeStop, describeSweep } from "./format.js";
@@ -223,9 +224,8 @@ async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }:
 
 async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside): Promise<number> {
   const { testFile, planFile } = shrinkTargets(before, flags);
-  const shrunk = await shrinkPlan(before, {
-    onSmaller: (plan, runs) => err(`after ${runs} runs: ${describePlan(plan)}\n`),
-  });
+  const onSmaller = (plan: Plan, runs: number): void => err(`after ${runs} runs: ${describePlan(plan)}\n`);
+  const shrunk = await interruptible((signal) => shrinkPlan(before, { signal, onSmaller }));
   if (shrunk === null) {
     out(`seed ${before.seed} violates no invariant, so there is nothing to shrink\n`);
     return Exit.ok;

@@ -23,8 +23,8 @@ export interface ShrinkOptions {
   readonly run?: (plan: Plan) => Promise<Outcome>;
 }
 
-export interface Shrunk {
-  readonly plan: Plan;
+export interface Shrunk<P = Plan> {
+  readonly plan: P;
   readonly outcome: Outcome;
   readonly runs: number;
   /** False if `maxRuns` or `signal` ended the shrinking, so that the plan may not be minimal. */
