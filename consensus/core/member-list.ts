@@ -38,8 +38,8 @@ export interface MembersView {
   readonly latest: MemberList;
   /** The last list that this server knows to be committed. After a restart it can be older until there is a leader. */
   readonly committed: MemberList;
-  /** @internal The list by which this server counts votes: `latest` with Raft, and `committed` with Paxos. */
-  readonly inEffect: MemberList;
+  /** The list by which this server counts votes: `latest` with Raft, and `committed` with Paxos. */
+  readonly inEffect?: MemberList;
   /** Whether a change has begun and is not known to be committed. */
   readonly isChanging: boolean;
   /** Whether another server has reported a committed list that no longer names this one. Its owner should stop it. */

@@ -276,6 +276,7 @@ export class Group {
     const { state, runtime } = this.#options;
     const capacity = state.kind === "kv" ? groupCapacityOf(state.settings, runtime) : undefined;
     const { read, write } = this.#answered;
+    const { committed, latest, inEffect = latest } = this.raft.members();
     const isMeasured = kv !== null && this.#options.observer !== undefined;
     return {
       kind: kv === null ? "custom" : "kv",
@@ -283,8 +284,8 @@ export class Group {
       ...replicaStatus(service),
       ...this.integrity.status(),
       ...(this.preference.pausedMs > 0 && { preferencePausedMs: this.preference.pausedMs }),
-      members: this.raft.members().committed,
-      membersInEffect: this.raft.members().inEffect,
+      members: committed,
+      membersInEffect: inEffect,
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.snapshotBytes,
       disk:

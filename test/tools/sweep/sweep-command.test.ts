@@ -7,13 +7,14 @@ import { join } from "node:path";
 
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
+import { EntryKind } from "../../../service/internal.js";
+import { describeEntry } from "../../../sim/record/describe.js";
 import { keepAsPage, keepResults, readPlan } from "../../../tools/cli/sweep/files.js";
-import { STORED_PLANS } from "../../../tools/cli/sweep/format.js";
 import { readLesson } from "../../../tools/inspector/lesson-files.js";
 import { planOfLesson } from "../../../tools/inspector/lesson.js";
 import { generatePlan, runPlan, testOfPlan, type Plan } from "../../../tools/sweep/index.js";
 import { ROOT } from "../../harness/documents.js";
-import { isWindows, UNCREATABLE } from "../../harness/platform.js";
+import { isWindows, needs, UNCREATABLE } from "../../harness/platform.js";
 import { kvraft, type Outcome } from "../../harness/process/command-line.js";
 import { runSavedTest } from "./saved-test.js";
 
@@ -131,16 +132,14 @@ describe("unwritable output paths are detected before the first run", () => {
   });
 });
 
-test("--replay prints the limits of whole nodes as numbers", async () => {
-  const plan = join(ROOT, STORED_PLANS, "nodes-raft-removal-waits-twice-for-clients.json");
-  const { out } = await command("--replay", plan);
-  expect(out).toMatch(/ms, limits \d+(\/\d+){4}\n/);
-  expect(out).not.toContain("[object Object]");
+test("a replay prints the limits of whole nodes without their basis", () => {
+  const basis = { reports: [], keepsOldLimit: false, heapNode: 1, memoryNode: 1 };
+  expect(describeEntry([EntryKind.settings, 16, 10, 20, 0, 0, 30, basis])).toBe("time 16 ms, limits 10/20/0/0/30");
 });
 
 describe("--shrink", () => {
-  // On Windows, `process.kill` ends a process at once.
-  test.runIf(!isWindows)("writes the smallest plan so far if it is interrupted", () => {
+  test("writes the smallest plan so far if it is interrupted", () => {
+    needs("signals");
     // The command gets its signal when it first reports a smaller plan.
     const preload = inFolder("interrupt.cjs");
     writeFileSync(

@@ -188,7 +188,16 @@ function inSituation(
 
 /** Leaves only what release 0.1.0 reports, which is less than what 0.2.0 does. */
 function asOldRelease(sample: Sample): Sample {
-  const unknown = ["isCaughtUp", "members", "desired", "system", "isVoter", "clusterIdentity", "busyBytes"];
+  const unknown = [
+    "isCaughtUp",
+    "members",
+    "membersInEffect",
+    "desired",
+    "system",
+    "isVoter",
+    "clusterIdentity",
+    "busyBytes",
+  ];
   const text = JSON.stringify(sample, (name, value: unknown) => (unknown.includes(name) ? undefined : value));
   return JSON.parse(text) as Sample;
 }
