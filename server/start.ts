@@ -103,17 +103,28 @@ export function makeNode(options: NodeOptions): KvNode {
   }
   const plaintext = plaintextWarning(config);
   if (plaintext !== null) options.logger?.warn({ field: plaintext.field }, plaintext.message);
-  const inBytes = Object.entries(groupSettings).map(([group, each]) => [group, withBytes(group, each)] as const);
+  const plain = Object.entries(groupSettings).map(([group, each]) => [group, plainSettingsOf(group, each)] as const);
   const logger = options.logger && { logger: auditingAtAnyLevel(options.logger) };
-  return new KvNode(config, { ...options, ...logger, groupSettings: Object.fromEntries(inBytes) });
+  return new KvNode(config, { ...options, ...logger, groupSettings: Object.fromEntries(plain) });
 }
 
-/** Converts a group's `maxRaftState` to bytes if it has a unit. */
-function withBytes(group: string, settings: GroupSettings): GroupSettings {
-  const size: unknown = settings?.maxRaftState;
-  if (typeof size !== "string") return settings;
-  const field = `groupSettings.${group}.maxRaftState`;
-  return { ...settings, maxRaftState: configured(() => nodeSettings.maxRaftState(size, field)) };
+/**
+ * Copies a group's settings into a plain object, which the node can spread. They may be an instance of a class, so the
+ * copy includes the inherited settings, and its functions keep their `this`. A `maxRaftState` with a unit becomes
+ * bytes.
+ */
+function plainSettingsOf(group: string, settings: GroupSettings | undefined): GroupSettings {
+  const plain: Record<string, unknown> = { ...settings };
+  for (const name of GROUP_SETTINGS) {
+    const value = settings?.[name];
+    if (value !== undefined) plain[name] = typeof value === "function" ? value.bind(settings) : value;
+  }
+
+  const size = plain["maxRaftState"];
+  if (typeof size === "string") {
+    plain["maxRaftState"] = configured(() => nodeSettings.maxRaftState(size, `groupSettings.${group}.maxRaftState`));
+  }
+  return plain;
 }
 
 const GROUP_SETTINGS: readonly (keyof GroupSettings)[] = [
