@@ -28,7 +28,14 @@ import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers } from "./client/cluster-users.js";
-import { ConnectDeadline, Deadline, deadlineOf, DEFAULT_TIMEOUT_MS, untilConnected } from "./client/deadline.js";
+import {
+  ConnectDeadline,
+  Deadline,
+  deadlineOf,
+  DEFAULT_TIMEOUT_MS,
+  givenTimeout,
+  untilConnected,
+} from "./client/deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
@@ -179,7 +186,7 @@ export class KvClient implements AsyncDisposable {
    */
   async ready(options: { timeoutMs?: number } = {}): Promise<void> {
     checkOptions("ready", options, ["timeoutMs"]);
-    const { timeoutMs } = options;
+    const timeoutMs = givenTimeout(options.timeoutMs);
     const { clock } = this.#runtime;
     const { seeds } = this.#discovery;
     await this.#ready(timeoutMs === undefined ? new ConnectDeadline(clock, seeds) : deadlineOf(clock, timeoutMs));

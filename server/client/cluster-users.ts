@@ -16,7 +16,7 @@ import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UserRecord, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
-import { Deadline, DEFAULT_TIMEOUT_MS } from "./deadline.js";
+import { Deadline, DEFAULT_TIMEOUT_MS, givenTimeout } from "./deadline.js";
 import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "./store-users.js";
 import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
 import type { UserCommand, UserTable } from "../users/users.js";
@@ -98,7 +98,8 @@ export class ClusterUsers {
   /** Returns the object that runs a call's requests, and the timeout of each. A default begins after connecting. */
   async #begin(call: string, options: Limit): Promise<[runner: ClusterUsers, timeoutMs: number]> {
     checkOptions(call, options, ["timeoutMs"]);
-    if (options.timeoutMs !== undefined) return [this, options.timeoutMs];
+    const timeoutMs = givenTimeout(options.timeoutMs);
+    if (timeoutMs !== undefined) return [this, timeoutMs];
     return [(await this.#cluster[Internal.reach]?.()) ?? this, DEFAULT_TIMEOUT_MS];
   }
 

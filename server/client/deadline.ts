@@ -40,8 +40,17 @@ export class Deadline {
   }
 }
 
+/**
+ * Returns the `timeoutMs` of an operator's call, or undefined if the call has none. Null and NaN count as none, because
+ * programs pass them for a setting that is missing in a JSON file or in the environment.
+ */
+export function givenTimeout(timeoutMs: number | null | undefined): number | undefined {
+  return timeoutMs === null || Number.isNaN(timeoutMs) ? undefined : timeoutMs;
+}
+
 /** Starts the timeout of a call. Pauses count towards one that the program has given, but not towards a default. */
-export function deadlineOf(clock: Clock, givenMs: number | undefined, defaultMs = DEFAULT_TIMEOUT_MS): Deadline {
+export function deadlineOf(clock: Clock, timeoutMs: number | undefined, defaultMs = DEFAULT_TIMEOUT_MS): Deadline {
+  const givenMs = givenTimeout(timeoutMs);
   return new Deadline(givenMs === undefined ? pausesOf(clock).runningClock : clock, givenMs ?? defaultMs);
 }
 

@@ -8,6 +8,7 @@ import { SINCE, supports, VersionError, versionTooLow } from "../../service/inte
 import { USERS_GROUP } from "../config/settings.js";
 import { CHECK_CUSTOM, DIFFERS_AGAIN, type Verdict } from "../protocol/comparison.js";
 import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
+import { givenTimeout } from "./deadline.js";
 
 /** The options of `KvClient.verify`. By default it takes as long as the replicas make progress. */
 export interface VerifyOptions extends CallOptions {
@@ -57,7 +58,9 @@ const VERSION_WAIT_MS = 3000;
 
 export async function verify(route: VerifyRoute, options: VerifyOptions = {}): Promise<Verification> {
   checkOptions("verify", options, [...CALL_OPTIONS, "onProgress"]);
-  const { onProgress = () => {}, ...limits } = options;
+  const { onProgress = () => {}, signal } = options;
+  const timeoutMs = givenTimeout(options.timeoutMs);
+  const limits = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
   if (typeof onProgress !== "function") throw new InvalidArgumentError("onProgress must be a function", "onProgress");
   const ended = new AbortController();
   const running = run(route, onProgress, ended.signal);
