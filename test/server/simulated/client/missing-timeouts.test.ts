@@ -84,9 +84,9 @@ describe.each([null, NaN])("a timeoutMs of %s", (timeoutMs) => {
   test(
     "is refused by the Clerk, by backups and by the calls for shards",
     nodeStory(async (cluster) => {
-      // `follow` has no such option, and ignores it.
-      const { "Clerk.follow": followed, ...outcomes } = await outcomesOf(cluster, REFUSING, { timeoutMs });
-      expect(followed).toMatchObject({ done: false });
+      // `follow` has no such option, and only warns of it.
+      const { "Clerk.follow": _follow, ...calls } = REFUSING;
+      const outcomes = await outcomesOf(cluster, calls, { timeoutMs });
       expect(Object.entries(outcomes).filter(([, code]) => code !== "INVALID_ARGUMENT")).toEqual([]);
     }),
   );
