@@ -7,13 +7,23 @@ import { getOrMake } from "../../runtime/index.js";
 import { RELEASES } from "../../tools/launcher/index.js";
 import { FIXED_SEED, SEED, seedsOf } from "../harness/runner/depth.js";
 import { Build, current, latest, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9, RELEASE_0_10 } from "./build.js";
-import { differencesOf, observe, type Observed } from "./differential/compare.js";
+import { differencesOf, isOlder, observe, type Observed } from "./differential/compare.js";
 import type { Topic } from "./differential/facts.js";
 import { METHODS, namesOf } from "./differential/methods/index.js";
-import { MUTANTS } from "./differential/mutants.js";
+import { LATE_WATCH, MUTANTS } from "./differential/mutants.js";
 import { listingOf } from "./differential/program.js";
-import { BURSTS, BUSY_KEYS, IMPATIENT_TOURS, POPULAR_KEYS, SUITES, TOURS, type Suite } from "./differential/suites.js";
+import {
+  BURSTS,
+  BUSY_KEYS,
+  EDGES,
+  IMPATIENT_TOURS,
+  POPULAR_KEYS,
+  SUITES,
+  TOURS,
+  type Suite,
+} from "./differential/suites.js";
 import { adaptersOf, methodNamesOf, nameOf } from "./differential/targets.js";
+import { readManifest } from "./directories.js";
 
 function buildOf(version: string): Build {
   if (version === "current") return current;
@@ -67,7 +77,9 @@ beforeAll(() => {
 afterAll(() => observations.clear());
 
 describe("generated programs behave as on the releases", () => {
-  test.for(SUITES)("$name", async (suite) => {
+  const { version } = readManifest(REFERENCE.directory);
+
+  test.for(SUITES.filter(({ since = version }) => !isOlder(version, since)))("$name", async (suite) => {
     const lines = await compare(suite, { reference: REFERENCE, candidate: CANDIDATE, seeds: seedsOf(suite.count) });
     expect(lines.join("\n")).toBe("");
   });
@@ -96,11 +108,22 @@ describe("the generated programs", () => {
     expect(methods.filter((method) => !generated.includes(method))).toEqual([]);
   });
 
+  test("have a call for every function of the package that works with a Clerk", () => {
+    const generated = Object.keys(METHODS).map((name) => name.split(/[. ]/)[1]);
+    // The others build servers, clients and simulations.
+    const isForClerks = (name: string) => !/^([A-Z]|make|start|simulate$|realRuntime$|checkLinearizable$)/.test(name);
+    const functions = Object.keys(current.load("kvraft")).filter(isForClerks);
+    expect(functions).toContain("incrementOnCommit");
+    expect(functions.filter((name) => !generated.includes(name))).toEqual([]);
+  });
+
   test("get a result from every call that is not meant to fail", async () => {
-    const left = new Set(namesOf("read", "write", "pair", "range", "compound", "solo", "job"));
-    for (const seed of seedsOf(10, FIXED_SEED)) {
-      const { facts } = await observed(current, TOURS, seed);
-      for (const { topic, calls } of facts) if (topic === "result") left.delete(calls[0].method);
+    const left = new Set(namesOf("read", "write", "pair", "range", "compound", "solo", "job", "edge"));
+    for (const suite of [TOURS, EDGES]) {
+      for (const seed of seedsOf(Math.min(suite.count, 10), FIXED_SEED)) {
+        const { facts } = await observed(current, suite, seed);
+        for (const { topic, calls } of facts) if (topic === "result") left.delete(calls[0].method);
+      }
     }
     expect([...left]).toEqual([
       "clerk.putJSON of a Map",
@@ -128,7 +151,7 @@ describe("the generated programs", () => {
     }
   });
 
-  test.for([TOURS, BURSTS, POPULAR_KEYS, BUSY_KEYS])(
+  test.for([TOURS, BURSTS, POPULAR_KEYS, BUSY_KEYS, EDGES])(
     "have facts that other latencies do not change: $name",
     async (suite) => {
       for (const seed of seedsOf(Math.ceil(suite.count / 10))) {
@@ -176,6 +199,13 @@ describe("the comparison finds", () => {
   test.for(Object.keys(MUTANTS))("that %s", async (name) => {
     const { damage, suite } = MUTANTS[name];
     expect(await isFound(current.damaged(damage), suite)).toBe(true);
+  });
+
+  test("that a watch begins too late, and lists the program that waits for it", async () => {
+    const { damage, suite } = LATE_WATCH;
+    await expect(isFound(current.damaged(damage), suite)).rejects.toThrow(
+      /did not finish at call \d+, \w+\.(watch|follow|observe).*:\n\{"seed":.*\n0 \{"method":/,
+    );
   });
 });
 

@@ -4,7 +4,7 @@ import type { Build } from "../build.js";
 import { readManifest } from "../directories.js";
 import { factsOf, type Fact } from "./facts.js";
 import { targetOf } from "./methods/method.js";
-import { listingOf, type Call, type Program } from "./program.js";
+import type { Call, Program } from "./program.js";
 import { runProgram } from "./run.js";
 
 export interface Observed {
@@ -64,10 +64,7 @@ const ANNOUNCED: readonly Announcement[] = [
 
 export async function observe(build: Build, program: Program, timingSeed?: number): Promise<Observed> {
   const { version } = readManifest(build.directory);
-  const run = await runProgram(build, program, timingSeed).catch((cause: unknown) => {
-    throw new Error([`this program did not finish on ${version}:`, ...listingOf(program)].join("\n"), { cause });
-  });
-  return { version, facts: factsOf(program, run) };
+  return { version, facts: factsOf(program, await runProgram(build, program, timingSeed)) };
 }
 
 /** Describes each fact in which `candidate` differs. A fact that timing has left open in either run is skipped. */
@@ -86,4 +83,4 @@ export function differencesOf(candidate: Observed, reference: Observed): string[
   });
 }
 
-const isOlder = (a: string, b: string): boolean => a.localeCompare(b, "en", { numeric: true }) < 0;
+export const isOlder = (a: string, b: string): boolean => a.localeCompare(b, "en", { numeric: true }) < 0;

@@ -8,6 +8,7 @@ import type { Cluster, SimRuntime } from "../../../sim/index.js";
 import type { SimulatedCluster } from "../../../testing/index.js";
 import { scratch } from "../../harness/process/nodes.js";
 import type { Build } from "../build.js";
+import { SECRET } from "../cluster.js";
 import { HOUR_MS } from "./methods/method.js";
 import type { Program } from "./program.js";
 import { CHANNEL } from "./subscriber.js";
@@ -39,10 +40,18 @@ type Host = <T>(
 
 const CONDITIONS = { delayMs: [0.2, 0.5] } as const;
 const SHORT_TIMEOUT_MS = 1000;
+/** Heartbeats keep a simulation going for ever, so a program that has not ended by this virtual time fails. */
+const LIMIT_MS = 300_000;
+/** A new node has reached its cluster version by then. */
+const STARTED_MS = 5000;
+
+/** The adapters read the wall clock, so the globals must be virtual. */
+function simulate<T>(build: Build, seed: number, main: (runtime: SimRuntime) => Promise<T>): Promise<T> {
+  return build.load("kvraft/sim").simulate({ seed, globals: "virtual", limitMs: LIMIT_MS }, main);
+}
 
 const withMakeClerk: Host = (build, program, seed, body) =>
-  // The adapters read the wall clock, so the globals must be virtual.
-  build.load("kvraft/sim").simulate({ seed, globals: "virtual" }, async (runtime: SimRuntime) => {
+  simulate(build, seed, async (runtime) => {
     const cluster = startCluster(build, runtime, program.servers);
     Object.assign(runtime, { tracer: tracingChannel(CHANNEL) });
     const [clerk, other] = [0, 1].map((client) =>
@@ -96,7 +105,7 @@ const withSimulateStore: Host = async (build, program, seed, body) => {
 };
 
 function noOutage(): never {
-  throw new Error("a store in memory has no outage");
+  throw new Error("this host has no outage");
 }
 
 const withOpenStore: Host = async (build, _program, _seed, body) => {
@@ -105,18 +114,37 @@ const withOpenStore: Host = async (build, _program, _seed, body) => {
   return { result: await body({ clock, clerk, other: clerk, fail: noOutage }) };
 };
 
-const withSimulatedOpenStore: Host = (build, _program, seed, body) => {
+const withSimulatedOpenStore: Host = (build, program, seed, body) => {
   const { openStore } = build.load("kvraft/server");
-  return build.load("kvraft/sim").simulate({ seed, globals: "virtual" }, async (runtime: SimRuntime) => {
-    await using clerk: Clerk = await openStore({ runtime, timeoutMs: SHORT_TIMEOUT_MS });
+  return simulate(build, seed, async (runtime) => {
+    await using clerk: Clerk = await openStore({ runtime, timeoutMs: SHORT_TIMEOUT_MS, ...program.limits });
     const store = { clock: runtime.clock, clerk, other: clerk, shortTimeoutMs: SHORT_TIMEOUT_MS, fail: noOutage };
     return { result: await body(store) };
   });
 };
+
+/** The program calls the Clerk of the node or of a client, and the other one is its second client. */
+const withNode: Host = (build, program, seed, body) =>
+  simulate(build, seed, async (runtime) => {
+    const { LinkNetwork, socketsOf } = build.load("kvraft/sim");
+    const { startNode, connect } = build.load("kvraft/server");
+    const network = new LinkNetwork(runtime, { conditions: CONDITIONS });
+    const cluster = { runtime, nodes: [{ id: 1, host: "node", port: 7001 }], secret: SECRET };
+    const on = (host: string) => ({ ...cluster, sockets: socketsOf(network.host(host)) });
+
+    await using node = await startNode({ ...on("node"), ...program.limits, myid: 1, enableDataPersistence: false });
+    await runtime.clock.sleep(STARTED_MS);
+    await using client = connect(on("client"));
+
+    const [clerk, other] = program.host === "connect" ? [client.clerk, node.clerk] : [node.clerk, client.clerk];
+    return { result: await body({ clock: runtime.clock, clerk, other, fail: noOutage }) };
+  });
 
 export const RUN_WITH: Readonly<Record<Program["host"], Host>> = {
   makeClerk: withMakeClerk,
   simulateStore: withSimulateStore,
   openStore: withOpenStore,
   "simulated openStore": withSimulatedOpenStore,
+  connect: withNode,
+  startNode: withNode,
 };

@@ -1,7 +1,7 @@
 // Faults that are planted in a copy of the build, to show that the generated programs would find them.
 
 import type { Damage } from "../build.js";
-import { BURSTS, IMPATIENT_TOURS, REAL_TOURS, TOURS, type Suite } from "./suites.js";
+import { BURSTS, EDGES, IMPATIENT_TOURS, REAL_TOURS, TOURS, type Suite } from "./suites.js";
 
 export interface Mutant {
   readonly damage: Damage;
@@ -42,4 +42,14 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
     /\.\.\.inheritedBy\(options\),\s*\.\.\.options,/g,
     "",
   ),
+  "atLeast refuses the last item": mutant(EDGES, "sum >= (atLeast ??", "sum > (atLeast ??"),
+  "the default TTL of locks is halved": mutant(
+    EDGES,
+    "const { ttlMs = DEFAULT_TTL_MS } = options",
+    "const { ttlMs = DEFAULT_TTL_MS / 2 } = options",
+  ),
+  "a value of exactly maxValueBytes is refused": mutant(EDGES, "next.bytes > maxBytes", "next.bytes >= maxBytes"),
 };
+
+/** A watch begins one revision late, so a program waits for ever for its first change. */
+export const LATE_WATCH = mutant(TOURS, "Math.max(from, 1)", "Math.max(from + 1, 1)");

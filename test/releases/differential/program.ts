@@ -1,6 +1,19 @@
 // A generated program. Two builds never have the same timing, so no outcome that is compared may depend on it.
 
-export const HOSTS = ["makeClerk", "simulateStore", "openStore", "simulated openStore"] as const;
+export const HOSTS = [
+  "makeClerk",
+  "simulateStore",
+  "openStore",
+  "simulated openStore",
+  "connect",
+  "startNode",
+] as const;
+
+/** The settings of a store. Those that are left out have their defaults. */
+export interface Limits {
+  readonly maxValueBytes?: number;
+  readonly maxKeys?: number;
+}
 
 export interface Call {
   /** The time of the call. If it has none, the program awaits it before the next call. */
@@ -22,11 +35,14 @@ export interface Program {
   readonly seed: number;
   /**
    * The function from which the program gets its Clerk. "openStore" runs in real time, and "simulated openStore" in
-   * virtual time with a short default timeout. Neither has an outage.
+   * virtual time with a short default timeout. "connect" and "startNode" run one whole node in virtual time. None of
+   * these four has an outage.
    */
   readonly host: (typeof HOSTS)[number];
   /** Most programs have one server, because the heartbeats of three take most of the time of a run. */
   readonly servers: number;
+  /** Only "simulated openStore", "connect" and "startNode" take them. */
+  readonly limits?: Limits;
   /** How the program wraps the Clerk that it gives to the adapters. */
   readonly wrapper: "none" | "proxy" | "heir" | "replaced methods" | "promise";
   readonly outage: "none" | "cut links" | "crashed servers";

@@ -2,11 +2,13 @@
 
 import type { Entry } from "../../../kvraft/index.js";
 import type { Clock } from "../../../runtime/index.js";
+import { withinRunLimit } from "../../harness/runner/run-limit.js";
 import type { Build } from "../build.js";
+import { readManifest } from "../directories.js";
 import { RUN_WITH, type Store } from "./hosts.js";
 import { METHODS } from "./methods/index.js";
 import type { Targets } from "./methods/method.js";
-import { isSequential, LONG_PAUSE_MS, OUTAGE, type Call, type Program } from "./program.js";
+import { isSequential, listingOf, LONG_PAUSE_MS, OUTAGE, type Call, type Program } from "./program.js";
 import { Subscriber, type Span } from "./subscriber.js";
 import { adaptersOf, methodNamesOf, wrap } from "./targets.js";
 
@@ -43,18 +45,40 @@ export interface Run {
 /** The time that the last calls and `close` get in a simulation. */
 const SETTLE_MS = 20_000;
 const POLL_MS = 5;
+/** A program that takes this much real time hangs. The limit of a test is longer, so it can still list the program. */
+const RUN_LIMIT_MS = 60_000;
 
+/** If the program does not finish, the error lists it, and names the first call that has not settled. */
 export async function runProgram(build: Build, program: Program, timingSeed = program.seed): Promise<Run> {
-  const { result, verdict } = await RUN_WITH[program.host](build, program, timingSeed, async (store) => {
+  const outcomes: (Outcome | undefined)[] = program.calls.map(() => undefined);
+  const subscriber = new Subscriber();
+  const body = async (store: Store): Promise<Run> => {
     for (const clerk of [store.other, store.clerk]) await clerk.put("ready", "");
-    const subscriber = new Subscriber();
     if (program.isTraced) subscriber.subscribe();
-    return await runCalls(build, program, store, subscriber).finally(() => subscriber.unsubscribe());
-  });
-  return { ...result, verdict };
+    return await runCalls(build, program, store, subscriber, outcomes).finally(() => subscriber.unsubscribe());
+  };
+
+  try {
+    const host = RUN_WITH[program.host];
+    const { result, verdict } = await withinRunLimit(RUN_LIMIT_MS, () => host(build, program, timingSeed, body));
+    return { ...result, verdict };
+  } catch (cause) {
+    subscriber.unsubscribe();
+    const index = outcomes.indexOf(undefined);
+    const place = index === -1 ? "after its last call" : `at call ${index}, ${program.calls[index].method}`;
+    const headline = `on ${readManifest(build.directory).version}, this program did not finish ${place}:`;
+    throw new Error([headline, ...listingOf(program)].join("\n"), { cause });
+  }
 }
 
-async function runCalls(build: Build, program: Program, store: Store, subscriber: Subscriber): Promise<Run> {
+/** Fills `outcomes` as the calls settle. */
+async function runCalls(
+  build: Build,
+  program: Program,
+  store: Store,
+  subscriber: Subscriber,
+  outcomes: (Outcome | undefined)[],
+): Promise<Run> {
   const { clock, clerk, other, shortTimeoutMs } = store;
   const isReal = program.host === "openStore";
   const beganAt = Date.now();
@@ -73,12 +97,13 @@ async function runCalls(build: Build, program: Program, store: Store, subscriber
   };
   const { countKeys } = build.load("kvraft");
   const adapters = adaptersOf(build, wrap(clerk, program.wrapper, missingFields));
-  const targets: Targets = { clerk, other, countKeys, until, sleep, linger, ...adapters };
+  const load: Targets["load"] = (specifier) => build.load(specifier);
+  const { limits = {} } = program;
+  const targets: Targets = { clerk, other, countKeys, load, limits, until, sleep, linger, ...adapters };
   if (program.outage !== "none") {
     clock.setTimeout(() => clock.setTimeout(store.fail(), OUTAGE.untilMs - OUTAGE.fromMs), OUTAGE.fromMs);
   }
 
-  const outcomes: (Outcome | undefined)[] = program.calls.map(() => undefined);
   const traces: Span[][] = [];
   const pending: Promise<unknown>[] = [];
   let contents: Entry[] | undefined;

@@ -3,6 +3,7 @@
 import { byDepth } from "../../harness/runner/depth.js";
 import { bursts } from "./generators/bursts.js";
 import { busyKeys } from "./generators/busy-keys.js";
+import { edges } from "./generators/edges.js";
 import { popularKeys } from "./generators/popular-keys.js";
 import { tour } from "./generators/tour.js";
 import type { Program } from "./program.js";
@@ -10,6 +11,8 @@ import type { Program } from "./program.js";
 export interface Suite {
   readonly name: string;
   readonly count: number;
+  /** The first release on which the programs run, if some releases lack what they call. */
+  readonly since?: string;
   readonly programOf: (seed: number) => Program;
 }
 
@@ -24,6 +27,10 @@ export const BUSY_KEYS = suite(busyKeys, "makeClerk", byDepth(4, 20));
 export const REAL_TOURS = suite(tour, "openStore", byDepth(6, 50));
 export const IMPATIENT_TOURS = suite(tour, "simulated openStore", byDepth(4, 20));
 
+const edgesOn = (host: Program["host"]): Suite => ({ ...suite(edges, host, byDepth(2, 10)), since: "0.11.0" });
+
+export const EDGES = edgesOn("connect");
+
 export const SUITES: readonly Suite[] = [
   TOURS,
   BURSTS,
@@ -31,6 +38,11 @@ export const SUITES: readonly Suite[] = [
   BUSY_KEYS,
   REAL_TOURS,
   IMPATIENT_TOURS,
+  EDGES,
+  edgesOn("startNode"),
+  edgesOn("simulated openStore"),
+  suite(tour, "connect", byDepth(3, 20)),
+  suite(tour, "startNode", byDepth(3, 20)),
   suite(bursts, "openStore", byDepth(30, 150)),
   suite(popularKeys, "openStore", byDepth(5, 25)),
   suite(tour, "simulateStore", byDepth(6, 30)),

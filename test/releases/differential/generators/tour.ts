@@ -8,9 +8,21 @@ import type { Call, Program } from "../program.js";
 import { pick, shuffled } from "./pick.js";
 
 /** The adapters escape some of these characters, and the last two keys sort differently in UTF-8 and UTF-16. */
-const ODD_KEYS = ["", "a/b", "a%2Fb", "a:b", "a/", "/", "a b\0\n", "__proto__", "a".repeat(300), "a\uFFFD", "a🙂"];
+export const ODD_KEYS = [
+  "",
+  "a/b",
+  "a%2Fb",
+  "a:b",
+  "a/",
+  "/",
+  "a b\0\n",
+  "__proto__",
+  "a".repeat(300),
+  "a\uFFFD",
+  "a🙂",
+];
 const LONE_SURROGATE = "\uD800";
-const VALUES = ["1", "41", "-7", "", "text", "ü🙂\0", '{"a":[1,null]}', "null"];
+export const VALUES = ["1", "41", "-7", "", "text", "ü🙂\0", '{"a":[1,null]}', "null"];
 
 /** For each target, a method that creates a key, and the read that tells most about it. */
 const PLAIN_METHODS: Readonly<Record<string, readonly [write: string, read: string]>> = {

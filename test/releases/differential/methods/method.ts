@@ -5,6 +5,8 @@ import type { KeyvKvraft } from "../../../../adapters/keyv.js";
 import type { KvraftDriver } from "../../../../adapters/unstorage.js";
 import type { Clerk, countKeys, Entry } from "../../../../kvraft/index.js";
 import type { CallOptions } from "../../../../runtime/index.js";
+import type { Build } from "../../build.js";
+import type { Limits } from "../program.js";
 
 /** The objects that a program calls. The adapters share the Clerk. */
 export interface Targets {
@@ -13,6 +15,9 @@ export interface Targets {
   readonly other: Clerk;
   /** Releases before 0.8.0 lack it. */
   readonly countKeys: typeof countKeys | undefined;
+  /** Imports a module of the build that runs the program. */
+  readonly load: Build["load"];
+  readonly limits: Limits;
   readonly keyv: KeyvKvraft;
   readonly unstorage: KvraftDriver;
   readonly sessions: Record<string, (...args: unknown[]) => void>;
@@ -42,9 +47,10 @@ export interface Arguments {
  * - "race" methods write at a time that the order of the calls does not decide, such as through another client.
  * - "solo" methods have the same outcome in every run only if no other call is pending.
  * - "job" is like "solo", but timing decides the number of its writes, and so all later revisions.
+ * - "edge" is like "solo", but needs the functions and limits of 0.11.0, so tours leave it out.
  * - "close" closes the Clerk.
  */
-type Kind = "read" | "write" | "pair" | "range" | "compound" | "race" | "solo" | "job" | "close";
+type Kind = "read" | "write" | "pair" | "range" | "compound" | "race" | "solo" | "job" | "edge" | "close";
 
 export interface Method {
   readonly kind: Kind;
@@ -68,6 +74,7 @@ export const compound = ofKind("compound");
 export const race = ofKind("race");
 export const solo = ofKind("solo");
 export const job = ofKind("job");
+export const edge = ofKind("edge");
 export const close = ofKind("close");
 
 /** No program lasts an hour, so keys with these TTLs never expire. */
@@ -86,6 +93,9 @@ export function expiring(call: Method["call"]): Method {
 
 /** The bytes are not valid UTF-8, and are a view of a larger buffer. */
 export const bytesOf = (text: string): Uint8Array => Uint8Array.of(1, 0xff, 0, ...Buffer.from(text)).subarray(1);
+
+/** Resolves to the result of a call or to its error, so that a method can go on after a refusal. */
+export const outcomeOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
 
 export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all: T[] = [];
