@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
 import { connect, countKeys, type KvClient } from "../../server/index.js";
+import { RELEASES } from "../../tools/launcher/index.js";
 import { scratch } from "../harness/process/nodes.js";
 import { until } from "../harness/waiting.js";
 import {
@@ -84,8 +85,9 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   await client.ready(LIMIT);
   if (nodeBuild === current) await awaitClusterVersion(native);
 
-  const isAtVersion1 = nodeBuild.directory === Build.of(FORMAT_2).directory;
-  const sample = await writeSample(client.clerk, "sample/", isAtVersion1 ? undefined : clientBuild);
+  const release = RELEASES.find((each) => Build.of(each).directory === nodeBuild.directory);
+  const writer = release === FORMAT_2 ? undefined : clientBuild;
+  const sample = await writeSample(client.clerk, "sample/", writer, release?.clusterVersion);
   const [older, newer] = clientBuild === current ? [native, client] : [client, native];
   await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
   await useSample(client.clerk, sample);

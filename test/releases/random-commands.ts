@@ -1,6 +1,6 @@
 // Random commands of every kind that a client can put into a store's log, including ones that the store must refuse.
 import { isCommandFor, minClusterVersion } from "../../kvraft/command-table.js";
-import { Field, INCREMENT_STEP, KEEP_LEASE, OpKind, RANGE } from "../../kvraft/commands.js";
+import { Field, INCREMENT_STEP, KEEP_LEASE, MAX_SMALL_TRANSACTION_OPS, OpKind, RANGE } from "../../kvraft/commands.js";
 import type {
   Condition,
   IncrementStep,
@@ -59,6 +59,7 @@ export class RandomCommands {
       () => [OpKind.transaction, [this.#condition()], branch(), branch()],
       () => [OpKind.transaction, [], branchWithIncrements(), []] as WriteOp,
       () => [OpKind.transaction, [this.#condition()], branchWithIncrements(), branch()] as WriteOp,
+      () => this.#largeTransaction(),
       () => [OpKind.grant, this.#lease(), TTL_MS],
       () => [OpKind.revoke, this.#lease()],
       () => [OpKind.putFor, key, this.#value(), ...this.#ttl()],
@@ -72,6 +73,28 @@ export class RandomCommands {
       () => [OpKind.etcdRevoke, this.#etcdLease()],
       () => [OpKind.compact, this.#pick([this.#random.int(1, MAX_COMPACTED), 1e9])],
     );
+  }
+
+  /** From cluster version 6 on, each of a transaction's three lists may have over 1,024 elements. */
+  #largeTransaction(): WriteOp {
+    // Among so many different elements, one would nearly always fail the transaction. So a few are repeated.
+    const repeated = <T>(few: readonly T[]): T[] =>
+      Array.from({ length: MAX_SMALL_TRANSACTION_OPS + 1 }, (_, i) => few[i % few.length]);
+    const key = this.#pick(this.keys);
+    const steps = this.#some(3, () =>
+      this.#oneOf<TransactionStep>(
+        () => [OpKind.put, this.#pick(this.keys), String(this.#random.int(0, 2))],
+        () => [OpKind.append, key, "1"],
+        () => [OpKind.deleteRange, ...this.#span()],
+        () => [INCREMENT_STEP, key, 1, null, this.#pick([null, MAX_SMALL_TRANSACTION_OPS])],
+      ),
+    );
+    const conditions: Condition[] = [[key, Field.version, this.#pick(["=", ">"] as const), 0]];
+    return this.#oneOf(
+      () => [OpKind.transaction, repeated(conditions), steps, []],
+      () => [OpKind.transaction, conditions, repeated(steps), steps],
+      () => [OpKind.transaction, conditions, steps, repeated(steps)],
+    ) as WriteOp;
   }
 
   #write(): SimpleOp {

@@ -14,6 +14,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { describe, expect, test } from "vitest";
 
+import { minClusterVersion } from "../../kvraft/command-table.js";
 import { INCREMENT_STEP } from "../../kvraft/commands.js";
 import { RangeFlag, StepKind } from "../../kvraft/etcd-commands.js";
 import { OpKind } from "../../kvraft/index.js";
@@ -94,10 +95,10 @@ async function writeLog(release: Release, engine: EngineName): Promise<Written> 
   await using client = cluster.connect();
   await awaitClusterVersion(client, clusterVersion);
   await awaitLeadersCommands(client, release);
-  await submitAll(
-    cluster,
-    Array.from({ length: COMMANDS }, () => commands.next(clusterVersion, "alone")),
-  );
+  const ops = Array.from({ length: COMMANDS }, () => commands.next(clusterVersion, "alone"));
+  // A large transaction is no kind of its own, so the check of the log's kinds would not miss it.
+  if (clusterVersion >= 6) expect(ops.map(minClusterVersion)).toContain(6);
+  await submitAll(cluster, ops);
   await client.close();
 
   const read = async (): Promise<State> => {

@@ -7,6 +7,7 @@ import { expect } from "vitest";
 import type { Changes, Clerk } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
 import type * as Server from "../../server/index.js";
+import { CLUSTER_VERSION } from "../../service/versions.js";
 import { RELEASES } from "../../tools/launcher/index.js";
 import { SEED } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
@@ -36,9 +37,15 @@ export interface Sample {
 
 /**
  * `build` is that of the clerk. Without it the sample has no increments on commit, which need cluster version 2, and
- * make an embedded store rise to version 5.
+ * make an embedded store rise to version 5. `clusterVersion` is the highest that the store may reach. Below 6 the
+ * sample has no large transaction.
  */
-export async function writeSample(clerk: Clerk, prefix: string, build?: Build): Promise<Sample> {
+export async function writeSample(
+  clerk: Clerk,
+  prefix: string,
+  build?: Build,
+  clusterVersion = CLUSTER_VERSION,
+): Promise<Sample> {
   const keys = new Set<string>();
   const key = (name: string): string => {
     keys.add(prefix + name);
@@ -79,6 +86,7 @@ export async function writeSample(clerk: Clerk, prefix: string, build?: Build): 
   await writePages(clerk, prefix, key);
   await writeRandomContents(clerk, prefix);
   if (build !== undefined) await writeIncrements(clerk, build, key);
+  if (build !== undefined) await writeRangeDelete(clerk, build, prefix, clusterVersion);
   const live = await clerk.lease(leaseIn(prefix));
   const released = await clerk.lease(leaseIn(prefix));
   await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
@@ -130,6 +138,28 @@ async function writeIncrements(clerk: Clerk, build: Build, key: (name: string) =
   await order(2);
   for (const count of [5, -5]) expect(await codeOf(order(count))).toBe("OUT_OF_BOUNDS");
   await clerk.transaction((tx) => incrementOnCommit(tx, key("revenue"), 1000, { ttlMs: HOUR.ttlMs }), LIMIT);
+}
+
+/**
+ * Since 0.11.0, a transaction can delete a range between its other writes. From cluster version 6 on, it can have over
+ * 1,024 writes, which the history then holds as one revision.
+ */
+async function writeRangeDelete(clerk: Clerk, build: Build, prefix: string, clusterVersion: number): Promise<void> {
+  const { deleteRangeOnCommit, incrementOnCommit } = build.load("kvraft/server") as Partial<typeof Server>;
+  if (deleteRangeOnCommit === undefined) return;
+
+  // The sample's lists cover these keys, so they need not be read by name.
+  const folder = `${prefix}bulk/`;
+  const count = clusterVersion >= 6 ? 1025 : 10;
+  await clerk.transaction((tx) => {
+    for (let i = 0; i < count; i++) tx.put(folder + i, "7");
+  }, LIMIT);
+
+  await clerk.transaction((tx) => {
+    deleteRangeOnCommit(tx, folder, { after: `${folder}0` });
+    incrementOnCommit(tx, `${folder}1`);
+  }, LIMIT);
+  expect((await clerk.list(folder, LIMIT)).entries.map(({ value }) => value)).toEqual(["7", "1"]);
 }
 
 /**

@@ -70,8 +70,9 @@ for (const { roles, release, owner, guest } of PAIRS) {
     const dataDir = scratch();
     const first = await startSharer(owner, dataDir);
     await using store = await open(guest, { dataDir, shared: true });
-    // An increment on commit would shut out a release that lacks it.
-    const sample = await writeSample(store, "sample/", release.clusterVersion >= 5 ? guest : undefined);
+    // An increment on commit or a large transaction would shut out a release that lacks it.
+    const { clusterVersion } = release;
+    const sample = await writeSample(store, "sample/", clusterVersion >= 5 ? guest : undefined, clusterVersion);
     const view = await readSample(store, sample);
     const workload = await Workload.start({ clerk: store, makeClerk: () => store });
     await workload.progress();

@@ -104,9 +104,9 @@ test.each(MIXED.map((release) => caseOf(release, enginesOf(release)[1], release 
     // The release must read both the snapshots and the log entries that the current build and its client write.
     const { clerk } = cluster.clientOf(current);
     const writer = clusterVersion >= 2 ? current : undefined;
-    const inSnapshot = await writeSample(clerk, "snapshot/", writer);
+    const inSnapshot = await writeSample(clerk, "snapshot/", writer, clusterVersion);
     await takeSnapshots(admin, cluster.ids);
-    const samples = [inSnapshot, await writeSample(clerk, "log/", writer)];
+    const samples = [inSnapshot, await writeSample(clerk, "log/", writer, clusterVersion)];
     const views = await Promise.all(samples.map((sample) => readSample(admin.clerk, sample)));
     expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ clusterVersion })));
 
