@@ -125,8 +125,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
       await restart(net, 2);
       const release = holdMembers(net, "more");
+      await (await net.leader("more")).transferLeadership("more", 2);
       await wait(net);
-      expect(groupOn(net, 2, "more")).toMatchObject({ isCaughtUp: true, clusterVersion: OLD_VERSION });
+      expect(groupOn(net, 2, "more")).toMatchObject({ role: "leader", clusterVersion: OLD_VERSION });
 
       release();
       await wait(net);
