@@ -76,6 +76,7 @@ export const keepsOrder = Symbol.for("kvraft.key.keepsOrder");
 export const commuting = Symbol.for("kvraft.key.commuting");
 export const forwardReads = Symbol.for("kvraft.key.forwardReads");
 export const restingVersion = Symbol.for("kvraft.key.restingVersion");
+export const versionReachedWith = Symbol.for("kvraft.key.versionReachedWith");
 export const hasUnpolledMembers = Symbol.for("kvraft.key.hasUnpolledMembers");
 export const isDraining = Symbol.for("kvraft.key.isDraining");
 export const isClosing = Symbol.for("kvraft.key.isClosing");

@@ -38,11 +38,10 @@ export interface ClusterView {
    * version.
    */
   isNew(): boolean;
-  /**
-   * The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. If
-   * `adopters` is given, only the logs that have all these members count.
-   */
-  reachedVersion(adopters?: MemberList): number;
+  /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
+  reachedVersion(): number;
+  /** @internal Like `reachedVersion`, but only the logs that have all these members count. */
+  readonly [Internal.versionReachedWith]?: (members: MemberList) => number;
   /** @internal Whether another group has a member that `polled` lacks, and that may not support a higher version. */
   readonly [Internal.hasUnpolledMembers]?: (polled: MemberList) => Promise<boolean>;
   /** @internal If set, the cluster version rises above this one only for a client that needs more. */
@@ -179,7 +178,9 @@ export class Upgrader {
   /** Returns the cluster version that needs no poll, because this group or another with its members has reached it. */
   #adoptedVersion(): number {
     const { inForce, log, view } = this.#options;
-    return Math.max(inForce().cluster, view.reachedVersion(log.members?.().latest));
+    const members = log.members?.().latest;
+    const reached = members && view[Internal.versionReachedWith]?.(members);
+    return Math.max(inForce().cluster, reached ?? view.reachedVersion());
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */

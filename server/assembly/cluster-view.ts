@@ -41,10 +41,9 @@ export function clusterViewOf(
       groups.size > 0 &&
       [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&
       !connections().some(isOldPeer),
-    reachedVersion: (adopters) => {
-      const sources = [...groups.values()].filter((group) => adopters === undefined || hasAll(group, adopters));
-      return Math.max(1, ...sources.map(({ service }) => service.versions.cluster));
-    },
+    reachedVersion: () => highestVersionOf([...groups.values()]),
+    [Internal.versionReachedWith]: (members) =>
+      highestVersionOf([...groups.values()].filter((group) => hasAll(group, members))),
     [Internal.hasUnpolledMembers]: async (polled) => {
       // Until the members first change, all groups have the same ones.
       if ([...groups.values()].every(({ raft }) => raft.members().latest.generation === 0)) return false;
@@ -54,6 +53,10 @@ export function clusterViewOf(
       return samples === undefined || hasUnpolledMembers(samples, polled);
     },
   };
+}
+
+function highestVersionOf(groups: readonly Group[]): number {
+  return Math.max(1, ...groups.map(({ service }) => service.versions.cluster));
 }
 
 function hasAll({ raft }: Group, { members }: MemberList): boolean {

@@ -77,13 +77,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-adopted-with-old-member",
     bug: "a group adopts the cluster version of another that has removed one of its members",
-    edits: [
-      [
-        "service/versions.ts",
-        "view.reachedVersion(log.members?.().latest)",
-        "view.reachedVersion(log.members && undefined)",
-      ],
-    ],
+    edits: [["service/versions.ts", "reached ?? view.reachedVersion()", "reached ?? 1, view.reachedVersion()"]],
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {
