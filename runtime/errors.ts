@@ -11,8 +11,10 @@ export class KvraftError extends Error {
   maybeApplied = false;
 
   constructor(code: string, message: string, options?: { cause?: unknown }) {
-    // Messages quote keys, arguments and other errors, and end up on terminals. A user's subclass may pass no text.
-    super(typeof message === "string" ? visible(message) : message, options);
+    // This package's messages quote keys, arguments and other errors, and end up on terminals. A user's subclass keeps
+    // its own text.
+    const isOwn = stableNameOf(new.target) !== undefined;
+    super(isOwn && typeof message === "string" ? visible(message) : message, options);
     this.name = stableNameOf(new.target) ?? new.target.name;
     this.code = code;
   }

@@ -1,7 +1,7 @@
 // The errors of the storage on disk, with their advice for the operator, and the tests that classify the file system's
 // errors: a shortage is retried, an unreadable sector is damage, and any other failed write is fatal.
 
-import { KvraftError } from "../runtime/index.js";
+import { KvraftError, visible } from "../runtime/index.js";
 
 const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
@@ -26,7 +26,7 @@ export function withAdvice(error: unknown, advise: (usual: string) => string): u
   if (!isDamage(error)) return error;
   const { message, stack = "" } = error;
   const start = message.lastIndexOf(LOST);
-  error.message = message.slice(0, start) + advise(message.slice(start));
+  error.message = message.slice(0, start) + visible(advise(message.slice(start)));
   error.stack = stack.replace(message, () => error.message);
   return error;
 }
@@ -76,7 +76,10 @@ export class MissingLogError extends KvraftError {
   readonly isAll: boolean;
 
   constructor(file: string, isAll: boolean) {
-    super("DATA_LOST", `${file} is missing. ${LOST}. ${repair(isAll ? null : folderOf(file))}`);
+    const causes = isAll
+      ? ""
+      : " Either it was lost, as in an interrupted copy, or its folder was copied before the node had stopped.";
+    super("DATA_LOST", `${file} is missing.${causes} ${LOST}. ${repair(isAll ? null : folderOf(file))}`);
     this.file = file;
     this.isAll = isAll;
   }

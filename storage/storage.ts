@@ -503,11 +503,12 @@ export class WalStorage implements DurableStorage {
   /** Guards the log against incomplete copies. The log is whole without these steps, so they may fail. */
   async #markClosed(): Promise<void> {
     try {
-      // This fails if the files were moved or taken over. The segment may then be another process's, and must stay.
       await this.#callbacks.noteClosedEnd?.(this.#wal.closedEnd);
-      await this.#wal.trim();
-    } catch {
-      // The end that an earlier stop has stored stays valid, because a segment only grows.
+    } catch (error) {
+      // The end that an earlier stop has stored stays valid, because a segment only grows. If the files were moved or
+      // taken over, the segment may be another process's, and must not be trimmed.
+      if (!(error instanceof DiskFullError)) return;
     }
+    await this.#wal.trim().catch(() => {});
   }
 }

@@ -23,7 +23,7 @@ import {
   NO_CHANGE,
   openStorage,
 } from "../../storage/index.js";
-import type { Row, StorageWrite } from "../../storage/index.js";
+import type { ClosedEnd, Row, StorageWrite } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { EngineName } from "../config/settings.js";
 import { randomIncarnation, WrongDirectoryError } from "../identity/identity.js";
@@ -50,6 +50,9 @@ export interface WriteContext {
   /** Throws if the restore has been cancelled. */
   readonly checkCancelled: () => void;
 }
+
+/** Where each written log ends, by its node's directory and its group. */
+type LogEnds = Map<string, Record<string, ClosedEnd>>;
 
 const IDENTITY = "node.json";
 export const RETRY_ADVICE = "then run the restore again";
@@ -155,14 +158,16 @@ async function fill(
       await (await directory.create(IDENTITY, [marker])).close();
   }
   for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
+  const ends: LogEnds = new Map();
   for (const cluster of clusters) {
-    for (const load of cluster.groups) await writeToAll({ ...cluster, ...context }, load);
+    for (const load of cluster.groups) await writeToAll({ ...cluster, ...context }, load, ends);
   }
   context.checkCancelled();
   for (const { dataDir, ids, groups: _, ...cluster } of clusters) {
     const members = ids.map((id) => ({ id, incarnation: randomIncarnation(runtime) }));
     for (const myid of ids) {
-      await writeRestoredIdentity(nodeDirectory(dataDir, myid), { ...cluster, myid, members }, disk);
+      const directory = nodeDirectory(dataDir, myid);
+      await writeRestoredIdentity(directory, { ...cluster, myid, members, ends: ends.get(directory) ?? {} }, disk);
     }
   }
 }
@@ -179,13 +184,27 @@ async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string)
   }
 }
 
-async function writeToAll(cluster: NewCluster & WriteContext, load: () => Promise<FirstState>): Promise<void> {
+async function writeToAll(
+  cluster: NewCluster & WriteContext,
+  load: () => Promise<FirstState>,
+  ends: LogEnds,
+): Promise<void> {
   cluster.checkCancelled();
   const group = await load();
-  for (const path of directoriesOf(cluster)) await writeGroup(cluster, joinPath(path, group.name), group);
+  for (const path of directoriesOf(cluster)) {
+    const noteClosedEnd = async (end: ClosedEnd): Promise<void> => {
+      ends.set(path, { ...ends.get(path), [group.name]: end });
+    };
+    await writeGroup(cluster, joinPath(path, group.name), group, noteClosedEnd);
+  }
 }
 
-async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group: FirstState): Promise<void> {
+async function writeGroup(
+  cluster: NewCluster & WriteContext,
+  dir: string,
+  group: FirstState,
+  noteClosedEnd: (end: ClosedEnd) => Promise<void>,
+): Promise<void> {
   const { engine, ids, disk, runtime, checkCancelled } = cluster;
   const { index, entries } = group;
   // A storage waits for free space, but a restore should fail instead.
@@ -196,6 +215,7 @@ async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group
     dir,
     disk,
     runtime,
+    noteClosedEnd,
     onHealth: (health) => {
       if (health.state !== "ok") fail(health.error);
     },

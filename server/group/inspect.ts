@@ -1,10 +1,13 @@
-import { basename, dirname, resolve } from "node:path";
+import { existsSync } from "node:fs";
+import { realpath } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
 
 import { ignoreExpected } from "../../runtime/index.js";
 import { inspect as inspectStorage, nodeDisk, type Inspection } from "../../storage/index.js";
 import { adviseSalvage } from "../identity/only-copy.js";
 import { DEFAULT_GROUP, type EngineName } from "../config/settings.js";
-import { engineIn, read, witnessIn } from "../identity/identity-file.js";
+import { engineIn, FILE, lostIdentityError, read, witnessIn } from "../identity/identity-file.js";
+import { isNodeDirectoryName } from "../identity/misplaced.js";
 import { engines } from "./engines.js";
 
 /**
@@ -12,14 +15,23 @@ import { engines } from "./engines.js";
  * torn. The engine is taken from node.json in the parent directory, and is unknown without that file.
  */
 export async function inspect(dir: string): Promise<Inspection> {
-  const directory = dirname(resolve(dir));
+  // A symbolic link may lead to a group's directory, or a group's directory may be a link to another disk.
+  const paths = [resolve(dir), await realpath(dir).catch(() => resolve(dir))];
+  const path = paths.find((each) => existsSync(join(dirname(each), FILE))) ?? resolve(dir);
+  const directory = dirname(path);
   // node.json is read first, because a running node's log only grows beyond what that file says.
   const node = await read(directory, nodeDisk).catch(ignoreExpected);
-  if (!node) return inspectStorage(dir);
+  if (!node) {
+    const inspection = await inspectStorage(dir);
+    const isLost = node === null && isNodeDirectoryName(directory) && inspection.problem === null;
+    if (!isLost) return inspection;
+    const problem = lostIdentityError(directory, `${join(directory, FILE)} is missing or damaged`, true);
+    return { ...inspection, state: null, problem };
+  }
 
   const engine = engineIn(node);
   const describer = Object.hasOwn(engines, engine) ? engines[engine as EngineName].describer : undefined;
-  const inspection = await inspectStorage(dir, nodeDisk, describer, witnessIn(node, basename(resolve(dir))));
+  const inspection = await inspectStorage(dir, nodeDisk, describer, witnessIn(node, basename(path)));
 
   // A directory does not record the kinds of its groups. If it has others, the command asks for them.
   const data = { directory, groups: [DEFAULT_GROUP], customGroups: [] };

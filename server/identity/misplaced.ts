@@ -26,7 +26,7 @@ export function overlookedDataWarning({ dataDir, myid, nodes, join: isJoining }:
   }
   if (holdsNodeLog(ownDirectory)) return undefined;
 
-  const misplaced = [path, ...subfoldersOf(path).map((folder) => join(folder, `node-${myid}`))].find(hasNodeFiles);
+  const misplaced = misplacedIn(path, `node-${myid}`);
   if (misplaced === path && isNodeDirectoryName(path)) {
     return `node ${myid} starts an empty store inside the data in ${path}; to use that data, set dataDir to ${dirname(path)}`;
   }
@@ -45,6 +45,13 @@ export function overlookedDataWarning({ dataDir, myid, nodes, join: isJoining }:
     `node ${myid} starts an empty store beside the data in ${others.join(", ")}; ` +
     "to use that data, start a node with the id in that directory's name"
   );
+}
+
+/**
+ * Returns the folder with a node's files that should be `place` in `dataDir`, but is one level too high or too deep.
+ */
+export function misplacedIn(dataDir: string, place: string): string | undefined {
+  return [dataDir, ...subfoldersOf(dataDir).map((folder) => join(folder, place))].find(hasNodeFiles);
 }
 
 export const isNodeDirectoryName = (path: string): boolean => /^node-\d+$/.test(basename(path));

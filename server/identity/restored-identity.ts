@@ -3,8 +3,9 @@
 
 import type { Disk } from "../../runtime/index.js";
 import { SINCE } from "../../service/internal.js";
+import type { ClosedEnd } from "../../storage/index.js";
 import type { KnownPeer } from "../protocol/admin.js";
-import { makeDirectory, oldestLogs, write } from "./identity-file.js";
+import { makeDirectory, write } from "./identity-file.js";
 
 /** One node of a cluster that a restore creates. */
 export interface RestoredNode {
@@ -18,6 +19,8 @@ export interface RestoredNode {
   readonly myid: number;
   /** All nodes, this one included. */
   readonly members: readonly { readonly id: number; readonly incarnation: string }[];
+  /** Where the log of each group ends. A start checks that, because the directory is often copied to its machine. */
+  readonly ends: Readonly<Record<string, ClosedEnd>>;
 }
 
 /**
@@ -33,7 +36,7 @@ export async function writeRestoredIdentity(directory: string, node: RestoredNod
   delete peers[myid];
   const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
   await makeDirectory(directory, disk);
-  const groups = await oldestLogs(directory, disk);
+  const groups = Object.fromEntries(Object.entries(node.ends).map(([group, { segment }]) => [group, segment]));
   const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: SINCE.memberChanges };
   await write(directory, { format: 2, ...cluster, ...own }, disk);
 }

@@ -10,7 +10,7 @@ import { isLockedElsewhere, nodeDisk, storesIn } from "../../storage/index.js";
 import { CLUSTER_FILE } from "../config/find-cluster.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { FILE, read, WrongDirectoryError } from "../identity/identity-file.js";
-import { isNodeDirectoryName } from "../identity/misplaced.js";
+import { isNodeDirectoryName, misplacedIn } from "../identity/misplaced.js";
 import { memberError, storeNodeOptions } from "../store-node.js";
 import { openShared, type SharedHandle } from "./handle.js";
 import { OWNER_SERVICE, type OwnerStatus } from "./link.js";
@@ -77,6 +77,9 @@ async function checkIsStore(dataDir: string, mayCreate: boolean): Promise<void> 
   const stores = storesIn(dataDir);
   const hasOtherNodes = stores.some((path) => basename(path) !== "node-1") || (stored?.nodes.length ?? 1) > 1;
   if (hasOtherNodes || existsSync(join(dataDir, CLUSTER_FILE))) throw memberError(dataDir);
-  if (stored === null && stores.length === 0 && !mayCreate)
-    throw new WrongDirectoryError(`${resolve(dataDir)} holds no store; name the dataDir that your program opens`);
+  if (stored !== null || stores.length > 0 || mayCreate) return;
+
+  const deeper = misplacedIn(resolve(dataDir), "node-1");
+  const hint = deeper === undefined ? "" : `, such as ${dirname(deeper)}`;
+  throw new WrongDirectoryError(`${resolve(dataDir)} holds no store; name the dataDir that your program opens${hint}`);
 }

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { emitWarning, visible } from "../../runtime/index.js";
+import { emitWarning, KvraftError, visible } from "../../runtime/index.js";
 import { checkStateMachine } from "../../testing/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { TestNodes } from "../harness/process/nodes.js";
@@ -100,4 +100,9 @@ test("the library's errors and warnings escape what they quote", async () => {
 
 test("a bidirectional override cannot reorder a line", () => {
   expect(visible("a\u202Eb\u2066c \u05D0")).toBe("a\\u202eb\\u2066c \u05D0");
+});
+
+test("a program's own subclass of KvraftError keeps its message", () => {
+  class OwnError extends KvraftError {}
+  expect(new OwnError("OWN", "a\r\nb").message).toBe("a\r\nb");
 });

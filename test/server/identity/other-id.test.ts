@@ -66,4 +66,18 @@ test("a command names the folder in which a node's files belong, and sends nobod
   const adviceFor = async (path: string) => (await kvraft(["get", "k", "--data-dir", path])).err;
   expect(await adviceFor(dataDir)).toContain(`move them to ${join(dataDir, "node-1")}, and name ${dataDir}`);
   expect(await adviceFor(join(source, "node-1"))).toContain(`name ${source} instead`);
+
+  const above = scratch();
+  cpSync(source, join(above, "restored"), { recursive: true });
+  expect(await adviceFor(above)).toContain(`such as ${join(above, "restored")}`);
+});
+
+test.each(["", "g1"])("kvraft cluster warns on its terminal of data one level too deep (%j)", async (group) => {
+  const dataDir = scratch();
+  await (await openStore({ dataDir: join(dataDir, "copy", group) })).close();
+  // These flags exclude each other, so the command ends before it starts a node.
+  const { err } = await kvraft(["cluster", "--data-dir", dataDir, "--shard-groups", "2", "--etcd-port", "2379"]);
+  expect(err).toContain(
+    `in ${join(dataDir, "copy", group, "node-1")}, they must lie in ${join(dataDir, group, "node-1")}`,
+  );
 });

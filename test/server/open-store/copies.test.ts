@@ -1,13 +1,13 @@
 // @module-tag slow
 // Copies of a store's directory on the real file system. ../simulated/identity/cut-log.test.ts has clusters.
 
-import { cpSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { backupFromDirectory, countKeys, inspect, openStore, restore } from "../../../server/index.js";
+import { backupFromDirectory, countKeys, inspect, openStore, restore, startNode } from "../../../server/index.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { collect } from "../../harness/backups.js";
 import { kvraft } from "../../harness/process/command-line.js";
@@ -119,6 +119,40 @@ describe("the log of a closed store that is cut short", () => {
   });
 });
 
+test("a restored directory is guarded before its first start", async () => {
+  const restored = scratch();
+  await restore(backupFromDirectory(await closedStore()), { dataDir: restored });
+
+  const cut = copyOf(restored);
+  const { bytes } = JSON.parse(readFileSync(join(cut, "node-1/node.json"), "utf8")).ends.kv;
+  truncateSync(newestLogOf(cut), bytes - 1);
+  await expect(openStore({ dataDir: cut })).rejects.toMatchObject({ code: "CORRUPT_LOG" });
+
+  rmSync(groupOf(restored), { recursive: true });
+  await expect(openStore({ dataDir: restored })).rejects.toMatchObject({ code: "DATA_LOST" });
+});
+
+test.each([
+  ["a group's only log", (dataDir) => rmSync(newestLogOf(dataDir)), /wal-0+1.log is missing/],
+  ["node.json", (dataDir) => rmSync(join(dataDir, "node-1/node.json")), /node.json is missing or damaged/],
+  ["half of node.json", (dataDir) => truncateSync(join(dataDir, "node-1/node.json"), 99), /node.json is missing or/],
+])("inspect fails for a copy that lacks %s", async (_, harm, expected) => {
+  const dataDir = scratch();
+  const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
+  await (await startNode({ dataDir, myid: 1, nodes, groups: ["kv", "second"] })).close();
+  expect((await kvraft(["inspect", dataDir])).code).toBe(0);
+  harm(dataDir);
+  expect(await kvraft(["inspect", dataDir])).toMatchObject({ code: 5, out: expect.stringMatching(expected) });
+});
+
+test("inspect finds a cut log through a symbolic link", async () => {
+  const dataDir = await closedStore();
+  cutAt(dataDir, "order 10 ");
+  const link = join(scratch(), "link");
+  symlinkSync(groupOf(dataDir), link, "junction");
+  expect((await inspect(link)).problem).toMatchObject({ code: "CORRUPT_LOG" });
+});
+
 test("a closed store without its newest segment is refused by an inspection and a backup too", async () => {
   const dataDir = await closedStore();
   const olderLog = readFileSync(newestLogOf(dataDir));
@@ -127,7 +161,10 @@ test("a closed store without its newest segment is refused by an inspection and 
   for (const name of readdirSync(groupOf(dataDir))) rmSync(join(groupOf(dataDir), name));
   writeFileSync(olderPath, olderLog);
 
-  expect((await inspect(groupOf(dataDir))).problem).toMatchObject({ code: "DATA_LOST" });
+  expect((await inspect(groupOf(dataDir))).problem).toMatchObject({
+    code: "DATA_LOST",
+    message: expect.stringMatching(/interrupted copy, or its folder was copied before the node had stopped/),
+  });
   await expect(collect(backupFromDirectory(dataDir))).rejects.toMatchObject({ code: "DATA_LOST" });
 });
 

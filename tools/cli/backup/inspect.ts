@@ -1,13 +1,14 @@
 import { readdirSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 
 import type { Command } from "commander";
 
-import { visible } from "../../../runtime/index.js";
+import { ignoreExpected, visible } from "../../../runtime/index.js";
 import { inspectBackup } from "../../../server/backup/inspect.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { inspect } from "../../../server/group/inspect.js";
-import { formatInspection } from "../../../storage/index.js";
+import { read } from "../../../server/identity/identity-file.js";
+import { formatInspection, nodeDisk } from "../../../storage/index.js";
 import { addCommand } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
@@ -24,7 +25,7 @@ export function inspectCommand(program: Command, outside: Outside): void {
       outside.out(visible(`${texts["json"] ? JSON.stringify(backup) : text}\n`));
       return Exit.ok;
     }
-    const found = await Promise.all(logDirectories(path).map((each) => inspect(each)));
+    const found = await Promise.all((await withLostLogs(logDirectories(path), path)).map((each) => inspect(each)));
     const text = texts["json"] ? JSON.stringify(found, errorsAsData) : found.map(formatInspection).join("\n\n");
     outside.out(visible(`${text}\n`));
     return found.every((each) => each.problem === null) ? Exit.ok : Exit.node;
@@ -61,6 +62,16 @@ function logDirectories(dir: string): string[] {
   if (found.length > 0) return found.sort();
   refuseEtcdDirectory(dir);
   throw new ConfigError("dir", `${dir} and its subdirectories hold no node data`);
+}
+
+/** Adds the groups that have lost all their files, as far as the node.json beside another group names them. */
+async function withLostLogs(found: readonly string[], dir: string): Promise<string[]> {
+  const all = new Set(found);
+  for (const nodeDirectory of new Set(found.filter((each) => each !== dir).map(dirname))) {
+    const groups = (await read(nodeDirectory, nodeDisk).catch(ignoreExpected))?.groups ?? {};
+    for (const [group, newest] of Object.entries(groups)) if (newest > 0) all.add(join(nodeDirectory, group));
+  }
+  return [...all].sort();
 }
 
 function errorsAsData(_key: string, value: unknown): unknown {

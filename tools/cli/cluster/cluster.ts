@@ -2,6 +2,7 @@
 // plan.ts prepares the directory and the ports, and a `ClusterSupervisor` runs the nodes of each cluster. This file
 // prints their events, and handles Ctrl-C and SIGHUP.
 
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 
 import type { Command } from "commander";
@@ -10,7 +11,8 @@ import { nonEmpty, oneOf, realRuntime, setting, shell, shellWord, integer, visib
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, ENGINE_NAMES, nodeSettings } from "../../../server/config/settings.js";
 import { partOfMemory } from "../../../server/config/state-limits.js";
-import { addCommand, readFlags } from "../command.js";
+import { misplacedIn } from "../../../server/identity/misplaced.js";
+import { addCommand, readFlags, warn } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { onHangUpInTerminal, onStop } from "../signals.js";
 import { ClusterSupervisor, type Report } from "./cluster-supervisor.js";
@@ -90,6 +92,7 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     const copied = `copied ${keys} ${keys === 1 ? "key" : "keys"} from ${from} to ${dataDir}`;
     report({ event: "copied", from, keys }, `${copied}; leave out --from at the next start`);
   }
+  warnOfMisplacedData(dataDir, outside);
   const plans = await prepareDirectory(flags);
   const rescue = new Rescue(dataDir, report);
   const stopping = new AbortController();
@@ -167,4 +170,20 @@ function etcdctlText(dataDir: string, nodes: readonly Planned[]): string {
   // A variable keeps the secret out of the list of processes too.
   const login = process.platform === "win32" ? `$env:ETCDCTL_USER=${user};` : `ETCDCTL_USER=${user}`;
   return `or with etcd's client: ${login} etcdctl --endpoints=${endpoints.join(",")} put greeting hello\n`;
+}
+
+/** The nodes warn of this too, but only in their log files. */
+function warnOfMisplacedData(dataDir: string, outside: Outside): void {
+  // A sharded store keeps its first cluster in g1/.
+  const places = ["node-1", join("g1", "node-1")];
+  if (places.some((place) => existsSync(join(dataDir, place)))) return;
+  for (const place of places) {
+    const found = misplacedIn(dataDir, place);
+    if (found === undefined) continue;
+    warn(
+      outside,
+      `the cluster starts empty; to use the node's files in ${found}, they must lie in ${join(dataDir, place)}`,
+    );
+    return;
+  }
 }

@@ -285,7 +285,11 @@ test("a node of the cluster from before a restore stops no restored node, and an
       for (const myid of [1, 2]) {
         cluster.crash(myid);
         const node = { clusterId: "kvraft", instanceId: "second", engine: "raft", myid, members };
-        await writeRestoredIdentity(`/restored/node-${myid}`, node, cluster.machine(myid).disk.mount());
+        await writeRestoredIdentity(
+          `/restored/node-${myid}`,
+          { ...node, ends: {} },
+          cluster.machine(myid).disk.mount(),
+        );
       }
       await Promise.all([1, 2].map((id) => cluster.start(id, { dataDir: "/restored" })));
       const { clerk } = cluster.node(1);
