@@ -13,7 +13,7 @@ import {
   type Clock,
 } from "../../runtime/index.js";
 import { NotPermittedError, SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
-import { deadlineOf, type Deadline } from "../client/deadline.js";
+import { deadlineOf, givenTimeout, type Deadline } from "../client/deadline.js";
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
@@ -94,13 +94,15 @@ export class ClusterMembers {
   /** Lists the members with their role, lag and unfinished changes. It needs no leader. @throws UnavailableError */
   async list(options: CallOptions = {}): Promise<MemberOverview> {
     checkOptions("members.list", options, CALL_OPTIONS);
-    const deadline = deadlineOf(this.#cluster.clock, options.timeoutMs, LIST_STALL_MS);
+    const { signal } = options;
+    const givenMs = givenTimeout(options.timeoutMs);
+    const deadline = deadlineOf(this.#cluster.clock, givenMs, LIST_STALL_MS);
     const { clock } = deadline;
-    const timeoutMs = Math.min((options.timeoutMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
+    const timeoutMs = Math.min((givenMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
     // Each poll of a node that is down takes its whole timeout, so a short call does not wait for nodes that lag.
-    const waitMs = (options.timeoutMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
+    const waitMs = (givenMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
     // The polls end a little before the caller's time does, so that lasting silence gives UNAVAILABLE and its reason.
-    const maxStallMs = options.timeoutMs === undefined ? LIST_STALL_MS : options.timeoutMs - 4 * timeoutMs;
+    const maxStallMs = givenMs === undefined ? LIST_STALL_MS : givenMs - 4 * timeoutMs;
     const sample = async (): Promise<readonly Sample[]> => {
       for (;;) {
         const samples = await this.#cluster.statuses(timeoutMs);
@@ -108,11 +110,12 @@ export class ClusterMembers {
         const stallMs = hasAnswer ? Math.min(maxStallMs, LIST_STALL_MS) : maxStallMs;
         if (deadline.elapsedMs > stallMs || !hasReason(errorsOf(samples), "silent")) return samples;
         await clock.sleep(POLL_INTERVAL_MS);
-        if (options.signal?.aborted === true) return samples;
+        if (signal?.aborted === true) return samples;
       }
     };
     const checked = checkReadiness(sample, clock, waitMs);
-    const readiness = await withDeadline(clock, "members.list", options, checked);
+    const limits = { ...(signal && { signal }), ...(givenMs !== undefined && { timeoutMs: givenMs }) };
+    const readiness = await withDeadline(clock, "members.list", limits, checked);
     const { samples } = readiness;
     const overview = overviewOf(readiness);
     if (overview.members.length === 0) throw new UnavailableError(`no member answers. ${errorsOf(samples)}`);
@@ -155,7 +158,8 @@ export class ClusterMembers {
   }
 
   async #change(change: Omit<MemberRequest, "dryRun">, options: MemberChangeOptions): Promise<MemberChange> {
-    const { dryRun = false, wait = true, onProgress, signal, timeoutMs } = options;
+    const { dryRun = false, wait = true, onProgress, signal } = options;
+    const timeoutMs = givenTimeout(options.timeoutMs);
     const deadline = deadlineOf(this.#cluster.clock, timeoutMs, ACCEPT_TIMEOUT_MS);
     const call: Call = { isOver: signal?.aborted === true, maybeApplied: false, state: "no node has answered yet" };
     const run = async (): Promise<MemberChange> => {

@@ -23,6 +23,10 @@ const DEFAULTING: Calls = {
   "ClusterUsers.set": ({ users }, options) => users.set("web", {}, options).then(Boolean),
   "ClusterUsers.list": ({ users }, options) => users.list(options).then(Array.isArray),
   "ClusterUsers.remove": ({ users }, options) => users.remove("web", options),
+  "ClusterMembers.list": async ({ members }, options) => (await members.list(options)).members.length,
+  "ClusterMembers.add": ({ members }, options) => members.add("4=s4:7004", { ...options, dryRun: true }),
+  "ClusterMembers.remove": ({ members }, options) => members.remove(3, { ...options, dryRun: true }),
+  "ClusterMembers.replace": ({ members }, options) => members.replace(3, undefined, { ...options, dryRun: true }),
 };
 
 const REFUSING: Calls = {
@@ -57,7 +61,7 @@ async function outcomesOf(cluster: NodeCluster, calls: Calls, options: object): 
 }
 
 test("every call that takes options has a row", () => {
-  const ofClient = Object.keys(TABLE).filter((name) => /^(KvClient|ClusterUsers|ClusterShards|Clerk)\.\w+$/.test(name));
+  const ofClient = Object.keys(TABLE).filter((name) => /^(KvClient|Cluster\w+|Clerk)\.\w+$/.test(name));
   expect(Object.keys({ ...DEFAULTING, ...REFUSING }).sort()).toEqual(ofClient.sort());
 });
 
