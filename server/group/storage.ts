@@ -29,7 +29,7 @@ export interface GroupStorageOptions {
    * detected.
    */
   readonly witness: () => LogWitness;
-  /** Adds to that record where the log ends at a clean stop. */
+  /** @internal Adds to that record where the log ends at a clean stop. */
   readonly noteClosedEnd: (end: ClosedEnd) => Promise<void>;
   readonly upgrade: (old: StoredState) => StoredState;
   readonly paging: PagingOptions;

@@ -281,7 +281,7 @@ export class Identity {
     return { ...witnessIn(this.isPersistent ? this.#content : {}, group), note };
   }
 
-  /** Records where a group's log ends at a clean stop. @throws as `advance` */
+  /** @internal Records where a group's log ends at a clean stop. @throws as `advance` */
   recordEnd(group: string, end: ClosedEnd): Promise<void> {
     this.#ends[group] = end;
     return this.#recordLogs();
