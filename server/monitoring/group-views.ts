@@ -17,7 +17,7 @@ export interface GroupView {
  * knows of no commit beyond its snapshot.
  */
 export function groupViews(samples: readonly Sample[]): GroupView[] {
-  return committedViews(samples).map((view) => {
+  const views = furthestViews(samples).map((view) => {
     const replicas = samples.flatMap(({ status }) => allGroups(status)[view.name] ?? []);
     if (replicas.some(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false)) return view;
 
@@ -26,6 +26,7 @@ export function groupViews(samples: readonly Sample[]): GroupView[] {
     // A node of an older release reports only its committed members, and they may be the newer ones.
     return list === undefined || list.generation < view.generation ? view : { ...view, ...list };
   });
+  return views.filter(hasMembers);
 }
 
 /**
@@ -36,11 +37,23 @@ function electionMembersOf(replicas: readonly GroupStatus[], isPaxos: boolean): 
   const aheadFirst = (a: GroupStatus, b: GroupStatus): number =>
     isPaxos ? b.commitIndex - a.commitIndex : b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
   const lists = replicas.toSorted(aheadFirst).flatMap(({ membersInEffect }) => membersInEffect ?? []);
-  return lists.find(({ members }) => members.length > 0);
+  return lists.find(hasMembers);
 }
 
 /** Returns each group with the newest members that some node knows to be committed. */
 export function committedViews(samples: readonly Sample[]): GroupView[] {
+  return furthestViews(samples).filter(hasMembers);
+}
+
+function hasMembers({ members }: MemberList): boolean {
+  return members.length > 0;
+}
+
+/**
+ * Like `committedViews`, but includes the groups of which no node knows committed members. A node that was added knows
+ * none after a restart, unless it has a snapshot.
+ */
+function furthestViews(samples: readonly Sample[]): GroupView[] {
   const views = new Map<string, GroupView>();
   // Older releases report no members. All their nodes vote.
   const listed = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
@@ -52,7 +65,8 @@ export function committedViews(samples: readonly Sample[]): GroupView[] {
     const { generation = 0, members = founders } = status.members ?? {};
     // After a restart, a node does not know its commit index yet, but it knows a generation.
     const lead = best === undefined ? 1 : generation - best.generation || rank(status) - rank(best.status);
-    if (lead > 0 && members.length > 0) views.set(name, { name, status, generation, members });
+    const view = { name, status, generation, members };
+    if (best === undefined || !hasMembers(best) || (lead > 0 && hasMembers(view))) views.set(name, view);
   }
   return [...views.values()];
 }

@@ -54,6 +54,22 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   );
 
   test(
+    "a node that was added names the members too, although it knows of no committed list",
+    story(async (net, members) => {
+      await net.join(4);
+      await members.replace(2, net.addressOf(4));
+      await cutPower(net);
+      await net.join(4);
+
+      const client = await askOnly(net, 4);
+      const [outage] = findingsOf(healthOf(await client.status()));
+      expect(outage!.advice).toMatch(/^bring back node 1, 3;/);
+      const overview = await client.members.list();
+      expect(overview).toMatchObject({ generation: 1, hasMajority: false, members: [{ id: 1 }, { id: 3 }, { id: 4 }] });
+    }, options),
+  );
+
+  test(
     "a snapshot from before the last change does not bring its desired members back",
     story(async (net, members) => {
       await net.join(4);
