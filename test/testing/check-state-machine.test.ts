@@ -1,5 +1,7 @@
 // @module-tag slow
 
+import { appendFile } from "node:fs/promises";
+import { devNull } from "node:os";
 import { runInThisContext } from "node:vm";
 
 import { afterEach, describe, expect, test, vi } from "vitest";
@@ -38,9 +40,62 @@ describe("a state machine with a mistake", () => {
     ["apply() uses Math.random", totalsWith({ apply: () => Math.random() })],
     ["the constructor uses Date.now", withEpoch()],
     ["neither an array nor Buffers", totalsWith({ restore: ([chunk]) => JSON.parse(String(chunk)) as unknown })],
+    ["if that is logging, turn it off", totalsWith({ apply: () => void appendFile(devNull, "applied") })],
     ["on a restored replica, but", totalsWith({ restore: () => {} })],
   ])("gets the hint: %s", async (hint, options) => {
     expect((await failureOf(options)).message).toContain(hint);
+  });
+
+  test("gets no hint at a clock in apply if another method is at fault", async () => {
+    const options = totalsWith({
+      apply(command) {
+        this.count += performance.now();
+        return this.change(command);
+      },
+      restore: () => {},
+    });
+    const { message } = await failureOf(options);
+    expect(message).toContain("restore() loses state");
+    expect(message).not.toContain("performance.now");
+  });
+
+  describe("that only its snapshots show", () => {
+    /** Returns the line of the report that compares the snapshot of the first replica with that of the second. */
+    async function comparisonOf(first: string | number[], second: string | number[], method = "snapshot") {
+      const machine = () => {
+        let state: string | number[] = "";
+        return {
+          apply: () => void (state = Date.now() < Date.UTC(2000, 0) ? first : second),
+          snapshot: () => [],
+          restore: () => {},
+          [method]: () => [Buffer.from(state)],
+        };
+      };
+      return (await failureOf({ machine, command: () => 1 })).message.split("\n")[1];
+    }
+    const both = (second: string, first: string): string =>
+      `${second} on a replica that has started later, but ${first} on the first replica.`;
+
+    test.each(["snapshot", "canonicalSnapshot"])("gets the first place where the JSON of %s differs", async (method) => {
+      const jsonWith = (at: number): string => JSON.stringify({ a: "😀".repeat(500), at, z: "z".repeat(500), end: at });
+      const excerptWith = (at: number): string => `'…${"😀".repeat(23)}","at":${at},"z":"${"z".repeat(23)}…'`;
+      expect(await comparisonOf(jsonWith(1), jsonWith(2), method)).toContain(
+        `of the final state first differs at character 514: ${both(excerptWith(2), excerptWith(1))}`,
+      );
+    });
+
+    test.each([
+      ["ab", "abc", `character 3: ${both("'abc'", "'ab'")}`],
+      ["abc", "ab", `character 3: ${both("'ab'", "'abc'")}`],
+      ["a", "\n\u001b[2J\u202e", `character 1: ${both(String.raw`'\n\x1B[2J\u202e'`, "'a'")}`],
+    ])("gets the place where %j differs from %j, as plain text", async (first, second, expected) => {
+      expect(await comparisonOf(first, second)).toContain(expected);
+    });
+
+    test.each([[[0, 1]], [[255, 1]]])("gets checksums for the bytes %j", async (bytes) => {
+      expect(await comparisonOf("a", bytes)).toMatch(/is '2 bytes with checksum \w+' on .* '1 bytes with checksum/);
+      expect(await comparisonOf(bytes, "a")).toMatch(/is '1 bytes with checksum \w+' on .* '2 bytes with checksum/);
+    });
   });
 
   test("fails if its query throws every time", async () => {

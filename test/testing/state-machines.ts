@@ -1,6 +1,6 @@
 // State machines for the tests of `checkStateMachine`: a correct one, and variants with and without a mistake.
 
-import { randomBytes, randomUUID } from "node:crypto";
+import { createCipheriv, createDecipheriv, randomBytes, randomUUID } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import { gunzip, gzip, gzipSync } from "node:zlib";
@@ -126,6 +126,48 @@ function removeFromVersion2(this: Totals, command: Command, { rules }: ApplyCont
   return rules >= 2 ? this.change(command) : refuseRemove.call(this, command);
 }
 
+/** Stores the time of each command, which no result or answer shows. */
+function stampSilently(this: Totals, { key }: Command): void {
+  this.totals.set(key, Date.now());
+}
+
+/** A snapshot whose first chunk is a header. */
+function withHeader(header: () => unknown): Methods {
+  return {
+    snapshot() {
+      return [chunkOf(header()), chunkOf([...this.totals])];
+    },
+    restore([, ...rest]) {
+      this.totals = new Map(parse(rest));
+    },
+  };
+}
+
+/** A lazy snapshot that encrypts each record with an initialization vector of its own. */
+function withEncryptedRecords(nextVector: () => Uint8Array): Methods {
+  const key = Buffer.alloc(32, 7);
+  function* encrypt(rows: Rows): Chunks {
+    for (const row of rows) {
+      const vector = nextVector();
+      yield Buffer.concat([vector, createCipheriv("aes-256-ctr", key, vector).update(chunkOf(row))]);
+    }
+  }
+  const decrypt = (chunk: Uint8Array): unknown =>
+    jsonOf([createDecipheriv("aes-256-ctr", key, chunk.subarray(0, 16)).update(chunk.subarray(16))]);
+  return {
+    hasStableSnapshots: true,
+    snapshot() {
+      return encrypt([...this.totals]);
+    },
+    restore(chunks) {
+      this.totals = new Map([...chunks].map(decrypt) as Rows);
+    },
+  };
+}
+
+let vectors = 0;
+const countedVector = (): Uint8Array => Buffer.from(String(vectors++).padStart(16));
+
 /** The options, the start of the accusation, and the number of commands that remain once none can be left out. */
 type Mistake = [options: CheckStateMachineOptions, blame: string, commands: number];
 
@@ -137,6 +179,24 @@ export const MISTAKES: Record<string, Mistake> = {
     1,
   ],
   "a clock in the constructor": [withEpoch(), "apply() is not deterministic", 1],
+  "a clock in apply that only a dated snapshot shows": [
+    totalsWith(
+      { ...withHeader(() => [new Date(), performance.now(), randomUUID()]), apply: stampSilently },
+      { query: undefined },
+    ),
+    "apply() is not deterministic",
+    1,
+  ],
+  "a clock in apply that only encrypted records show": [
+    totalsWith({ ...withEncryptedRecords(() => randomBytes(16)), apply: stampSilently }, { query: undefined }),
+    "apply() is not deterministic",
+    1,
+  ],
+  "a date in the canonical snapshot": [
+    totalsWith({ canonicalSnapshot: () => [chunkOf(Date.now())] }),
+    "apply() is not deterministic",
+    0,
+  ],
   "Math.random in apply": [totalsWith({ apply: () => Math.random() }), "apply() is not deterministic", 1],
   "a UUID in apply": [totalsWith({ apply: () => randomUUID() }), "apply() is not deterministic", 1],
   "a key that a timer expires": [
@@ -158,7 +218,7 @@ export const MISTAKES: Record<string, Mistake> = {
     "apply() changes the state after it has returned",
     1,
   ],
-  "I/O in apply": [totalsWith({ apply: () => void readFile(import.meta.filename) }), "apply()", 1],
+  "I/O in apply": [totalsWith({ apply: () => void readFile(import.meta.filename) }), "apply() or another method has started real I/O on a file", 1],
   "a counter in the module": [withSharedCounter(), "apply() is not deterministic", 1],
   "a Map in the module": [withSharedMap(), "apply() is not deterministic", 1],
   "one object for all replicas": [withOneObject(), "machine() returned one object twice", 0],
@@ -379,11 +439,25 @@ export const CORRECT: Record<string, CheckStateMachineOptions> = {
       return this.change(command);
     },
   }),
-  "a snapshot with the day on which it was saved": totalsWith({
-    snapshot() {
-      return [chunkOf({ savedAt: new Date().toDateString() }), chunkOf([...this.totals])];
+  "a snapshot with the day on which it was saved": totalsWith(withHeader(() => new Date().toDateString())),
+  "records that are encrypted with random vectors": totalsWith(withEncryptedRecords(() => randomBytes(16))),
+  "records that are encrypted with a counter": totalsWith(withEncryptedRecords(countedVector)),
+  "a snapshot with an id that the constructor has drawn": totalsWith(
+    {},
+    {
+      machine: () => {
+        const id = randomUUID();
+        return totalsWith(withHeader(() => id)).machine();
+      },
     },
-    restore([, ...rest]) {
+  ),
+  "a salt that the first snapshot draws, and a restore keeps": totalsWith({
+    snapshot() {
+      this.count ||= Math.random();
+      return [chunkOf(this.count), chunkOf([...this.totals])];
+    },
+    restore([salt, ...rest]) {
+      this.count = jsonOf([salt!]) as number;
       this.totals = new Map(parse(rest));
     },
   }),

@@ -10,7 +10,8 @@ import { ddmin, simulate } from "../../sim/internal.js";
 import { SeedFailedError } from "../failure.js";
 import { replayVariables, SEED_CHECKS, seedRangeOf } from "../options.js";
 import { callSync, copyOf, Fault, type Machine } from "./replica.js";
-import { findFault, show, suspectOf, type Finding, type QueryTally, type Step } from "./trial.js";
+import { show } from "./show.js";
+import { findFault, suspectOf, type Finding, type QueryTally, type Step } from "./trial.js";
 
 /** The options of `checkStateMachine`. */
 export interface CheckStateMachineOptions {
@@ -98,7 +99,8 @@ export async function checkStateMachine(options: CheckStateMachineOptions): Prom
     if (found !== undefined) {
       const shrunk = await shrink(found, (kept) => tryOut(kept, seed));
       // The first life has no other to differ from.
-      const suspect = shrunk.rank > 0 ? await suspectOf(make, shrunk.steps) : undefined;
+      const isApplyInconsistent = shrunk.rank > 0 && shrunk.fault.method === "apply";
+      const suspect = isApplyInconsistent ? await suspectOf(make, shrunk.steps) : undefined;
       throw failureOf(seed, shrunk.fault, shrunk.steps, suspect);
     }
     hasApplied ||= steps.some(({ method }) => method === "apply");

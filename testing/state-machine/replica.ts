@@ -6,9 +6,10 @@ import { stripVTControlCharacters, types } from "node:util";
 import { concatBytes, decode, encode, isBytes, KvraftError, SnapshotBlob } from "../../runtime/index.js";
 import { extendChecksum, joinChunks, restoreInto, SnapshotChunks, snapshotOf } from "../../service/internal.js";
 import { splitChunks, type ApplyContext, type StateMachine } from "../../service/internal.js";
+import type { Surroundings } from "./surroundings.js";
 
 export type Machine = StateMachine<unknown, unknown, unknown>;
-type SnapshotMethod = "snapshot" | "canonicalSnapshot";
+export type SnapshotMethod = "snapshot" | "canonicalSnapshot";
 
 /** A mistake of a state machine. The message begins with the method that has made it. */
 export class Fault extends KvraftError {
@@ -66,10 +67,12 @@ export function digestOf(chunks: readonly Uint8Array[], isUnordered = false): st
 
 export class Replica {
   readonly machine: Machine;
+  readonly #around: Surroundings;
   #rules = 0;
 
-  constructor(machine: Machine) {
+  constructor(machine: Machine, around: Surroundings) {
     this.machine = machine;
+    this.#around = around;
   }
 
   setRules(rules: number): void {
@@ -96,15 +99,18 @@ export class Replica {
     return { answer: copyResult("query", answer ?? null) };
   }
 
-  /** Begins a snapshot, and returns the function that reads its chunks. */
+  /**
+   * Begins a snapshot, and returns the function that reads its chunks. `snapshot()` always sees the same time and random
+   * stream, so that a date in its header or encryption makes no difference. A canonical snapshot may use neither.
+   */
   capture(method: SnapshotMethod): () => Uint8Array[] {
     const { machine } = this;
-    const chunks = callSync(method, () =>
-      method === "snapshot" ? snapshotOf(machine) : machine.canonicalSnapshot?.(),
-    );
+    const run = method === "snapshot" ? this.#around.fixed() : <T>(act: () => T): T => act();
+    const begin = (): unknown => (method === "snapshot" ? snapshotOf(machine) : machine.canonicalSnapshot?.());
+    const chunks = callSync(method, () => run(begin));
     return () => {
       try {
-        return splitChunks(joinChunks(chunks as Iterable<Uint8Array>));
+        return run(() => splitChunks(joinChunks(chunks as Iterable<Uint8Array>)));
       } catch (error) {
         if (!(error instanceof KvraftError && error.code === "INVALID_ARGUMENT")) throw threw(method, error);
         throw new Fault(method, "must return a list of Uint8Arrays, such as [Buffer.from(text)]", error);
@@ -112,10 +118,11 @@ export class Replica {
     };
   }
 
-  /** Takes over the state of `source`. `wait` runs the restore, which may wait for real work such as decompression. */
-  async restore(source: Replica, wait: (work: () => Promise<void>) => Promise<void>): Promise<void> {
+  /** Takes over the state of `source`. The restore may wait for real work, such as decompression. */
+  async restore(source: Replica): Promise<void> {
     const chunks = new SnapshotChunks(new SnapshotBlob(joinChunks(source.capture("snapshot")())));
-    await wait(async () => restoreInto(this.machine, chunks)).catch((error: unknown) => {
+    const restored = this.#around.runReally(async () => restoreInto(this.machine, chunks));
+    await restored.catch((error: unknown) => {
       if (!isBytes(source.machine.snapshot())) throw threw("restore", error);
       const problem = `returns one Uint8Array, so restore() got one in place of chunks, and threw ${String(error)}`;
       throw new Fault("snapshot", `${problem}; return [bytes]`);

@@ -1,6 +1,6 @@
 // The clock, timers and real work that the replicas of one trial see, within a simulation with virtual globals.
 
-import type { Clock } from "../../runtime/index.js";
+import { SeededRandom, type Clock } from "../../runtime/index.js";
 import { runningScopes, type Scope, type Scopes } from "../../sim/internal.js";
 import { RealWork } from "../network/index.js";
 
@@ -8,6 +8,7 @@ import { RealWork } from "../network/index.js";
 const DATE_STEP_MS = 400 * 86_400_000 + 3_723_004;
 /** How long a query may wait for real work, in real time. */
 const REAL_WAIT_MS = 1000;
+const FIXED_DATE_MS = Date.UTC(2030, 0, 1);
 const WAITS = "no answer yet";
 
 export class Surroundings {
@@ -38,14 +39,22 @@ export class Surroundings {
 
   /** Runs `act` with timers that are due after a millisecond at most, so that even a long one shows its effect. */
   withShortTimers(act: () => Promise<void>): Promise<void> {
-    const { main } = this.#scopes;
-    const clock: Clock = {
-      now: () => main.clock.now(),
-      sleep: (ms, signal) => main.clock.sleep(Math.min(ms, 1), signal),
-      setTimeout: (fn, ms) => main.clock.setTimeout(fn, Math.min(ms, 1)),
-      clearTimeout: (handle) => main.clock.clearTimeout(handle),
+    return this.#enter({ ...this.#scopes.main, clock: this.#clock(1) }, act);
+  }
+
+  /** Returns a function that runs synchronous code. Each such function has the same time and the same random stream. */
+  fixed(): <T>(act: () => T) => T {
+    const scope: Scope = {
+      ...this.#scopes.main,
+      clock: { ...this.#clock(), now: () => 0 },
+      random: new SeededRandom(1),
+      timeOfDay: () => FIXED_DATE_MS,
     };
-    return this.#enter({ ...main, clock }, act);
+    return <T>(act: () => T): T => {
+      let result: T | undefined;
+      this.#scopes.enter(scope, () => (result = act()));
+      return result as T;
+    };
   }
 
   /**
@@ -68,6 +77,16 @@ export class Surroundings {
     });
     this.#hasWaitedInVain = realOutcome === undefined;
     return realOutcome;
+  }
+
+  #clock(maxDelayMs = Infinity): Clock {
+    const { clock } = this.#scopes.main;
+    return {
+      now: () => clock.now(),
+      sleep: (ms, signal) => clock.sleep(Math.min(ms, maxDelayMs), signal),
+      setTimeout: (fn, ms) => clock.setTimeout(fn, Math.min(ms, maxDelayMs)),
+      clearTimeout: (handle) => clock.clearTimeout(handle),
+    };
   }
 
   #enter<T>(scope: Scope, act: () => Promise<T>): Promise<T> {

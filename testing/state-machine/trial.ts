@@ -4,11 +4,12 @@
 // the first replica that disagrees with its predecessor shows which method is at fault. Each life has its own date
 // and its own random numbers.
 
-import { inspect, isDeepStrictEqual, types } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
 
 import { FIRST_RULES, type ApplyContext } from "../../service/internal.js";
 import { simulate, SimulationGuardError } from "../../sim/internal.js";
-import { copyOf, digestOf, Fault, Replica, type Machine } from "./replica.js";
+import { copyOf, digestOf, Fault, Replica, type Machine, type SnapshotMethod } from "./replica.js";
+import { describeDifference, type Observation } from "./show.js";
 import { Surroundings } from "./surroundings.js";
 
 /** A command or a query. Neighbouring commands with one index form a log entry. */
@@ -100,9 +101,6 @@ const ORDER = {
 /** How often a replica is asked again before its answer counts as constant. */
 const REPEATED_QUERIES = 50;
 
-export const show = (value: unknown): string =>
-  inspect(value, { depth: 5, breakLength: Infinity, compact: true, maxArrayLength: 20, maxStringLength: 100 });
-
 /** Returns the first fault that the steps bring out, if any. */
 export async function findFault(
   make: () => Machine,
@@ -145,16 +143,23 @@ function traced(fault: Fault, life: Life): Fault {
   );
 }
 
+/** Describes an error that no call has thrown. The simulator's own advice for I/O is meant for whole programs. */
+function backgroundProblemOf(error: unknown): string {
+  const io = /has started real I\/O (on a file|with a socket).*(?=, for which)/.exec(String(error));
+  if (io === null) return `has failed in the background: ${String(error)}`;
+  return `or another method ${io[0]}; if that is logging, turn it off for this test, and otherwise let the caller do it`;
+}
+
 class Trial {
   readonly #make: () => Machine;
   readonly #steps: readonly Step[];
   readonly #tally: QueryTally;
   readonly #around = new Surroundings();
   /** What the latest life has shown of each result, answer and snapshot. */
-  readonly #seen = new Map<string, { readonly value: unknown; readonly replica: string }>();
+  readonly #seen = new Map<string, Observation>();
   #rank = -1;
   #stepsTaken = 0;
-  /** False if even equal states give different snapshots, as they do with encryption. */
+  /** False if even new machines give different snapshots, such as with an id that the constructor draws. */
   #hasRepeatableSnapshots = true;
 
   constructor(make: () => Machine, steps: readonly Step[], tally: QueryTally) {
@@ -181,13 +186,12 @@ class Trial {
   /** Turns the error with which the simulation has ended into a finding. */
   findingOf(error: unknown): Finding {
     const method = LIVES[this.#rank]?.method ?? "apply";
-    const fault =
-      error instanceof Fault ? error : new Fault(method, `has failed in the background: ${String(error)}`, error);
+    const fault = error instanceof Fault ? error : new Fault(method, backgroundProblemOf(error), error);
     return { fault, steps: this.#steps.slice(0, this.#stepsTaken), rank: this.#rank };
   }
 
   #start(): Replica {
-    const replica = new Replica(this.#make());
+    const replica = new Replica(this.#make(), this.#around);
     replica.setRules(this.#steps[0]?.context.rules ?? FIRST_RULES);
     return replica;
   }
@@ -201,8 +205,8 @@ class Trial {
         finishSnapshots?.();
         finishSnapshots = this.#beginSnapshots(replica);
       } else {
-        const target = life.between === "restore fresh" ? new Replica(this.#make()) : older;
-        await target.restore(replica, this.#around.runReally);
+        const target = life.between === "restore fresh" ? new Replica(this.#make(), this.#around) : older;
+        await target.restore(replica);
         older = replica;
         replica = target;
       }
@@ -258,9 +262,9 @@ class Trial {
     const { machine } = replica;
     const methods = machine.canonicalSnapshot ? (["snapshot", "canonicalSnapshot"] as const) : (["snapshot"] as const);
     const begun = methods.flatMap((method) => {
-      const digest = digestOf(replica.capture(method)(), true);
-      const isChecked = machine.hasStableSnapshots === true && this.#hasRepeatableSnapshots;
-      return isChecked ? { method, digest, read: replica.capture(method) } : [];
+      const chunks = this.#comparableSnapshot(replica, method);
+      if (chunks === undefined || machine.hasStableSnapshots !== true) return [];
+      return { method, digest: digestOf(chunks, true), read: replica.capture(method) };
     });
     return () => {
       for (const { method, digest, read } of begun) {
@@ -270,15 +274,23 @@ class Trial {
     };
   }
 
+  /** Takes a snapshot twice. Returns undefined if equal states give different ones, as with a counter for nonces. */
+  #comparableSnapshot(replica: Replica, method: SnapshotMethod): Uint8Array[] | undefined {
+    const chunks = replica.capture(method)();
+    const isRepeated = digestOf(replica.capture(method)(), true) === digestOf(chunks, true);
+    return isRepeated && this.#hasRepeatableSnapshots ? chunks : undefined;
+  }
+
   #compareState(life: Life, replica: Replica, state: string): void {
     if (replica.machine.canonicalSnapshot !== undefined) {
       const chunks = replica.capture("canonicalSnapshot")();
-      this.#compare(life, `the content of canonicalSnapshot() of ${state}`, digestOf(chunks, true));
-      this.#compare({ ...life, ...ORDER }, `canonicalSnapshot() of ${state}`, digestOf(chunks));
+      this.#compare(life, `the content of canonicalSnapshot() of ${state}`, digestOf(chunks, true), chunks);
+      this.#compare({ ...life, ...ORDER }, `canonicalSnapshot() of ${state}`, digestOf(chunks), chunks);
     } else if (this.#hasRepeatableSnapshots) {
       const what = `the snapshot of ${state}`;
+      const chunks = this.#comparableSnapshot(replica, "snapshot");
       if (life.changesLayout) this.#seen.delete(what);
-      this.#compare(life, what, digestOf(replica.capture("snapshot")(), true));
+      if (chunks !== undefined) this.#compare(life, what, digestOf(chunks, true), chunks);
     }
   }
 
@@ -286,12 +298,12 @@ class Trial {
     return this.#seen.has(what) && !isDeepStrictEqual(value, this.#seen.get(what)?.value);
   }
 
-  #compare({ replica, method, problem }: Life, what: string, value: unknown): void {
+  #compare({ replica, method, problem }: Life, what: string, value: unknown, chunks?: Uint8Array[]): void {
+    const observed = { value, replica, chunks };
     const seen = this.#seen.get(what);
     if (seen !== undefined && this.#differs(what, value)) {
-      const values = `${show(value)} on ${replica}, but ${show(seen.value)} on ${seen.replica}`;
-      throw new Fault(method, `${problem}\n  Here ${what} is ${values}.`);
+      throw new Fault(method, `${problem}\n  Here ${what} ${describeDifference(observed, seen)}.`);
     }
-    this.#seen.set(what, { value, replica });
+    this.#seen.set(what, observed);
   }
 }
