@@ -85,6 +85,7 @@ export {
   formatTimeOfDay,
   monotonicMs,
   processWide,
+  protectFromJest,
   readOrEmpty,
   realClockOf,
   realRuntime,

@@ -12,7 +12,7 @@ import { isFakeDate, isFakeTimer, REAL_FUNCTION, simulatorFence, realFunction, t
 import { SimulationGuardError } from "./errors.js";
 import { callerOf, framesBelow, isCalledByErrorHandler, TEST_RUNNER, type AnyFunction } from "./globals/callers.js";
 import { CLOCK_PATCHES } from "./globals/clocks.js";
-import { installFence } from "./globals/fence.js";
+import { claimFence, installFence } from "./globals/fence.js";
 import { Patch } from "./globals/patch.js";
 import { installVirtualProcess } from "./globals/process.js";
 import { REAL_STORE, refusalOf } from "./globals/real-io.js";
@@ -206,7 +206,10 @@ export function installGuard(run: GuardedRun): void {
     keeping = "yes";
   }
   installed = keeping === "yes" ? [] : [...PATCHES];
-  if (run.scopes !== null) installed.push(...VIRTUAL_PATCHES);
+  if (run.scopes !== null) {
+    claimFence(callingRun);
+    installed.push(...VIRTUAL_PATCHES);
+  }
   install(installed);
 }
 

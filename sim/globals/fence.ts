@@ -13,7 +13,7 @@ import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
 
 /**
  * Jest loads this module for each test file, but shares Node's modules. So Node's functions are wrapped once, and the
- * wrappers ask the latest copy of this module which run is calling.
+ * wrappers ask one copy of this module which run is calling: see `claimFence`.
  */
 const LATEST = Symbol.for("kvraft.callingRun");
 const INTERCEPTED = Symbol.for("kvraft.intercepted");
@@ -56,10 +56,18 @@ function fence<This>(holder: object, key: string, answer: Answer<This>): void {
 /** Wraps Node's functions for I/O, unless that has been done. */
 export function installFence(ownRun: CallingRun): void {
   const attempts = LATEST in shared ? postponed : [...postponed, fenceFiles, fenceSockets, fenceNames, fenceOthers];
-  Object.defineProperty(shared, LATEST, { value: ownRun, configurable: true });
+  claimFence(ownRun);
   postponed = [];
   for (const attempt of attempts) attempt();
   if (attempts.length > 0) syncBuiltinESMExports();
+}
+
+/**
+ * Makes the installed wrappers ask this copy of the module. A run claims them for each batch of events, because a run
+ * of an earlier test file may have outlived its test, and take turns with it.
+ */
+export function claimFence(ownRun: CallingRun): void {
+  Object.defineProperty(shared, LATEST, { value: ownRun, configurable: true });
 }
 
 /**

@@ -1,3 +1,5 @@
+import { protectFromJest } from "../../runtime/index.js";
+
 /** Replaces one property of an object, and restores it exactly. */
 export class Patch {
   readonly #holder: object;
@@ -13,6 +15,7 @@ export class Patch {
     this.#key = key;
     this.#replacement = replacement;
     this.#kind = kind;
+    if (holder === globalThis && typeof replacement === "function") protectFromJest(replacement);
   }
 
   install(): void {

@@ -76,13 +76,17 @@ describe("a state machine with a mistake", () => {
     const both = (second: string, first: string): string =>
       `${second} on a replica that has started later, but ${first} on the first replica.`;
 
-    test.each(["snapshot", "canonicalSnapshot"])("gets the first place where the JSON of %s differs", async (method) => {
-      const jsonWith = (at: number): string => JSON.stringify({ a: "😀".repeat(500), at, z: "z".repeat(500), end: at });
-      const excerptWith = (at: number): string => `'…${"😀".repeat(23)}","at":${at},"z":"${"z".repeat(23)}…'`;
-      expect(await comparisonOf(jsonWith(1), jsonWith(2), method)).toContain(
-        `of the final state first differs at character 514: ${both(excerptWith(2), excerptWith(1))}`,
-      );
-    });
+    test.each(["snapshot", "canonicalSnapshot"])(
+      "gets the first place where the JSON of %s differs",
+      async (method) => {
+        const jsonWith = (at: number): string =>
+          JSON.stringify({ a: "😀".repeat(500), at, z: "z".repeat(500), end: at });
+        const excerptWith = (at: number): string => `'…${"😀".repeat(23)}","at":${at},"z":"${"z".repeat(23)}…'`;
+        expect(await comparisonOf(jsonWith(1), jsonWith(2), method)).toContain(
+          `of the final state first differs at character 514: ${both(excerptWith(2), excerptWith(1))}`,
+        );
+      },
+    );
 
     test.each([
       ["ab", "abc", `character 3: ${both("'abc'", "'ab'")}`],

@@ -218,7 +218,11 @@ export const MISTAKES: Record<string, Mistake> = {
     "apply() changes the state after it has returned",
     1,
   ],
-  "I/O in apply": [totalsWith({ apply: () => void readFile(import.meta.filename) }), "apply() or another method has started real I/O on a file", 1],
+  "I/O in apply": [
+    totalsWith({ apply: () => void readFile(import.meta.filename) }),
+    "apply() or another method has started real I/O on a file",
+    1,
+  ],
   "a counter in the module": [withSharedCounter(), "apply() is not deterministic", 1],
   "a Map in the module": [withSharedMap(), "apply() is not deterministic", 1],
   "one object for all replicas": [withOneObject(), "machine() returned one object twice", 0],

@@ -100,8 +100,9 @@ export class Replica {
   }
 
   /**
-   * Begins a snapshot, and returns the function that reads its chunks. `snapshot()` always sees the same time and random
-   * stream, so that a date in its header or encryption makes no difference. A canonical snapshot may use neither.
+   * Begins a snapshot, and returns the function that reads its chunks. `snapshot()` always sees the same time and
+   * random stream, so that a date in its header or encryption makes no difference. A canonical snapshot may use
+   * neither.
    */
   capture(method: SnapshotMethod): () => Uint8Array[] {
     const { machine } = this;
