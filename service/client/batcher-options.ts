@@ -16,7 +16,7 @@ export interface BatcherOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly atTurnEnd: Runtime["atTurnEnd"];
-  /** Maximum bytes of one request. A single call may exceed it. */
+  /** Maximum bytes of one request on the fastest link (send-window.ts). A single call may exceed it. */
   readonly maxBytes: number;
   readonly gate: VersionGate | undefined;
   servers: Servers;

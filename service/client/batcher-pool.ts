@@ -32,7 +32,7 @@ import { Method } from "../messages.js";
 import { QueryBatcher, LongPoller, UrgentBatcher } from "./query-batcher.js";
 import { RetryPacer } from "./retry-pacer.js";
 import { Route } from "./route.js";
-import { SendWindow } from "./send-window.js";
+import { MAX_REQUEST_BYTES, SendWindow } from "./send-window.js";
 import { FIRST_RULES } from "../versions.js";
 
 /** The endpoints of a cluster whose members may change. A client follows the changes. */
@@ -76,8 +76,6 @@ export interface BatcherPoolOptions {
   readonly makeRouter?: (() => CallRouter) | undefined;
 }
 
-/** Maximum bytes of calls in one request. A larger call gets its own request. */
-const MAX_REQUEST_BYTES = 64 << 10;
 /** Maximum number of idle long pollers that the pool keeps for reuse. */
 const MAX_IDLE_POLLERS = 128;
 /**

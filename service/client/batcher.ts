@@ -17,6 +17,7 @@ import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
 import type { BatcherOptions } from "./batcher-options.js";
 import { Copy, type CopySender, type EarlyCopy } from "./copy.js";
 import type { RequestKind } from "./last-replies.js";
+import { BASE_REQUEST_BYTES } from "./send-window.js";
 import { MAX_COMMANDS } from "../entries.js";
 import { StateMachineError } from "../errors.js";
 import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
@@ -143,7 +144,13 @@ export abstract class Batcher implements CallQueue {
 
   /** Whether the queue holds as much as one request may. */
   protected get hasFullRequest(): boolean {
-    return this.#queuedBytes >= this.options.maxBytes || this.#queue.length >= MAX_COMMANDS;
+    return this.#queuedBytes >= this.#maxRequestBytes || this.#queue.length >= MAX_COMMANDS;
+  }
+
+  /** Only requests of commands grow. A query is small, and the size of its result is unknown. */
+  get #maxRequestBytes(): number {
+    const { maxBytes, window } = this.options;
+    return Math.min(maxBytes, this.requestKind === "command" ? window.requestBytes : BASE_REQUEST_BYTES);
   }
 
   /** Removes the pipelined requests that follow the current one, and returns their calls in order. */
@@ -306,7 +313,7 @@ export abstract class Batcher implements CallQueue {
     }
     let bytes = 0;
     const calls: Call[] = [];
-    const { maxBytes } = this.options;
+    let maxBytes = this.#maxRequestBytes;
     // A call's `owner` is its client. A request is shared if it has calls of several clients.
     const owner = this.#queue.at(0)?.owner;
     let isShared = false;
@@ -316,6 +323,8 @@ export abstract class Batcher implements CallQueue {
       // Cut the batch at the size at which `isFull` turns calls away, or a call accepted for this batch would wait for
       // the next.
       if (isShared && bytes >= SHARED_BYTES) break;
+      // A large call gets a request of its own.
+      if (call.bytes >= LARGE_BYTES) maxBytes = 0;
       if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       bytes += call.bytes;
       calls.push(call);

@@ -44,6 +44,10 @@ const IDLE_FRACTION = 1 / 3;
  * overlap, because a pipelined request cannot share a log entry with those of other sessions.
  */
 const PIPELINED_REQUESTS = 16;
+/**
+ * If the last request began longer ago, the client was idle or retried, and the link or the leader may have changed.
+ */
+const RECENT_REQUEST_MS = 1000;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
 /**
@@ -129,7 +133,10 @@ export class CommandBatcher extends Batcher {
   }
 
   protected override nextRequest(): Request {
-    return (this.#fresh = this.#pipeline.shift() ?? super.nextRequest());
+    const { clock, window } = this.options;
+    if (clock.now() - this.#sessionUsedAt > RECENT_REQUEST_MS) window.shrinkRequests();
+    this.#fresh = this.#pipeline.shift() ?? super.nextRequest();
+    return this.#fresh;
   }
 
   protected attempt(request: Request): Promise<boolean> {

@@ -130,7 +130,8 @@ export class Pipeline {
 
   /** Gives up the early copies. It merges small requests, or a lossy link would take a round trip for each. */
   #goBack(): void {
-    const { maxBytes, window } = this.#options;
+    const { window } = this.#options;
+    const maxBytes = Math.min(this.#options.maxBytes, window.requestBytes);
     if (this.#later[0]?.early === undefined) return;
     window.onLoss();
     const merged: Request[] = [];

@@ -17,10 +17,20 @@ const MAX_REQUESTS = 256;
 /** A timely reply to a smaller request says nothing about the link's bandwidth. */
 const PROBE_BYTES = 16 << 10;
 
+/** A request of commands may always have this size. On a fast link it grows up to the maximum. */
+export const BASE_REQUEST_BYTES = 64 << 10;
+export const MAX_REQUEST_BYTES = 256 << 10;
+/** A request grows only to the size that the last one's rate would carry in this time. */
+const REQUEST_MS = 50;
+/** A request is at most this many times as large as the last one, because a small one may have met an idle link. */
+const REQUEST_GROWTH = 4;
+
 /**
  * A delay-based congestion window for a client's pipelined writes (pipeline.ts). It bounds what the sessions of one
  * pool have in flight behind their oldest requests. It doubles in each round trip while replies are timely, and halves
  * while they queue, so that a thin link or a busy leader gets no backlog for other calls to wait behind.
+ *
+ * On a link that is too short for pipelining, a session has one request in flight, and that request grows instead.
  */
 export class SendWindow {
   /**
@@ -32,9 +42,20 @@ export class SendWindow {
   #maxBytes = INITIAL_BYTES;
   #bytes = 0;
   #requests = 0;
+  #requestBytes = BASE_REQUEST_BYTES;
 
   get isLinkLong(): boolean {
     return this.rttMs >= LONG_RTT_MS;
+  }
+
+  /** @internal The size up to which the next request may batch commands. */
+  get requestBytes(): number {
+    return this.isLinkLong ? BASE_REQUEST_BYTES : this.#requestBytes;
+  }
+
+  /** @internal Returns to small requests, because the last reply is too old to say anything about the link. */
+  shrinkRequests(): void {
+    this.#requestBytes = BASE_REQUEST_BYTES;
   }
 
   hasRoom(bytes: number): boolean {
@@ -53,6 +74,9 @@ export class SendWindow {
 
   /** Records the round trip of a request that waited behind no other of its session. */
   sample(bytes: number, rttMs: number): void {
+    const growth = Math.min(REQUEST_MS / rttMs, REQUEST_GROWTH);
+    this.#requestBytes = Math.max(BASE_REQUEST_BYTES, Math.min(bytes * growth, MAX_REQUEST_BYTES));
+
     // A large value takes long on any link.
     if (bytes > MIN_BYTES && rttMs > this.rttMs) return;
     this.rttMs = this.#hasSample ? Math.min(rttMs, this.rttMs + (rttMs - this.rttMs) * RTT_RISE) : rttMs;
