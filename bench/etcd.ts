@@ -16,7 +16,7 @@ import { INSTALLED, loadPackage, loadRival, RIVAL_VERSIONS } from "./lib/package
 import { measureRegions } from "./lib/regions.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./lib/sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./lib/sides.js";
-import { mixesOf } from "./lib/ycsb.js";
+import { isWorkload, mixesOf } from "./lib/ycsb.js";
 
 const WATCHERS = 1000;
 const WAITERS = 500;
@@ -51,7 +51,8 @@ const HELP = `npm run bench -- etcd [options]
                          the default is then put,get,list,watch
   --seconds 1            of each turn, after a quarter of that to warm up
   --rounds 5             number of rounds per side and load
-  --warm-up 10           seconds of load for each side before all that, in which V8 compiles
+  --warm-up 10           seconds of load for each side before all that, in which V8 compiles;
+                         and as many again of the first YCSB mix
   --busy 0               other programs that run meanwhile, each of which keeps a core busy
   --delay 0              milliseconds from node to node; only beside another version
   --keys 10000           in the store, which the calls use; only beside another version
@@ -79,10 +80,17 @@ const { values: options } = parseArgs({
 
 const mixes = mixesOf(options.mixes ?? (options.rival === "etcd" ? "put,get" : "put,get,list,watch"));
 
+let hasWarmedUpMix = false;
+
 async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Turn[]> {
   const seconds = Number(options.seconds);
-  // Each side first gets a warm-up turn that is not counted.
-  for (const side of sides) await side.measure(load, seconds / 2);
+  // Each side first gets a warm-up turn that is not counted. V8 compiles the paths of a mix for about 150,000
+  // operations, so the first of YCSB's mixes gets a long one.
+  const isFirstMix = isWorkload(load.mix) && !hasWarmedUpMix;
+  hasWarmedUpMix ||= isFirstMix;
+  const warmUpSeconds = Math.max(seconds / 2, isFirstMix ? Number(options["warm-up"]) : 0);
+  for (const side of sides) await side.measure(load, warmUpSeconds);
+
   const turns: Turn[] = [];
   for (let round = 0; round < Number(options.rounds); round++) turns.push(await takeTurn(sides, load, seconds, round));
   return turns;
