@@ -249,9 +249,11 @@ export class PlainClerk implements Clerk {
       finalCommits: new FinalCommits(this.client),
       contention: new Contention({
         runtime: this.runtime,
-        lock: (lockName, passed) => this.#queue(LOCKS, lockName).acquire("", passed, "untilLeaseIsLost"),
-        count: async (prefix, limit, callOptions) =>
-          (await this.#self().list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
+        lock: (lockName, value, passed) => this.#queue(LOCKS, lockName).acquire(value, passed, "untilLeaseIsLost"),
+        values: async (prefix, limit, callOptions) => {
+          const { entries } = await this.#self().list(prefix, { ...callOptions, limit });
+          return entries.map(({ value }) => value);
+        },
       }),
     };
     return runTransaction(this.#transactor, name, body, options);

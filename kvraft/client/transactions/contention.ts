@@ -18,7 +18,7 @@ import { Conflicts } from "./conflicts.js";
 import { HeldCommits } from "./held-commits.js";
 import { ContendedKeys, KeyWaiter } from "./load-shedding.js";
 import { Locking, MAX_QUEUES } from "./locking.js";
-import { explainTimeout, type WaitKind } from "./timeout-cause.js";
+import { explainTimeout, RANGE_ADVICE, type WaitKind } from "./timeout-cause.js";
 import type { TransactionOrder } from "./transaction-order.js";
 import { WaitQueues, type ContentionStore } from "./wait-queues.js";
 
@@ -50,9 +50,12 @@ export class Contention {
   warnOfConflicts([key, field]: Condition | RangeCondition): void {
     if (this.#warnedOf.has(key) || this.#warnedOf.size === MAX_WARNINGS) return;
     this.#warnedOf.add(key);
-    const what = field === RANGE ? `a range that it lists, such as ${show(key)},` : show(key);
+    const cause =
+      field === RANGE
+        ? `other writers keep changing the keys under ${show(key)}, which it lists. ${RANGE_ADVICE}`
+        : `${show(key)} keeps changing`;
     this.store.runtime.warn?.(
-      `a transaction has run ${WARN_AFTER_ATTEMPTS} times and still retries, because ${what} keeps changing. ` +
+      `a transaction has run ${WARN_AFTER_ATTEMPTS} times and still retries, because ${cause}. ` +
         "If its function writes there through a Clerk, it conflicts with itself; write through tx instead",
     );
   }
@@ -147,6 +150,7 @@ export class Contender {
   ): boolean {
     if (this.#isShed) return false;
     this.#written = written.slice(0, MAX_QUEUES);
+    this.#locking.isReader = conditions.length > 0;
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
     this.#conflicts.latest = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
@@ -155,7 +159,8 @@ export class Contender {
     // A commit without conditions cannot conflict, but it queues too, or it would starve the transactions that read.
     if (this.#want(this.#queued())) return false;
     const isRetry = this.#conflicts.failedAttempts > 0;
-    for (const key of this.#written) this.#shared.queues.onCommit(key, isRetry, Number(this.#locking.holds(key)));
+    for (const key of this.#written)
+      this.#shared.queues.onCommit(key, isRetry, Number(this.#locking.holdsAsReader(key)));
     return true;
   }
 
@@ -254,7 +259,7 @@ export class Contender {
     return this.#shared.queues.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 
-  /** Returns the written keys for which other transactions are known to queue. */
+  /** Returns the written keys for which other transactions that read are known to queue. */
   #queued(): string[] {
     return this.#written.filter((key) => this.#shared.queues.hasQueue(key));
   }

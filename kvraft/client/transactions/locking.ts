@@ -44,6 +44,8 @@ const REFUSED: State = { name: "refused" };
 const NONE: readonly never[] = [];
 
 export class Locking {
+  /** Whether the last attempt has read anything. If not, the transaction queues as an overwriter (wait-queues.ts). */
+  isReader = false;
   readonly #queues: WaitQueues;
   readonly #clock: Clock;
   #state: State = OPTIMISTIC;
@@ -71,8 +73,8 @@ export class Locking {
     return this.#wanted.length > this.#locks.length;
   }
 
-  holds(key: string): boolean {
-    return this.#locks.some((held) => held.key === key);
+  holdsAsReader(key: string): boolean {
+    return this.#locks.some((held) => held.key === key && held.isReader);
   }
 
   /** Adds keys to those whose locks the transaction wants. Returns whether one of them is new. */
@@ -97,7 +99,7 @@ export class Locking {
         let held = this.#inherit(key, beganAt);
         if (held === null) {
           onWait(key);
-          held = await this.#queues.lock(key, queuing.wait.signal);
+          held = await this.#queues.lock(key, this.isReader, queuing.wait.signal);
         }
         if (held === null) {
           this.release();
@@ -167,12 +169,15 @@ export class Locking {
 
   /**
    * Returns the lock that an earlier transaction has handed over, if this one may use it. A transaction that began
-   * after the lock was acquired must queue, or one busy clerk could keep the lock forever.
+   * after the lock was acquired must queue, or one busy clerk could keep the lock forever. A reader cannot use an
+   * overwriter's lock, for which the other clerks would not queue.
    */
   #inherit(key: string, beganAt: number): HeldLock | null {
     const held = this.#queues.takeOver(key);
-    if (held !== undefined && this.#wanted.length === 1 && beganAt < held.acquiredAt) return held;
-    void held?.lock.release();
+    if (held === undefined) return null;
+    const isRightKind = held.isReader || !this.isReader;
+    if (isRightKind && this.#wanted.length === 1 && beganAt < held.acquiredAt) return held;
+    void held.lock.release();
     return null;
   }
 

@@ -38,6 +38,8 @@ const INCREMENT_ADVICE =
 const LOAD_ADVICE = "Make fewer or quicker calls there, or raise timeoutMs";
 const WRITES_ADVICE = "Make fewer writes there, or raise timeoutMs";
 const STARVATION_ADVICE = "They do not wait for its turn, so pause them until it has committed";
+export const RANGE_ADVICE =
+  "Transactions take no turns on a range, so let each writer there use a transaction that also writes one key that this one reads";
 
 /** Returns the explanation for the timeout's message, or undefined if no other call is to blame. */
 export function explainTimeout(setbacks: Setbacks): string | undefined {
@@ -70,7 +72,8 @@ function blameConflicts(setbacks: Setbacks): string {
       `after another writer changed ${place}. Make the transaction quicker, or raise timeoutMs`
     );
   }
-  const advice = setbacks.isStarved ? STARVATION_ADVICE : WRITES_ADVICE;
+  const keyAdvice = setbacks.isStarved ? STARVATION_ADVICE : WRITES_ADVICE;
+  const advice = setbacks.outdated?.[ConditionAt.field] === RANGE ? RANGE_ADVICE : keyAdvice;
   return `Other writers changed ${place} after it had read there, so ${conflicts} of its commits failed. ${advice}`;
 }
 

@@ -1,5 +1,9 @@
 // A clerk's view of the wait queues in which the transactions of all clients take turns on a key. A wait queue is an
 // ordinary lock, whose name is the key plus a suffix.
+//
+// Only a transaction that reads can lose a conflict, so a queue is in use only while such a reader is in it. A
+// transaction that only overwrites joins for the readers' sake, and marks its place, or overwriters would keep each
+// other queuing.
 
 import { KeyMap, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../../runtime/index.js";
 import { LOCKS } from "../../commands.js";
@@ -11,6 +15,13 @@ const CHECK_INTERVAL = 4;
 const MAX_RECENT_KEYS = 256;
 /** The TTL of the lock. A contender that dies blocks the queue for this long. */
 const TTL_MS = 3000;
+/** The lock's value for an overwriter. A reader has "", and so has any transaction of releases up to 0.11.0. */
+const OVERWRITER = "overwriter";
+/**
+ * A check reads at most this many waiters. If it misses a reader, the overwriters stop joining, and the queue shrinks
+ * until a check finds that reader.
+ */
+const MAX_CHECKED_WAITERS = 256;
 
 export interface ContentionStore {
   readonly runtime: Runtime;
@@ -18,9 +29,9 @@ export interface ContentionStore {
    * Returns null if the lease is lost during the wait. It does not try again, because on a very slow disk each further
    * lease would be lost too.
    */
-  lock(name: string, options: LockOptions): Promise<Lock | null>;
-  /** Returns the number of keys with this prefix, up to `limit`. */
-  count(prefix: string, limit: number, options: CallOptions): Promise<number>;
+  lock(name: string, value: string, options: LockOptions): Promise<Lock | null>;
+  /** Returns the values of the keys with this prefix, up to `limit` of them. */
+  values(prefix: string, limit: number, options: CallOptions): Promise<unknown[]>;
 }
 
 /** The contention state of a key that this clerk's transactions have written recently. */
@@ -36,6 +47,8 @@ export interface HeldLock {
   readonly key: string;
   readonly lock: Lock;
   readonly acquiredAt: number;
+  /** Whether the transaction that queued for the lock reads. */
+  readonly isReader: boolean;
 }
 
 /** A lock that a finished transaction has left for the next transaction of the same clerk. */
@@ -54,32 +67,42 @@ export class WaitQueues {
   }
 
   hasQueue(key: string): boolean {
-    return this.#recent.get(key)?.hasQueue === true || this.#handovers.has(key);
+    return this.#recent.get(key)?.hasQueue === true || this.#handovers.get(key)?.held.isReader === true;
   }
 
   /**
-   * Counts a commit to `key`, and periodically checks in the background whether other transactions are queuing for that
-   * key. `ownLocks` is 1 if the caller is in that wait queue itself.
+   * Counts a commit to `key`, and periodically checks in the background whether other readers are queuing for that
+   * key. `ownReaders` is 1 if the caller is in that wait queue as a reader itself.
    */
-  onCommit(key: string, isRetry: boolean, ownLocks: number): void {
+  onCommit(key: string, isRetry: boolean, ownReaders: number): void {
     const recent = this.#recentOf(key);
     if ((++recent.commits % CHECK_INTERVAL !== 0 && !isRetry) || recent.isChecking || recent.isDenied) return;
     recent.isChecking = true;
-    void this.#store
-      .count(`${LOCKS}${key}${LOCK_SUFFIX}/`, ownLocks + 1, { timeoutMs: TTL_MS })
+    void this.#hasOtherReaders(key, ownReaders)
       .then(
-        (count) => (recent.hasQueue = count > ownLocks),
+        (hasReaders) => (recent.hasQueue = hasReaders),
         (error: unknown) => this.#onError(key, error),
       )
       .finally(() => (recent.isChecking = false));
   }
 
+  async #hasOtherReaders(key: string, ownReaders: number): Promise<boolean> {
+    // The first waiters decide, unless one of them is an overwriter.
+    for (const limit of [ownReaders + 1, MAX_CHECKED_WAITERS]) {
+      const waiters = await this.#store.values(`${LOCKS}${key}${LOCK_SUFFIX}/`, limit, { timeoutMs: TTL_MS });
+      const readers = waiters.filter((value) => value !== OVERWRITER);
+      if (readers.length > ownReaders) return true;
+      if (waiters.length < limit) return false;
+    }
+    return false;
+  }
+
   /** Waits for the lock of a key. Returns null if the lock is denied or lost, or if the wait is aborted. */
-  async lock(key: string, signal: AbortSignal): Promise<HeldLock | null> {
+  async lock(key: string, isReader: boolean, signal: AbortSignal): Promise<HeldLock | null> {
     if (this.#recent.get(key)?.isDenied === true) return null;
     try {
-      const lock = await this.#store.lock(key + LOCK_SUFFIX, { signal, ttlMs: TTL_MS });
-      return lock === null ? null : { key, lock, acquiredAt: this.#store.runtime.clock.now() };
+      const lock = await this.#store.lock(key + LOCK_SUFFIX, isReader ? "" : OVERWRITER, { signal, ttlMs: TTL_MS });
+      return lock === null ? null : { key, lock, isReader, acquiredAt: this.#store.runtime.clock.now() };
     } catch (error) {
       this.#onError(key, error);
       return null;

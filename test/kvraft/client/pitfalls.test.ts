@@ -77,6 +77,7 @@ test.each(["get", "list"] as const)("a transaction that conflicts with itself wa
     expect(warnings).toEqual([]);
     await conflict(25);
     await conflict(25);
-    expect(warnings).toEqual([expect.stringMatching(/"visits",? keeps changing.*write through tx/)]);
+    const cause = read === "get" ? '"visits" keeps changing' : 'keep changing the keys under "visits"';
+    expect(warnings).toEqual([expect.stringMatching(new RegExp(`${cause}.*write through tx`))]);
   })(),
 );
