@@ -135,6 +135,14 @@ run_partition_copy() ( # EXAMPLES [EDIT]
   npm_config_yes=true npm_config_before=$PUBLISHED_BEFORE timeout 300 bash -c "$command"
 )
 
+# Compiles a copy of the example, because Node 20 runs no TypeScript, and with it the other uses of `rsm`.
+run_typed_ledger() {
+  cp node_modules/kvraft/examples/ledger.mts . || return
+  "$top/node_modules/.bin/tsc" --ignoreConfig --strict --target es2023 --module nodenext \
+    --types node --typeRoots "$top/node_modules/@types" --outDir typed-ledger ledger.mts rsm-types.mts || return
+  timeout 120 node typed-ledger/ledger.mjs
+}
+
 # Each example checks its own result.
 run_examples() {
   local examples=("$top"/examples/*.mjs)

@@ -1,6 +1,6 @@
 // `connect` and `KvClient`, the client of a cluster that runs in other processes. Its `clerk` reads and writes keys,
-// and its other members serve operators. This file wires the parts together: client/discovery.ts finds the members, and
-// client/router.ts carries each call to one of them.
+// `rsm` calls custom state machines, and its other members serve operators. This file wires the parts together:
+// client/discovery.ts finds the members, and client/router.ts carries each call to one of them.
 
 import { Clerks, withDefaultTimeout, type Clerk } from "../kvraft/internal.js";
 import {
@@ -21,6 +21,7 @@ import {
   withDeadline,
 } from "../runtime/index.js";
 import type { CallOptions, Clock, Runtime } from "../runtime/index.js";
+import type { Client, ClientOptions as ServiceClientOptions } from "../service/internal.js";
 import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "../service/internal.js";
 import { type Keyring, silentLogger } from "../transport/index.js";
 import { clientRoute, shardRoutes } from "./backup/client-route.js";
@@ -41,6 +42,7 @@ import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
+import { RsmClients } from "./client/rsm-clients.js";
 import { leaderAmong } from "./client/leader-round.js";
 import { transfer, type TransferRoute } from "./client/transfer.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
@@ -87,6 +89,7 @@ export class KvClient implements AsyncDisposable {
   readonly shards: ClusterShards<KvClient>;
   /** Owns all key/value clients (Clerks) on these connections: the default `clerk`, and those from `makeClerk`. */
   readonly #clerks: Clerks;
+  readonly #rsmClients: RsmClients;
   readonly #discovery: Discovery;
   readonly #router: Router;
   readonly #routes: StoreRoutes;
@@ -144,9 +147,16 @@ export class KvClient implements AsyncDisposable {
       }),
     );
     this.clerk = this.makeClerk();
+    this.#rsmClients = new RsmClients({
+      runtime,
+      timeoutMs: this.#timeoutMs,
+      onWaiting: this.#onWaiting,
+      serversOf: (name, signal) => this.#router.servers(name, this.#fatalError, signal),
+    });
     this.#discovery.onRestored(() => {
       logger.warn({}, "the cluster was restored from a backup; all locks and leases of this client are lost");
       this.#clerks.onRestored();
+      this.#rsmClients.onRestored();
       routes.onRestored();
     });
     this.shards = new ClusterShards({
@@ -243,6 +253,24 @@ export class KvClient implements AsyncDisposable {
   /** Creates another Clerk on the same connections. Its calls are not ordered with those of other Clerks. */
   makeClerk(): Clerk {
     return withDefaultTimeout(this.#clerks.make(), this.#timeoutMs);
+  }
+
+  /**
+   * Returns the client of a group in the nodes' `stateMachines`, which must have `isOpen` in `groupSettings`. Like the
+   * `clerk`, it follows the members, has this client's credentials and default timeout, and is closed with this client.
+   * Calls with the same group and `gate` return the same object, unless that was closed.
+   *
+   * The type arguments are those of the command, its result, the query and its answer.
+   * @throws InvalidArgumentError for a name that no such group can have; ClosedError after `close()`.
+   * @example
+   * const ledger = client.rsm("ledger");
+   * await ledger.submit({ type: "deposit", account: "Ada", cents: 100 });
+   */
+  rsm<C, R, Q = unknown, A = unknown>(
+    group: string,
+    options: Pick<ServiceClientOptions, "gate"> = {},
+  ): Client<C, R, Q, A> {
+    return this.#rsmClients.get(group, options) as Client<C, R, Q, A>;
   }
 
   /**
@@ -401,7 +429,7 @@ export class KvClient implements AsyncDisposable {
 
   /** Ends this client's sessions and closes its connections. Calls still pending after a second fail with STOPPED. */
   async close(): Promise<void> {
-    await this.#clerks[Symbol.asyncDispose]();
+    await Promise.all([this.#clerks[Symbol.asyncDispose](), this.#rsmClients.close()]);
     await this.#routes.close();
     this.#isClosed = true;
     await this.#discovery.close();

@@ -86,7 +86,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
    * Returns the client of a group in `stateMachines`, the same one each time. It is closed with the node. Commands,
    * queries and results are plain data. `submit` and `query` work on any node, and wait until there is a leader.
    */
-  rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A> {
+  rsm<C, R, Q = unknown, A = unknown>(group: string): GroupClient<C, R, Q, A> {
     return this.#parts.clients.clientOf(this.#parts.group(group)) as unknown as GroupClient<C, R, Q, A>;
   }
 

@@ -5,6 +5,7 @@
  */
 import { installStubsEarly } from "../sim/internal.js";
 
+export type { Random } from "../runtime/index.js";
 export type {
   ChaosOptions,
   FaultKind,

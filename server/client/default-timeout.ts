@@ -3,9 +3,9 @@ import { ConfigError } from "../config/error.js";
 /** An option of `connect` and `openStore`. */
 export interface DefaultTimeout {
   /**
-   * The timeout of each call of a clerk that has no `timeoutMs` of its own, in milliseconds. It does not limit the
-   * calls that wait for other programs: `lock`, `withLock`, `semaphore`, `elect`, `watch`, `follow`, `observe` and
-   * `every`. Default: none.
+   * The timeout of each call of a clerk, or of a client from `rsm`, that has no `timeoutMs` of its own, in
+   * milliseconds. It does not limit the calls that wait for other programs: `lock`, `withLock`, `semaphore`, `elect`,
+   * `watch`, `follow`, `observe` and `every`. Default: none.
    */
   readonly timeoutMs?: number | undefined;
 }

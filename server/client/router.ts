@@ -78,9 +78,10 @@ export class Router {
 
   /**
    * Returns one endpoint per member for the replicated service in `group`, as a list that follows the members. A call
-   * without a reply throws the error from `fatalError`, if there is one, instead of being retried.
+   * without a reply throws the error from `fatalError`, if there is one, instead of being retried. The list stops
+   * following the members when `signal` aborts.
    */
-  servers(group: string, fatalError: () => Error | null): ChangingServers {
+  servers(group: string, fatalError: () => Error | null, signal?: AbortSignal): ChangingServers {
     const discovery = this.#discovery;
     const routes = new Map<string, string>();
     const check = (reply: Reply | null): Reply | null => {
@@ -120,7 +121,7 @@ export class Router {
     };
     let current = list();
     let { restores } = discovery;
-    discovery.onChange(() => {
+    const unsubscribe = discovery.onChange(() => {
       const { members } = discovery;
       // Calls that are in flight keep their old list. If that had one node, they could not fail over, so wait for the
       // whole list.
@@ -132,6 +133,7 @@ export class Router {
       current = list();
       for (const listener of listeners) listener(current);
     });
+    signal?.addEventListener("abort", unsubscribe);
     return current;
   }
 

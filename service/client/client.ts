@@ -74,6 +74,8 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly [Internal.forwardReads]?: (control: OrderControl) => QueryForwarder;
   /** @internal Whether a closing client still accepts calls, because its owner decides which are too late. */
   readonly [Internal.isDraining]?: () => boolean;
+  /** @internal The timeout of each call that has none of its own, except a long poll. Default: Infinity. */
+  readonly [Internal.defaultTimeoutMs]?: number;
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
@@ -122,6 +124,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #clock: Clock;
   readonly #maxBytes: number;
+  readonly #defaultTimeoutMs: number;
   readonly #sizeOf: ClientOptions["sizeOf"];
   readonly #onClosed: ClientOptions["onClosed"];
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
@@ -164,6 +167,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#runtime = options.runtime;
     this.#clock = options.runtime.clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
+    this.#defaultTimeoutMs = options[Internal.defaultTimeoutMs] ?? Infinity;
     this.#sizeOf = options.sizeOf;
     this.#onClosed = options.onClosed;
     this.#readLocally = options[Internal.readLocally];
@@ -187,6 +191,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** @internal Whether `close` has been called. */
   get [Internal.isClosing](): boolean {
     return this.#closing !== undefined;
+  }
+
+  /** @internal Replaces each session before its next request, because the servers are known to have lost it. */
+  [Internal.retireSessions](): void {
+    this.#pool.retireSessions();
   }
 
   /**
@@ -329,8 +338,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         );
       }
       const call = this.#newCall(isCommand, copy === null ? what : decode(copy), bytes, options, resolve, reject);
-      if (options.signal !== undefined || options.timeoutMs !== undefined)
-        this.#watchDeadline(call, name, options, resolve);
+      const limits = this.#limitsOf(options);
+      if (limits.signal !== undefined || limits.timeoutMs !== undefined) {
+        this.#watchDeadline(call, name, limits, resolve);
+      }
       if (this.#runtime.describeWaiting !== undefined) this.#listAsWaiting(call, name);
       if (this.#runtime[Internal.processRef] !== undefined) this.#keepProcessAlive(call, options);
       options.onBegin?.(call);
@@ -396,6 +407,14 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       isHeld: false,
       isOver: false,
     };
+  }
+
+  /** Returns a call's signal and timeout. A long poll may wait forever, so it does not get the default timeout. */
+  #limitsOf(options: ServiceCallOptions): CallOptions {
+    const timeoutMs = this.#defaultTimeoutMs;
+    if (timeoutMs === Infinity || options.timeoutMs !== undefined) return options;
+    const { signal, waits, longPoll = waits } = options;
+    return longPoll === true ? options : { ...(signal && { signal }), timeoutMs };
   }
 
   #watchDeadline(call: Call, name: string, options: CallOptions, resolve: (result: Promise<never>) => void): void {

@@ -235,6 +235,7 @@ export const TABLE: Record<string, Row> = {
     ready: [],
     status: [],
     verify: [],
+    rsm: ["own"],
     canStop: [1],
     transferLeadership: [1],
     snapshot: [1],

@@ -1,12 +1,14 @@
 // Follows docs/use/state-machines.md as printed: the test, three nodes, a client, a rolling upgrade that is held and
-// rolled back, and one that switches to version 2.
+// rolled back, and one that switches to version 2. It also runs the client of the reference page.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 
-const page = readFileSync("node_modules/kvraft/docs/use/state-machines.md", "utf8");
+const page = ["use/state-machines.md", "reference/state-machine-clients.md"]
+  .map((path) => readFileSync(`node_modules/kvraft/docs/${path}`, "utf8"))
+  .join("\n");
 const blocks = page.matchAll(/^```js\n\/\/ (\S+)\n([^]*?)^```$/gm);
 const printed = Object.fromEntries(Array.from(blocks, ([, name, code]) => [name, code]));
 assert.equal(Object.keys(printed).length, page.match(/^```js$/gm).length, "each program names its file");
@@ -50,12 +52,14 @@ for (const line of failure.split("\n")) assert.ok(stdout.includes(line.trim()), 
 writeFileSync("ledger.mjs", printed["ledger.mjs"]);
 
 assert.deepEqual(await Promise.all([1, 2, 3].map(start)), ["Ada has 0", "Ada has 0", "Ada has 0"]);
-const expected = Array.from(printed["client.mjs"].matchAll(/^console\.log\(.*\); \/\/ (.*)/gm), ([, line]) => line);
-assert.deepEqual(linesOf("client.mjs"), expected);
+for (const file of ["client.mjs", "fixed-client.mjs"]) {
+  const expected = Array.from(printed[file].matchAll(/^console\.log\(.*\); \/\/ (.*)/gm), ([, line]) => line);
+  assert.deepEqual(linesOf(file), expected);
+}
 
 for (const file of ["ledger.test.mjs", "server.mjs"]) edit(file, "./ledger.mjs", "./ledger-2.mjs");
-edit("client.mjs", "const runtime", 'import { Ledger } from "./ledger-2.mjs";\nconst runtime');
-edit("client.mjs", "servers, runtime }", "servers, runtime, gate: new Ledger() }");
+edit("client.mjs", "const client", 'import { Ledger } from "./ledger-2.mjs";\nconst client');
+edit("client.mjs", 'rsm("ledger")', 'rsm("ledger", { gate: new Ledger() })');
 linesOf("ledger.test.mjs");
 
 edit("server.mjs", "isOpen: true", "isOpen: true, maxRules: 1");

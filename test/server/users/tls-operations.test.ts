@@ -11,6 +11,7 @@ import { connect, type KvClient, type NodeOptions } from "../../../server/index.
 import { connectTo } from "../../../transport/index.js";
 import { TestNodes } from "../../harness/process/nodes.js";
 import { stallFreeRuntime } from "../../harness/process/stalls.js";
+import { Sum } from "../../harness/sim/sum.js";
 import { until } from "../../harness/waiting.js";
 import { Authority } from "../../transport/certificates.js";
 
@@ -71,4 +72,28 @@ test("with TLS, only an operator makes the first change of members, which seals 
   expect(await operator.members.remove(3)).toMatchObject({ isNew: true, members: [{ id: 1 }, { id: 2 }] });
   await until(WAIT_MS, "the remaining founders are sealed", () => [1, 2].every(isSealed));
   expect(await user.clerk.increment("n")).toBe(1);
+});
+
+test("with TLS, an ordinary user calls an open state machine, and no other group", async () => {
+  const authority = new Authority("ca");
+  const nodes = await TestNodes.prepare(1, { timeout: undefined, groupSettings: { open: { isOpen: true } } });
+  const stateMachines = { open: new Sum(), closed: new Sum() };
+  const node = await nodes.start(1, { tls: authority.issue("1"), stateMachines });
+  const as = (name: string): KvClient => {
+    const client = connect({ nodes: nodes.addresses, tls: authority.issue(name), runtime: stallFreeRuntime() });
+    onTestFinished(() => client.close());
+    return client;
+  };
+  await until(WAIT_MS, "the cluster has formed", () => node.status().clusterIdentity);
+  await as("1").users.set("web", { read: ["web/"] });
+
+  const user = as("web");
+  expect([await user.rsm("open").submit(2), await user.rsm("open").query("total")]).toEqual([2, 2]);
+  await expect(user.rsm("closed").submit(1)).rejects.toThrow("groupSettings.closed.isOpen");
+  await expect(user.rsm("kv").query("secret")).rejects.toThrow("is a key/value group");
+  expect(() => user.rsm("users")).toThrow('must not be "users"');
+
+  await as("1").users.remove("web");
+  await expect(as("web").rsm("open").submit(1)).rejects.toMatchObject({ code: "REFUSED" });
+  expect([stateMachines.open.total, stateMachines.closed.total]).toEqual([2, 0]);
 });

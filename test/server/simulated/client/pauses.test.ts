@@ -39,6 +39,7 @@ const clerkCalls = Object.keys(CALL_SAMPLES).filter((name) => !CLERK_CALLS[name]
 const CALLS: Record<string, (client: KvClient) => Promise<unknown>> = {
   ...Object.fromEntries(clerkCalls.map((name) => [`clerk.${name}`, (client: KvClient) => callClerk(client, name)])),
   makeClerk: (client) => client.makeClerk().get("k"),
+  rsm: (client) => refused("UNKNOWN_SERVICE", client.rsm("absent").submit(1)),
   ready: (client) => client.ready(),
   status: async (client) => expect(await client.status()).toMatchObject([{ error: null }]),
   canStop: async (client) => expect((await client.canStop(1)).reasons).toHaveLength(2),

@@ -1,0 +1,24 @@
+// The types of `rsm`. Programs that were written when a query's type defaulted to `never` must still compile.
+import type { GroupClient, KvClient, KvNode } from "kvraft/server";
+import type { Client } from "kvraft/service";
+
+declare const node: KvNode;
+declare const client: KvClient;
+declare const withoutQueries: GroupClient<number, string>;
+
+export const annotated: GroupClient<number, string> = node.rsm<number, string>("sum");
+export const inferred: Client<number, string> = node.rsm("sum");
+export const castQuery: Promise<unknown> = node.rsm("sum").query("total" as never);
+export const reassigned = [node.rsm<number, string>("sum")].concat(withoutQueries);
+
+export const mockNode: Pick<KvNode, "rsm"> = {
+  rsm: <C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A> => node.rsm<C, R, Q, A>(group),
+};
+export const mockClient = { clerk: client.clerk, close: async () => {} } as KvClient;
+export const partOfClient: Pick<KvClient, "clerk" | "close"> = { clerk: client.clerk, close: async () => {} };
+
+export const untyped: Promise<unknown>[] = [node.rsm("sum").query("total"), client.rsm("sum").query("total")];
+const typed = client.rsm<number, string, "total", number>("sum", { gate: { minRules: (n: number) => n } });
+export const answer: Promise<number> = typed.query("total");
+// @ts-expect-error -- The command is a number.
+export const wrongCommand = typed.submit("1");
