@@ -8,6 +8,7 @@ declare const withoutQueries: GroupClient<number, string>;
 
 export const annotated: GroupClient<number, string> = node.rsm<number, string>("sum");
 export const inferred: Client<number, string> = node.rsm("sum");
+// eslint-disable-next-line typescript/no-unnecessary-type-assertion -- older programs needed it
 export const castQuery: Promise<unknown> = node.rsm("sum").query("total" as never);
 export const reassigned = [node.rsm<number, string>("sum")].concat(withoutQueries);
 

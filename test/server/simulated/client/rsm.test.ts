@@ -30,7 +30,8 @@ const withSums = (tell: (net: NodeCluster) => Promise<void>, options = {}) =>
 test("follows replaced members, whether it was created before or after the change", () =>
   withSums(
     async (net) => {
-      const [early, late] = [net.connect(), net.connect()];
+      const early = net.connect();
+      const late = net.connect();
       const sum = early.rsm("sum");
       expect(await sum.submit(1)).toBe(1);
 
@@ -52,7 +53,7 @@ test("follows replaced members, whether it was created before or after the chang
 test("fails over from its one address, also with a call that was made while the client knew only that node", () =>
   withSums(async (net) => {
     const client = net.connect({ nodes: addressOf(net) });
-    const calls = [];
+    const calls: Promise<unknown>[] = [];
     while (client.nodes.length < 3) {
       calls.push(client.rsm("sum", { gate: {} }).submit(1, { timeoutMs: 30_000 }));
       await net.runtime.clock.sleep(0.1);
@@ -192,7 +193,8 @@ test("returns one plain Client for each group and gate, until that is closed", (
   withSums(async (net) => {
     const client = net.connect();
     const gate = {};
-    const [plain, gated] = [client.rsm("sum"), client.rsm("sum", { gate })];
+    const plain = client.rsm("sum");
+    const gated = client.rsm("sum", { gate });
     expect(Object.getPrototypeOf(plain)).toBe(Client.prototype);
     expect(client.rsm("sum", { gate: undefined })).toBe(plain);
     expect(client.rsm("sum", { gate })).toBe(gated);
