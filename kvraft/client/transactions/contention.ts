@@ -150,7 +150,7 @@ export class Contender {
   ): boolean {
     if (this.#isShed) return false;
     this.#written = written.slice(0, MAX_QUEUES);
-    this.#locking.isReader = conditions.length > 0;
+    this.#locking.conditions = conditions;
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
     this.#conflicts.latest = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
@@ -259,7 +259,7 @@ export class Contender {
     return this.#shared.queues.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 
-  /** Returns the written keys for which other transactions that read are known to queue. */
+  /** Returns the written keys for which their readers are known to queue. */
   #queued(): string[] {
     return this.#written.filter((key) => this.#shared.queues.hasQueue(key));
   }

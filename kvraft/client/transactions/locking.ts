@@ -6,6 +6,7 @@
 //   holding    -> optimistic It has released its locks, or handed them over. It still wants them for its next attempt.
 
 import { assert, KeySet, onAbort, type Clock, type TimerHandle } from "../../../runtime/index.js";
+import { RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import type { HeldLock, WaitQueues } from "./wait-queues.js";
 
 /** A transaction checks this many of its keys for wait queues, and joins at most this many queues. */
@@ -44,8 +45,8 @@ const REFUSED: State = { name: "refused" };
 const NONE: readonly never[] = [];
 
 export class Locking {
-  /** Whether the last attempt has read anything. If not, the transaction queues as an overwriter (wait-queues.ts). */
-  isReader = false;
+  /** What the last attempt has read. For any other key, the transaction queues as an overwriter (wait-queues.ts). */
+  conditions: readonly (Condition | RangeCondition)[] = NONE;
   readonly #queues: WaitQueues;
   readonly #clock: Clock;
   #state: State = OPTIMISTIC;
@@ -99,7 +100,7 @@ export class Locking {
         let held = this.#inherit(key, beganAt);
         if (held === null) {
           onWait(key);
-          held = await this.#queues.lock(key, this.isReader, queuing.wait.signal);
+          held = await this.#queues.lock(key, this.#hasRead(key), queuing.wait.signal);
         }
         if (held === null) {
           this.release();
@@ -161,6 +162,10 @@ export class Locking {
     return "locks" in this.#state ? this.#state.locks : NONE;
   }
 
+  #hasRead(key: string): boolean {
+    return this.conditions.some(([read, field]) => (field === RANGE ? key.startsWith(read) : key === read));
+  }
+
   #become(next: State): void {
     const { name } = this.#state;
     assert(NEXT_STATES[name].includes(next.name), () => `a transaction's locking went from ${name} to ${next.name}`);
@@ -175,7 +180,7 @@ export class Locking {
   #inherit(key: string, beganAt: number): HeldLock | null {
     const held = this.#queues.takeOver(key);
     if (held === undefined) return null;
-    const isRightKind = held.isReader || !this.isReader;
+    const isRightKind = held.isReader || !this.#hasRead(key);
     if (isRightKind && this.#wanted.length === 1 && beganAt < held.acquiredAt) return held;
     void held.lock.release();
     return null;

@@ -1,9 +1,9 @@
 // A clerk's view of the wait queues in which the transactions of all clients take turns on a key. A wait queue is an
 // ordinary lock, whose name is the key plus a suffix.
 //
-// Only a transaction that reads can lose a conflict, so a queue is in use only while such a reader is in it. A
-// transaction that only overwrites joins for the readers' sake, and marks its place, or overwriters would keep each
-// other queuing.
+// Only a transaction that reads a key can lose a conflict on it, so its queue is in use only while such a reader is in
+// it. A transaction that only overwrites joins for the readers' sake, and marks its place, or overwriters would keep
+// each other queuing.
 
 import { KeyMap, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../../runtime/index.js";
 import { LOCKS } from "../../commands.js";
@@ -47,7 +47,7 @@ export interface HeldLock {
   readonly key: string;
   readonly lock: Lock;
   readonly acquiredAt: number;
-  /** Whether the transaction that queued for the lock reads. */
+  /** Whether the transaction that queued for the lock reads the key. */
   readonly isReader: boolean;
 }
 

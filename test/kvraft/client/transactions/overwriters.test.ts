@@ -16,7 +16,7 @@ function keepWriting({ clock, random }, clerks, everyMs, body) {
     report.calls++;
     await clerk.transaction((tx) => {
       report.runs++;
-      body(tx, id);
+      return body(tx, id);
     });
     report.longestMs = Math.max(report.longestMs, clock.now() - beganAt);
   }
@@ -39,17 +39,23 @@ const addItem = (tx, id) => {
   tx.put("cart/last-item", String(id));
 };
 
+const readAndAddItem = async (tx, id) => {
+  await tx.get(`cart/items/${id}`);
+  addItem(tx, id);
+};
+
 test.each([
-  [32, 50],
-  [2, 3],
+  [32, 50, "nothing", addItem],
+  [2, 3, "nothing", addItem],
+  [32, 50, "another key", readAndAddItem],
 ])(
-  "%i clerks that overwrite every %i ms let a reader commit, and then stop queuing",
+  "%i clerks that overwrite every %i ms and read %s let a reader commit, and then stop queuing",
   { tags: "slow" },
-  (count, everyMs) =>
+  (count, everyMs, _, body) =>
     forSeeds(1, async (runtime) => {
       const server = oneServer(runtime);
       const clerks = Array.from({ length: count }, () => server.clerk());
-      const load = keepWriting(runtime, clerks, everyMs, addItem);
+      const load = keepWriting(runtime, clerks, everyMs, body);
       await runtime.clock.sleep(200);
 
       const reader = server.clerk();
