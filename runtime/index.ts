@@ -96,7 +96,7 @@ export {
   warnOutsideRun,
 } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./encoding/codec.js";
-export { decode, DecodeError, decodePooled, valuesDecoded } from "./encoding/decode.js";
+export { decode, DecodeError, decodePooled, valuesDecoded, valuesIn } from "./encoding/decode.js";
 export {
   allOf,
   hidden,

@@ -1,7 +1,7 @@
 // A strict MessagePack decoder, the inverse of codec.ts. It accepts only the types that `encode` writes and bounds what
 // it allocates, so it is safe for bytes from the network.
 
-import { BytePool } from "./bytes.js";
+import { BytePool, isBytes } from "./bytes.js";
 import { errorOf } from "../errors.js";
 
 /** The bytes are truncated, or were not written by `encode`. Code `DECODE`. */
@@ -80,6 +80,14 @@ function readMessage(bytes: Uint8Array, maxValues: number): unknown {
 
 /** Returns the number of values in the last decoded message, keys included. */
 export const valuesDecoded = (): number => valuesAllowed - valuesLeft;
+
+/** Counts the values of plain data, as the decoder does. */
+export function valuesIn(value: unknown): number {
+  if (typeof value !== "object" || value === null || isBytes(value)) return 1;
+  const children: readonly unknown[] = Array.isArray(value) ? value : Object.values(value);
+  const keys = Array.isArray(value) ? 0 : children.length;
+  return children.reduce((sum: number, child) => sum + valuesIn(child), 1 + keys);
+}
 
 /** `encode` writes one extension, and only for a top-level undefined. */
 function isUndefined(bytes: Uint8Array): boolean {

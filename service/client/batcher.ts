@@ -10,7 +10,7 @@
 
 import pRetry from "p-retry";
 
-import { Backoff, describeLastReplies, Queue, MICROTASK, type TimerHandle } from "../../runtime/index.js";
+import { Backoff, describeLastReplies, Queue, MICROTASK, valuesIn, type TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
 import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
@@ -66,6 +66,11 @@ const RTT_DECAY = 1 / 64;
  * delays others.
  */
 export const SHARED_BYTES = 8 << 10;
+/**
+ * A request grows beyond its base size only up to this many decoded values. Nodes before 0.11.0 hang up on one with
+ * more than 65,536, and the rest is for the request around the commands.
+ */
+const MAX_GROWN_VALUES = 65_000;
 
 /** The bounds of the backoff after a round in which no server accepted the request. */
 const INITIAL_BACKOFF_MS = 5;
@@ -312,6 +317,7 @@ export abstract class Batcher implements CallQueue {
       this.#queuedBytes = bytesOf([...this.#queue]);
     }
     let bytes = 0;
+    let values: number | undefined;
     const calls: Call[] = [];
     let maxBytes = this.#maxRequestBytes;
     // A call's `owner` is its client. A request is shared if it has calls of several clients.
@@ -326,6 +332,11 @@ export abstract class Batcher implements CallQueue {
       // A large call gets a request of its own.
       if (call.bytes >= LARGE_BYTES) maxBytes = 0;
       if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
+      if (calls.length > 0 && bytes + call.bytes > BASE_REQUEST_BYTES) {
+        values ??= valuesIn(calls.map(({ what }) => what));
+        values += valuesIn(call.what);
+        if (values > MAX_GROWN_VALUES) break;
+      }
       bytes += call.bytes;
       calls.push(call);
       this.#queue.shift();

@@ -16,6 +16,7 @@ import { OkReplyAt, Status, type Reply } from "../messages.js";
 import type { BatcherOptions, Request } from "./batcher.js";
 import { bytesOf, slotsToSend, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
+import { BASE_REQUEST_BYTES } from "./send-window.js";
 
 /** Beyond this many requests in flight, those that are not full are paced to this many per round trip. */
 const SMALL_REQUESTS = 16;
@@ -131,7 +132,7 @@ export class Pipeline {
   /** Gives up the early copies. It merges small requests, or a lossy link would take a round trip for each. */
   #goBack(): void {
     const { window } = this.#options;
-    const maxBytes = Math.min(this.#options.maxBytes, window.requestBytes);
+    const maxBytes = Math.min(this.#options.maxBytes, BASE_REQUEST_BYTES);
     if (this.#later[0]?.early === undefined) return;
     window.onLoss();
     const merged: Request[] = [];

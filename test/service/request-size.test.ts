@@ -103,3 +103,11 @@ test("the results of a large request arrive whole, although they exceed one repl
     expect(results.map(({ length }) => length)).toEqual(Array(250).fill(40 * KIB));
   }),
 );
+
+test("a request stops growing at the number of values that every release decodes", () =>
+  overLink(GIGABIT, {}, async ({ link, client, burst }) => {
+    await burst(64);
+    // Each of these numbers takes two bytes.
+    await Promise.all(Array.from({ length: 100 }, () => client.submit([Array(1000).fill(200)])));
+    expect(link.requests.slice(1)).toEqual([125, 70]);
+  }));

@@ -1,7 +1,7 @@
 // The limit on the number of values in a client's request. A node hangs up on a request beyond it (requests.ts), which
 // looks like a failure of that node. So a client checks the limit before it sends (end.ts).
 
-import { EncodeError, isBytes } from "../../runtime/index.js";
+import { EncodeError, valuesIn } from "../../runtime/index.js";
 
 /**
  * Maximum decoded values in one client request, keys included. A 16 MiB frame could hold 16 million, which would block
@@ -19,12 +19,4 @@ export function checkValueCount(args: unknown, bytes: number): void {
     `the request holds ${values} values, counting keys and elements, but the limit on a request's values is ` +
       `${MAX_CLIENT_VALUES}; split the call, or send its data as one string or Uint8Array`,
   );
-}
-
-/** Counts the values of plain data, as the decoder does. */
-function valuesIn(value: unknown): number {
-  if (typeof value !== "object" || value === null || isBytes(value)) return 1;
-  const children: readonly unknown[] = Array.isArray(value) ? value : Object.values(value);
-  const keys = Array.isArray(value) ? 0 : children.length;
-  return children.reduce((sum: number, child) => sum + valuesIn(child), 1 + keys);
 }
