@@ -40,6 +40,9 @@ export class RsmClients {
   get(group: string, options: Pick<ClientOptions, "gate">): RsmClient {
     checkGroupName(nameCheck(group, "group"), "group", []);
     checkOptions("rsm", options, ["gate"]);
+    if ("minRules" in options) {
+      throw new InvalidArgumentError("the gate is an option; write rsm(group, { gate })", "gate");
+    }
     const { gate } = options;
     if (gate !== undefined && (typeof gate !== "object" || gate === null)) {
       throw new InvalidArgumentError(

@@ -155,6 +155,8 @@ test.each([
   ["group", undefined, {}],
   ["gate", "sum", { gate: Sum }],
   ["gate", "sum", { gate: null }],
+  ["gate", "sum", { minRules: () => 2 }],
+  ["gate", "sum", Object.create({ minRules: () => 2 })],
 ])("refuses the %s in rsm(%o, %o)", (field, group, options) =>
   withNodes(async (net) => {
     expect(() => net.connect().rsm(group, options)).toThrow(
