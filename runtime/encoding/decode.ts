@@ -81,12 +81,19 @@ function readMessage(bytes: Uint8Array, maxValues: number): unknown {
 /** Returns the number of values in the last decoded message, keys included. */
 export const valuesDecoded = (): number => valuesAllowed - valuesLeft;
 
-/** Counts the values of plain data, as the decoder does. */
-export function valuesIn(value: unknown): number {
-  if (typeof value !== "object" || value === null || isBytes(value)) return 1;
-  const children: readonly unknown[] = Array.isArray(value) ? value : Object.values(value);
-  const keys = Array.isArray(value) ? 0 : children.length;
-  return children.reduce((sum: number, child) => sum + valuesIn(child), 1 + keys);
+/** Counts the values of plain data, as the decoder does. It stops above `limit`, so it also ends on a cycle. */
+export function valuesIn(data: unknown, limit: number): number {
+  const unvisited = [data];
+  let count = 1;
+  while (unvisited.length > 0 && count <= limit) {
+    const value = unvisited.pop();
+    if (typeof value !== "object" || value === null || isBytes(value)) continue;
+    const children: readonly unknown[] = Array.isArray(value) ? value : Object.values(value);
+    // An object's keys count too.
+    count += Array.isArray(value) ? children.length : 2 * children.length;
+    for (const child of children) if (typeof child === "object") unvisited.push(child);
+  }
+  return count;
 }
 
 /** `encode` writes one extension, and only for a top-level undefined. */

@@ -333,8 +333,11 @@ export abstract class Batcher implements CallQueue {
       if (call.bytes >= LARGE_BYTES) maxBytes = 0;
       if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       if (calls.length > 0 && bytes + call.bytes > BASE_REQUEST_BYTES) {
-        values ??= valuesIn(calls.map(({ what }) => what));
-        values += valuesIn(call.what);
+        values ??= valuesIn(
+          calls.map(({ what }) => what),
+          MAX_GROWN_VALUES,
+        );
+        values += valuesIn(call.what, MAX_GROWN_VALUES);
         if (values > MAX_GROWN_VALUES) break;
       }
       bytes += call.bytes;

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 
-import { encode } from "../../runtime/index.js";
+import { decode, encode, valuesDecoded, valuesIn } from "../../runtime/index.js";
 import { Client, startService } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
@@ -111,3 +111,11 @@ test("a request stops growing at the number of values that every release decodes
     await Promise.all(Array.from({ length: 100 }, () => client.submit([Array(1000).fill(200)])));
     expect(link.requests.slice(1)).toEqual([125, 70]);
   }));
+
+test("the values of a request are counted as the decoder counts them, and the count ends on a cycle", () => {
+  const data = [1, "two", null, new Uint8Array(3), { a: [4, 5], b: {} }];
+  decode(encode(data));
+  expect(valuesIn(data, 100)).toBe(valuesDecoded());
+  data.push(data, data);
+  expect(valuesIn(data, 100)).toBeGreaterThan(100);
+});

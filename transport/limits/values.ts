@@ -13,7 +13,7 @@ export const MAX_CLIENT_VALUES = 170_100;
 /** Checks the arguments of a request, which take `bytes` when encoded. @throws EncodeError */
 export function checkValueCount(args: unknown, bytes: number): void {
   // Each value takes at least one byte.
-  const values = bytes > MAX_CLIENT_VALUES ? valuesIn(args) : 0;
+  const values = bytes > MAX_CLIENT_VALUES ? valuesIn(args, Infinity) : 0;
   if (values <= MAX_CLIENT_VALUES) return;
   throw new EncodeError(
     `the request holds ${values} values, counting keys and elements, but the limit on a request's values is ` +
