@@ -44,10 +44,6 @@ const IDLE_FRACTION = 1 / 3;
  * overlap, because a pipelined request cannot share a log entry with those of other sessions.
  */
 const PIPELINED_REQUESTS = 16;
-/**
- * If the last request began longer ago, the client was idle or retried, and the link or the leader may have changed.
- */
-const RECENT_REQUEST_MS = 1000;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
 /**
@@ -118,6 +114,7 @@ export class CommandBatcher extends Batcher {
 
   override add(call: Call): void {
     super.add(call);
+    this.options.window.onCommand(call.owner);
     this.#noteOverlap(call);
     if (this.#isFillDue || !this.#pipeline.isOpen) return;
     this.#isFillDue = true;
@@ -134,7 +131,7 @@ export class CommandBatcher extends Batcher {
 
   protected override nextRequest(): Request {
     const { clock, window } = this.options;
-    if (clock.now() - this.#sessionUsedAt > RECENT_REQUEST_MS) window.shrinkRequests();
+    window.beginRequest(clock.now());
     this.#fresh = this.#pipeline.shift() ?? super.nextRequest();
     return this.#fresh;
   }

@@ -24,13 +24,16 @@ export const MAX_REQUEST_BYTES = 256 << 10;
 const REQUEST_MS = 50;
 /** A request is at most this many times as large as the last one, because a small one may have met an idle link. */
 const REQUEST_GROWTH = 4;
+/** For this long, a reply says something about the link, and a second client counts as active. */
+const RECENT_MS = 1000;
 
 /**
  * A delay-based congestion window for a client's pipelined writes (pipeline.ts). It bounds what the sessions of one
  * pool have in flight behind their oldest requests. It doubles in each round trip while replies are timely, and halves
  * while they queue, so that a thin link or a busy leader gets no backlog for other calls to wait behind.
  *
- * On a link that is too short for pipelining, a session has one request in flight, and that request grows instead.
+ * On a link that is too short for pipelining, a session has one request in flight, and that request grows instead. It
+ * does not grow while several clients write, because the others would wait behind it.
  */
 export class SendWindow {
   /**
@@ -43,6 +46,11 @@ export class SendWindow {
   #bytes = 0;
   #requests = 0;
   #requestBytes = BASE_REQUEST_BYTES;
+  #lastRequestAtMs = -Infinity;
+  /** The client of the last command, and whether it has changed since the last request. */
+  #lastClient: object | undefined;
+  #hasClientChanged = false;
+  #clientChangedAtMs = -Infinity;
 
   get isLinkLong(): boolean {
     return this.rttMs >= LONG_RTT_MS;
@@ -53,9 +61,22 @@ export class SendWindow {
     return this.isLinkLong ? BASE_REQUEST_BYTES : this.#requestBytes;
   }
 
-  /** @internal Returns to small requests, because the last reply is too old to say anything about the link. */
-  shrinkRequests(): void {
-    this.#requestBytes = BASE_REQUEST_BYTES;
+  /** @internal Records that a client has queued a command. */
+  onCommand(client: object): void {
+    this.#hasClientChanged ||= client !== (this.#lastClient ?? client);
+    this.#lastClient = client;
+  }
+
+  /** @internal Call it before reading `requestBytes` for a session's next request. */
+  beginRequest(nowMs: number): void {
+    if (this.#hasClientChanged) this.#clientChangedAtMs = nowMs;
+    this.#hasClientChanged = false;
+
+    const isShared = nowMs - this.#clientChangedAtMs < RECENT_MS;
+    // After a pause or a retry, the link or the leader may have changed.
+    const isOutdated = nowMs - this.#lastRequestAtMs > RECENT_MS;
+    if (isShared || isOutdated) this.#requestBytes = BASE_REQUEST_BYTES;
+    this.#lastRequestAtMs = nowMs;
   }
 
   hasRoom(bytes: number): boolean {

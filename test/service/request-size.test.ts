@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 
 import { decode, encode, valuesDecoded, valuesIn } from "../../runtime/index.js";
 import { Client, startService } from "../../service/index.js";
+import { BatcherPool } from "../../service/internal.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/clusters/service-cluster.js";
 import { SEED } from "../harness/runner/depth.js";
@@ -32,7 +33,10 @@ function overLink(bytesPerMs, options, tell) {
       await clock.sleep(link.freeAt - clock.now() + 1);
       return end.call(method, args);
     }
-    const client = new Client({ name: "Echo", servers: [{ call }], runtime, ...options });
+    const settings = { name: "Echo", servers: [{ call }], runtime, ...options };
+    const pool = new BatcherPool(settings, 4);
+    const client = new Client(settings, pool);
+    const neighbour = new Client(settings, pool);
     for (let i = 0; i < 5; i++) await client.submit([""]);
 
     /** Resolves to the time that each call has taken, or to its error's code. */
@@ -45,7 +49,7 @@ function overLink(bytesPerMs, options, tell) {
         );
       return Promise.all(Array.from({ length: count }, () => outcomeOf(client.submit([VALUE], callOptions))));
     }
-    return tell({ link, client, burst, clock });
+    return tell({ link, client, neighbour, burst, clock });
   });
 }
 
@@ -82,6 +86,20 @@ test("after a pause, a burst begins with a small request, because the link may h
     link.bytesPerMs = MEGABIT;
     const [firstMs] = await burst(256);
     expect(firstMs).toBeLessThan(600);
+  }));
+
+test("requests stay small while another client of the connection writes, and grow again a second later", () =>
+  overLink(GIGABIT, {}, async ({ link, neighbour, burst, clock }) => {
+    await burst(512);
+    link.requests = [];
+    await Promise.all([neighbour.submit([""]), burst(512)]);
+    expect(Math.max(...link.requests)).toBe(64);
+
+    await clock.sleep(900);
+    await burst(64);
+    await clock.sleep(200);
+    await burst(256);
+    expect(link.requests.at(-1)).toBe(251);
   }));
 
 test("a large request respects maxBytes, and carries no large value beside others", async () => {
