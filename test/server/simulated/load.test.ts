@@ -200,7 +200,7 @@ describe("concurrent calls", () => {
         const leader = await cluster.leader("own");
         // Clients that share a session pass it back and forth in between.
         const mixed = async (id: number): Promise<void> => {
-          const rsm = cluster.node(id).rsm<unknown, unknown, unknown>("own");
+          const rsm = cluster.node(id).rsm("own");
           for (let i = 0; i < 5; i++) {
             const results = await Promise.allSettled([0, 0, 0, "large", 0].map((command) => rsm.submit(command)));
             expect(results.map((result) => result.status === "fulfilled" || (result.reason as Error))).toMatchObject([
@@ -216,7 +216,7 @@ describe("concurrent calls", () => {
           for (let i = 0; i < 20; i++) await leader.rsm("own").submit(0);
         };
         await Promise.all([plain(), ...cluster.ids.filter((id) => id !== leader.id).map(mixed)]);
-        const rsm = cluster.node(1 + (leader.id % 3)).rsm<unknown, unknown, unknown>("own");
+        const rsm = cluster.node(1 + (leader.id % 3)).rsm("own");
         const reason = { code: "BAD_REPLY" };
         const commands = await Promise.allSettled([1, "large", 1, 1].map((command) => rsm.submit(command)));
         expect(commands).toMatchObject([
