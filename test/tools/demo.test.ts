@@ -325,7 +325,9 @@ describe("demo: the verdict", () => {
   test("is exit code 0 if all checks pass", () => {
     const summary = summarize(ending, eventLog, [...put("1", 0), ...put("2", 10), ...get("2", 20)]);
     expect(summary.exitCode).toBe(0);
-    expect(summary.lines.join("\n")).toMatch(/^linearizable +yes: 3 operations on 1 key$/m);
+    expect(summary.lines.join("\n")).toMatch(
+      /^linearizable +yes: 3 operations on 1 key\n +each call seems to .* runs$/m,
+    );
   });
 
   test("counts faults together if their events read alike", () => {

@@ -126,10 +126,12 @@ function describeRecovery(faults: readonly ActiveFault[]): string {
 
 const ANSWERS = { linearizable: "yes", "not-linearizable": "NO", unknown: "NOT DECIDED" } as const;
 
-/** Formats the checker's verdict as one line, followed by its explanation unless the history is linearizable. */
+const MEANING_OF_YES = "each call seems to take effect at one instant while it runs";
+
+/** Formats the checker's verdict as one line, followed by what it means or by the checker's explanation. */
 function describeVerdict(result: CheckResult): string[] {
   const what = `${count(result.operations, "operation")} on ${count(result.keys, "key")}`;
   const line = row("linearizable", `${ANSWERS[result.verdict]}: ${what}`);
-  if (result.warning !== undefined) return [line, row("", result.warning)];
-  return result.verdict === "linearizable" ? [line] : [line, "", ...result.explanation.split("\n")];
+  if (result.verdict === "linearizable") return [line, row("", result.warning ?? MEANING_OF_YES)];
+  return [line, "", ...result.explanation.split("\n")];
 }
