@@ -31,7 +31,7 @@ export interface DeprecatedNodeOptions {
   readonly maxRaftStates?: Readonly<Record<string, number>>;
   /**
    * Makes an RPC service for each named group of `stateMachines`. Every client that may connect can call it.
-   * @deprecated Use `groupSettings: { name: { isOpen: true } }` and a `Client` of "kvraft/service".
+   * @deprecated Use `groupSettings: { name: { isOpen: true } }` and `client.rsm` of `connect`.
    */
   readonly services?: Readonly<Record<string, MakeService>>;
 }

@@ -22,7 +22,7 @@ import { client, SECRET } from "./secured-cluster.js";
 const PAGE = readText("docs/operate/security.md");
 const blocksIn = (language: string): string[] =>
   Array.from(PAGE.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, code]) => code);
-const [addUser, grantFlags, restrictDefault, makeCertificates] = blocksIn("bash");
+const [addUser, grantFlags, restrictDefault, makeCertificates, certifyUser] = blocksIn("bash");
 
 beforeEach(() => needs("shell"));
 
@@ -343,10 +343,7 @@ test("the command in a job's denial lets it run", async () => {
 test("a running cluster gets TLS, and the manual's program connects to it", async () => {
   const { folder, nodes, inFolder, saved, kv } = await startScene(3);
   const issue = makeCertificates.slice(makeCertificates.indexOf("\n"));
-  const others = [
-    ...[2, 3].map((id) => issue.replace(/(?<=node|CN=|DNS:)1/g, String(id))),
-    issue.replace(/node1|(?<=CN=)1|(?<=DNS:)1,[^\\]*/g, "web"),
-  ];
+  const others = [...[2, 3].map((id) => issue.replace(/(?<=node|CN=|DNS:)1/g, String(id))), certifyUser];
   execFileSync("sh", ["-ec", makeCertificates + others.join("")], { cwd: folder, stdio: "pipe" });
   const settingsOf = (name: string) => JSON.parse(inFolder(blocksIn("json")[0].replaceAll("node1", name)));
   const restart = async (id: number): Promise<void> => {

@@ -59,7 +59,7 @@ test("each block of commands is run below, except those for the fixed ports of `
     "With `kvraft cluster`": 1,
     Backup: 1,
     "Through a pipe": 2,
-    Restore: 3,
+    Restore: 4,
     "Testing a backup": 1,
   });
 });
@@ -138,18 +138,22 @@ test("three nodes begin together, and a fourth replaces one", async () => {
 /** Follows steps 3 to 5 of "Restore", after the first machine's node has stopped. */
 async function expectRestoredClusterToServe(machines: Machines): Promise<void> {
   renameSync(machines.pathOn(1, "var/lib/kvraft"), machines.pathOn(1, "old-data"));
-  for (const id of [2, 3]) machines.copy("etc/kvraft", id);
+  const { steps, text } = BACKUP["Restore"];
+  const [, copyIntoPlace, verify, readKey] = steps;
+  for (const id of [2, 3]) {
+    machines.copy("etc/kvraft", id);
+    machines.copy(`restored/node-${id}`, id);
+  }
   for (const id of THREE) {
     expectPrivate(machines.pathOn(1, `restored/node-${id}`));
-    machines.copy(`restored/node-${id}`, id, `var/lib/kvraft/node-${id}`);
+    expect(await machines.type(id, copyIntoPlace.commands.replace("node-1", `node-${id}`)).ended).toBe(0);
     machines.configure(id, THREE_NODES);
   }
   await serve(machines, THREE);
   await machines.untilWell(1);
-  const { steps, text } = BACKUP["Restore"];
-  const lastLine = (await machines.run(steps[1])).trim().split("\n").at(-1);
+  const lastLine = (await machines.run(verify)).trim().split("\n").at(-1);
   expect(text).toContain(`"${lastLine}"`);
-  await machines.run(steps[2]);
+  await machines.run(readKey);
 }
 
 test("a backup is private, passes a trial, and restores a cluster", async () => {
@@ -170,7 +174,7 @@ test("a piped backup is private, is not replaced by one that fails, and restores
     writeFileSync(earlier, "an earlier file that everyone can read");
     chmodSync(earlier, 0o644);
   }
-  await machines.run(save);
+  await machines.run({ commands: `set -o noclobber\n${save.commands}` });
   expectPrivate(file);
   const whole = readFileSync(file);
 

@@ -203,8 +203,11 @@ describe("a lesson that cannot be shown", () => {
   });
 });
 
-describe("docs/learn/lessons.md", () => {
-  const page = readFileSync(new URL("../../docs/learn/lessons.md", import.meta.url), "utf8").replaceAll("\r\n", "\n");
+describe("docs/learn/write-a-lesson.md", () => {
+  const page = readFileSync(new URL("../../docs/learn/write-a-lesson.md", import.meta.url), "utf8").replaceAll(
+    "\r\n",
+    "\n",
+  );
   test("lists all sentences", () => {
     for (const { form, pattern } of [...SCRIPT_EVENTS, ...MOMENTS]) {
       expect(form).toMatch(pattern);

@@ -41,7 +41,7 @@ export type ScriptEvent = readonly [atMs: number, what: string];
 
 /**
  * A small cluster, a script of events, and the stops at which to explain them. Authors write it as JSON; see
- * docs/learn/lessons.md.
+ * docs/learn/write-a-lesson.md.
  */
 export interface Lesson {
   readonly title: string;
