@@ -281,7 +281,8 @@ export class Writer {
         this.#delete(item, this.#next(), context);
         return item.version;
       default:
-        throw unknownKind("write", (op as readonly unknown[])[0]);
+        // `satisfies never` makes the compiler ask for a case when a kind of write is added.
+        throw unknownKind("write", (op satisfies never as readonly unknown[])[0]);
     }
   }
 
