@@ -204,12 +204,28 @@ export function checkSettingNames(call: string, options: unknown, known: readonl
 export function checkIsOptions(call: string, options: unknown, known?: readonly string[]): void {
   const found = describeNonOptions(options);
   if (found === undefined) return;
+
+  const field = `the options of ${call}`;
+  throw new InvalidArgumentError(
+    `${field} must be an object, not ${found}${hintForNonOptions(call, options, known)}`,
+    field,
+  );
+}
+
+/** Returns the end of the message of `checkIsOptions`: what the caller may have meant by `options`. */
+function hintForNonOptions(call: string, options: unknown, known: readonly string[] | undefined): string {
+  if (known === undefined) return "";
+
+  // In MIT's labs of 2025, the third argument of Put is a version. As a TTL, it would make the write unconditional.
+  const isPutOfStore = (call === "put" || call === "putJSON") && known.includes("ttlMs");
+  if (isPutOfStore && typeof options === "number") {
+    return "; if that is the key's expected version, use putIf. If it is a duration, pass { ttlMs } or { timeoutMs }";
+  }
+
   const numeric = call === "watch" ? ["from"] : ["ttlMs", "limit", "timeoutMs"];
   const meant = typeof options === "number" ? numeric : isSignal(options) ? ["signal"] : [];
-  const fitting = meant.filter((name) => known?.includes(name)).map((name) => `{ ${name} }`);
-  const hint = fitting.length > 0 ? `; did you mean ${fitting.join(" or ")}?` : known ? `; ${listOptions(known)}` : "";
-  const field = `the options of ${call}`;
-  throw new InvalidArgumentError(`${field} must be an object, not ${found}${hint}`, field);
+  const fitting = meant.filter((name) => known.includes(name)).map((name) => `{ ${name} }`);
+  return fitting.length > 0 ? `; did you mean ${fitting.join(" or ")}?` : `; ${listOptions(known)}`;
 }
 
 /** Describes a value that cannot be options, or returns undefined. It shows no string, which may be a secret. */

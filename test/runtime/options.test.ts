@@ -81,7 +81,7 @@ test("one object of options serves put, get and delete, with one warning for eac
   }));
 
 test.each([
-  [5000, "5000; did you mean { ttlMs } or { timeoutMs }?"],
+  [5000, "5000; if that is the key's expected version, use putIf. If it is a duration, pass { ttlMs }"],
   ["a secret", "a string;"],
   [() => {}, "a function"],
   [[], "an array"],
@@ -199,6 +199,8 @@ test.each([
 });
 
 test("a number in place of options is not taken for a bound", () => {
+  expect(() => checkOptions("putJSON", 5, PUT)).toThrow("use putIf");
+  expect(() => checkOptions("touch", 5, PUT)).toThrow("did you mean { ttlMs } or { timeoutMs }?");
   expect(() => checkOptions("list", 5, LIST)).toThrow("did you mean { limit } or { timeoutMs }?");
   expect(() => checkOptions("watch", 5, WATCH)).toThrow("did you mean { from }?");
 });
