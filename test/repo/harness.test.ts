@@ -159,7 +159,7 @@ describe("lab harness: settings", () => {
   test("a failure names the command that runs it again", () => {
     pretendPlatform("linux");
     expect(replayCommand("test/2b.test.ts", "RPC byte count (2B)", 17, "virtual")).toBe(
-      'LAB_SEED=17 npx vitest run test/2b.test.ts -t "RPC byte count .2B.$"',
+      String.raw`LAB_SEED=17 npx vitest run test/2b.test.ts -t "RPC byte count \(2B\)"`,
     );
     expect(replayCommand("test/2a.test.ts", "initial election (2A)", 1, "real")).toMatch(
       /^LAB_TIME=real LAB_SEED=1 npx /,

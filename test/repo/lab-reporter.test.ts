@@ -84,7 +84,7 @@ function failingLab(body: string): string[] {
     `import { Suite } ${from("tools/labs/test.js")}`,
     `import { runSuite } ${from("test/harness/runner/runner.js")}`,
     `const suite = new Suite("${LABEL}");`,
-    `suite.test("the first (${LABEL})", async () => { ${body} });`,
+    `suite.test("the first, whose title is too long for one row (${LABEL})", async () => { ${body} });`,
     `for (let i = 0; i < 30; i++) suite.test(i + " later (${LABEL})", () => Promise.reject(new LabError("later")));`,
     "runSuite(suite);",
   ];
@@ -108,11 +108,13 @@ test.each([
   const flags = failingLab('throw new LabError("two votes " + "and more\\n".repeat(500), "oneVote");');
   const output = shellOutputOf("LAB_SEED=7 npx vitest run -t 2A", flags, environment);
   const screen = lastScreenOf(output);
-  expect(screen).toMatch(/62 failed[^]*First failure: the first \(2A\)\n {2}two votes and more/);
+  expect(screen).toMatch(/62 failed[^]*First failure: the first, .* \(2A\)\n {2}two votes and more/);
   expect(screen).toContain("Promise broken: A server votes for at most one candidate");
   expect(output).not.toContain("Serialized Error");
 
-  const replayed = shellOutputOf(screen.trimEnd().split("\n").at(-1)!, flags, environment);
+  const command = output.split("To replay it:\n").at(-1)!.trimEnd();
+  expect(command).toMatch(/ \\\n {4}-t "the first, [a-z ]+\\\(2A\\\)"$/);
+  const replayed = shellOutputOf(command, flags, environment);
   expect(replayed).toContain("FAILED with seed 7: two votes");
   expect(lastScreenOf(replayed)).toMatch(/1 failed \| 61 skipped[^]*Promise broken/);
 });

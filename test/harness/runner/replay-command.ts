@@ -12,8 +12,14 @@ export function vitestCommand(variables: Readonly<Record<string, string>>, file:
     const selection = title === undefined ? "" : ` -t ${title.replaceAll(/\W/g, ".")}$`;
     return `cmd /c "${assignments.join("")}${run}${selection}"`;
   }
-  const selection = title === undefined ? "" : ` -t "${title.replaceAll(/[^\w ,:;'-]/g, ".")}$"`;
+  const selection = title === undefined ? "" : ` -t "${patternOf(title)}"`;
   return `${shellVariables(variables, process.platform)} ${run}${selection}`;
+}
+
+/** Returns a pattern for double quotes in sh. A label such as "(2A)" ends a title, so it needs no anchor after it. */
+function patternOf(title: string): string {
+  const pattern = title.replaceAll(/[^\w ,:;'()-]/g, ".").replaceAll(/[()]/g, String.raw`\$&`);
+  return /\(\d[A-D][^()]*\)$/.test(title) ? pattern : `${pattern}$`;
 }
 
 /** Returns the command that runs one seed of one lab test again. */

@@ -47,7 +47,7 @@ test("a new project fails, with instructions on how to begin", () => {
   expect(output).toContain("FAILED: S1 sent no RequestVote in 5 s");
   expect(output.match(/Rule broken.*:$/gm)).toEqual([expect.stringContaining("Figure 2")]);
   expect(lastScreenOf(output)).toMatch(
-    /First failure: (.*)\n {2}S1 sent no RequestVote.*\n {2}Rule broken \(Figure 2[^]*lab "\1" my-raft\/raft.ts --seed 1\n/,
+    /First failure: (.*)\n {2}S1 sent no RequestVote.*\n {2}Rule broken \(Figure 2[^]*lab "\1" \\\n {4}my-raft\/raft.ts --seed 1\n/,
   );
   expect(output).toMatch(/\n0 of \d+ tests passed\n/);
   const alone = lab("initial election", "my-raft/raft.ts").output;

@@ -68,7 +68,7 @@ async function expectVoteKept(script: Script, term: number, chosen: string): Pro
 const savesVote: Rule = {
   title: "a vote survives a restart",
   place: PLACE,
-  says: "A server saves votedFor before it grants a vote, and restores it when it starts, also if it is server 0.",
+  says: "A server saves votedFor before it grants a vote, and restores it when it starts. A votedFor of 0 is falsy, but still a vote.",
   async play(begin) {
     for (const knowsTerm of [false, true]) {
       const script = begin({ size: 5 });

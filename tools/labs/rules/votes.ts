@@ -157,9 +157,9 @@ const refusesOldLeader: Rule = {
   },
 };
 
-async function expectRefusal(script: Script, rival: number, term: number, chosen: string): Promise<void> {
+async function expectRefusal(script: Script, rival: number, term: number, chosen: string, hint = ""): Promise<void> {
   const { isAccepted } = await script.send(voteRequest(rival, term));
-  script.check(!isAccepted, `${script.name} voted for ${chosen} and then for S${rival} in term ${term}`);
+  script.check(!isAccepted, `${script.name} voted for ${chosen} and then for S${rival} in term ${term}${hint}`);
 }
 
 /**
@@ -178,7 +178,7 @@ async function expectLastingRefusal(script: Script, rival: number, term: number,
 const votesOnce: Rule = {
   title: "a server votes for one candidate in a term",
   place: "Figure 2, RequestVote RPC, step 2; §5.2",
-  says: "Once votedFor is set, also to server 0, the server refuses all other candidates until its term rises.",
+  says: "Once votedFor is set, the server refuses all other candidates until its term rises.",
   async play(begin) {
     for (const [first, rival] of [
       [2, 0],
@@ -191,7 +191,9 @@ const votesOnce: Rule = {
         (await script.send(voteRequest(first, term))).isAccepted,
         `${script.name} refused the first candidate`,
       );
-      await expectRefusal(script, rival, term, `S${first}`);
+      // The round in which S2 asks first has passed by then, so only a vote for S0 is forgotten.
+      const hint = first === 0 ? ". A vote for S2 was kept: does a test such as !votedFor take 0 for no vote?" : "";
+      await expectRefusal(script, rival, term, `S${first}`, hint);
       await script.send({ ...appendRequest(script, term), leaderId: first });
       await expectLastingRefusal(script, rival, term, `S${first}`);
     }

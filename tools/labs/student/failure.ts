@@ -49,12 +49,35 @@ export function causeOf({ error, journal }: Failure): string[] {
 }
 
 /**
- * Repeats a run's first failure in a few rows, because its report has scrolled away by the end of the run. The command
- * stays on one line, so that it can be pasted.
+ * Repeats a run's first failure in a few rows, because its report has scrolled away by the end of the run.
  */
 export function recapOf(title: string, paragraphs: readonly string[], replay: string): string[] {
   const rows = paragraphs.flatMap(rowsOf).map((row) => `  ${row}`);
-  return [`First failure: ${title}`, ...rows, "The details are above. To replay it:", `  ${replay}`];
+  return [`First failure: ${title}`, ...rows, "The details are above. To replay it:", ...commandRows(replay)];
+}
+
+/** One word of a shell command, with its quotes and escapes. An option and its value count as one. */
+const SHELL_WORD = /(?:--?[a-z]+ )?(?:"[^"]*"|'[^']*'|\\.|\S)+/g;
+
+/**
+ * Breaks a long command between words, with backslashes, so that it fits the terminal and can still be pasted. On
+ * Windows it stays whole, because cmd.exe and PowerShell continue a line in different ways.
+ */
+function commandRows(command: string): string[] {
+  if (command.length <= RECAP_COLUMNS || process.platform === "win32") return [`  ${command}`];
+
+  const [program, ...words] = command.match(SHELL_WORD) ?? [];
+  const rows: string[] = [];
+  let row = `  ${program}`;
+  for (const word of words) {
+    if (`${row} ${word}`.length <= RECAP_COLUMNS) {
+      row += ` ${word}`;
+    } else {
+      rows.push(`${row} \\`);
+      row = `    ${word}`;
+    }
+  }
+  return [...rows, row];
 }
 
 /** Wraps a paragraph at spaces, and truncates it to `PARAGRAPH_ROWS`. */

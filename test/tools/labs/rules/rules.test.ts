@@ -39,6 +39,16 @@ test("a failure names the rule and its place, and shows the messages", async () 
 });
 
 test.each([
+  ["!this.votedFor", true],
+  ["true", false],
+])("with %s as the test for no vote, the hint about a falsy 0 is given: %s", async (code, isHinted) => {
+  const solution = withEdits(["this.votedFor === null", code]);
+  const { text } = await verdictOf(titled("votes for one candidate"), solution);
+  expect(text).toContain("and then for");
+  expect(/!votedFor|server 0/.test(text)).toBe(isHinted);
+});
+
+test.each([
   ["a failed setup", "the setup failed", "const voteGranted = false &&"],
   ["an exception", "TypeError", "const voteGranted = (args.term > 1 ? args.absent.field : true) &&"],
 ])("%s is not reported as a broken rule", async (_, message, code) => {
