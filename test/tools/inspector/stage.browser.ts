@@ -182,6 +182,28 @@ describe("the live visualizer", () => {
     expect(await firstSeen(page)).toMatch(/^Message from c\d to/);
   });
 
+  test("the cross of a lost message misses the mark of a cut link, and the legend has both", async () => {
+    const { page } = await chromium.open(html, "#lesson=figure-8");
+    for (let i = 0; i < 3; i++) await press(page, "+");
+    const boxesOf = (selector: string) =>
+      page.locator(selector).evaluateAll((marks) => marks.map((mark) => mark.getBoundingClientRect().toJSON()));
+    const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+
+    let pairs = 0;
+    for (const { caption, answer } of readLesson("figure-8").steps) {
+      await page.locator("#stage-lesson").getByText(caption).waitFor();
+      await drawn(page);
+      const gaps = await boxesOf("#picture .link.cut .gap");
+      const crosses = await boxesOf("#picture .dot.lost .cross");
+      expect(crosses.filter((cross) => gaps.some((gap) => overlap(cross, gap)))).toEqual([]);
+      pairs += gaps.length * crosses.length;
+      if (answer !== undefined) await page.getByRole("button", { name: "Show the answer" }).click();
+      await page.getByRole("button", { name: /^(Continue|Finish)$/ }).click();
+    }
+    expect(pairs).toBeGreaterThan(0);
+    expect(await page.locator("#stage-legend").innerText()).toMatch(/lost\s+cut link/);
+  });
+
   test("a lesson pauses at its steps, asks a question, and shows the answer", async () => {
     const { page, errors } = await chromium.open(html, "#lesson=cut-off-leader");
     for (let i = 0; i < 3; i++) await press(page, "+");

@@ -8,7 +8,9 @@ import type { Places } from "./places.js";
 import { pressable, set, svg } from "./svg.js";
 import type { Moment } from "./recording.js";
 
-/** A lost message travels half of its path, which takes half of its recorded time plus this long. */
+/** A lost message travels this fraction of its path, so that its cross misses the mark in the middle of a cut link. */
+const LOST_AT = 0.2;
+/** That takes half of the message's recorded time plus this long. */
 const LOST_AFTER_MS = 20;
 /** How long a lost message's cross stays visible, in real time. */
 const CROSS_MS = 700;
@@ -37,19 +39,20 @@ export class Dots {
     // A sharded run has few messages, and their labels tell its story.
     const isSharded = take.plan.sharding !== undefined;
     const scale = isSharded ? 1 : places.scale;
+    // Shard groups have no links to cut.
+    const lostAt = isSharded ? 0.5 : LOST_AT;
     const seen = new Set<Message>();
     for (let place = first; place < messages.length && sentAt(place) <= ms; place++) {
       const message = messages[place] as Message;
       const sinceMs = ms - sentAt(place);
       const end = message.ends[0];
       const tookMs = end === undefined ? take.longestMs : run.timeAt(end) - sentAt(place);
-      const isGone = message.isLost && sinceMs > tookMs / 2 + LOST_AFTER_MS;
-      if (sinceMs > (message.isLost ? tookMs / 2 + LOST_AFTER_MS + crossMs : tookMs)) continue;
+      const goneMs = tookMs / 2 + LOST_AFTER_MS;
+      const isGone = message.isLost && sinceMs > goneMs;
+      if (sinceMs > (message.isLost ? goneMs + crossMs : tookMs)) continue;
       // A request that has just arrived would cover the label of its reply.
       if (isSharded && !message.isLost && end !== undefined && end <= event) continue;
-      const part = message.isLost
-        ? Math.min(0.5, sinceMs / (tookMs + 2 * LOST_AFTER_MS))
-        : sinceMs / Math.max(tookMs, 1e-3);
+      const part = message.isLost ? lostAt * Math.min(1, sinceMs / goneMs) : sinceMs / Math.max(tookMs, 1e-3);
       const { x, y } = places.between(message.from, message.to, isSharded ? CROWDED + part * (1 - 2 * CROWDED) : part);
       const dot = this.#shown.get(message) ?? this.#make(message, take);
       seen.add(message);
