@@ -13,7 +13,7 @@ import {
   shellVariables,
 } from "../runtime/index.js";
 import { boolean, mustBe, readText, someOf } from "../runtime/index.js";
-import { checkConditions, type LinkConditions } from "../sim/internal.js";
+import { checkConditions, quietConditions, type LinkConditions } from "../sim/internal.js";
 
 /** The options of `simulateStore`. */
 export interface SimulateStoreOptions {
@@ -97,9 +97,24 @@ export function seedRangeOf(
   return { firstSeed: seed ?? 1, seeds: seed === undefined ? (given.seeds ?? defaultSeeds) : 1 };
 }
 
+/** Names that belong in `conditions`, and the labs' words for a network that loses messages or does not. */
+const NETWORK_NAMES = [...Object.keys(quietConditions), "bytesPerMs", "unreliable", "reliable"];
+
+/** Points to `conditions` if an option tries to describe the network. @throws InvalidArgumentError */
+function refuseNetworkNames(options: SimulateStoreOptions | undefined): void {
+  const name = Object.keys(options ?? {}).find((each) => NETWORK_NAMES.includes(each));
+  if (name === undefined) return;
+  throw new InvalidArgumentError(
+    `unknown setting ${name}; describe the network in conditions, such as conditions: { loss: 0.1 }. ` +
+      "See docs/use/simulated-cluster.md#lose-messages",
+    name,
+  );
+}
+
 /** @throws InvalidArgumentError */
 export function settingsOf(options: SimulateStoreOptions, env: Environment): Settings {
   checkIsOptions("simulateStore", options, Object.keys(CHECKS));
+  refuseNetworkNames(options);
   const given = someOf(CHECKS)(options, "");
   const seedRange = seedRangeOf("simulateStore", given, env, 1);
   const { KVRAFT_SEED: seedText, KVRAFT_FAULTS: faultsText } = env;

@@ -94,6 +94,14 @@ test.each([
   await expect(simulateFromSeedOne(options as never, () => {})).rejects.toMatchObject(INVALID);
 });
 
+test.each([{ loss: 0.1 }, { unreliable: true }, { reliable: false }, { delayMs: [1, 20] }])(
+  "the refusal of %j points to conditions",
+  async (options) => {
+    const message = expect.stringContaining("conditions: { loss: 0.1 }");
+    await expect(simulateFromSeedOne(options as never, () => {})).rejects.toMatchObject({ ...INVALID, message });
+  },
+);
+
 test("refuses every fault that would not happen as it is written", () =>
   simulateStore({}, async (cluster) => {
     const calls: [method: "partition" | "machine" | "heal" | "spawn" | "clerk" | "chaos", ...args: unknown[]][] = [
