@@ -120,3 +120,14 @@ test("every link of a published page leads to a file that its reader has, and to
   expect(pages.length).toBeGreaterThan(20);
   expect(dead).toEqual([]);
 });
+
+// At the prompt of zsh, the shell of macOS, `#` begins no comment, so its words would become arguments.
+test("no printed command of npm or npx ends in a comment", () => {
+  const manual = readdirSync(join(ROOT, "docs"), { recursive: true, encoding: "utf8" }).map((file) => `docs/${file}`);
+  const pages = ["README.md", ".github/CONTRIBUTING.md", "tools/labs/project/README.md", ...manual];
+  const commented = pages
+    .filter((file) => file.endsWith(".md"))
+    .flatMap((file) => [...readText(file).matchAll(/^ *```(?:ba)?sh\n([^]*?)^ *```/gm)])
+    .flatMap(([, block]) => block.match(/^ *np[mx] .*\s#.*/gm) ?? []);
+  expect(commented).toEqual([]);
+});
