@@ -1,4 +1,4 @@
-import type { Mutant } from "../mutant.js";
+import type { Edit, Mutant } from "../mutant.js";
 
 const LEADER_READS = "consensus/core/leader-reads.ts";
 const LEADER = "raft/core/leader.ts";
@@ -10,6 +10,7 @@ const RSM = "service/server/rsm.ts";
 const SEQUENCER = "service/server/sequencer.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";
+const NO_DEDUP: Edit = ["service/server/dedup.ts", "if (seq > last)", "if (seq > 0)"];
 const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
 const store = ["test/kvraft/store/store.test.ts", "test/kvraft/server/server.test.ts"];
 const clerks = ["test/kvraft/client/clerk-sessions.test.ts", "test/kvraft/client/clerk.test.ts"];
@@ -154,9 +155,15 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "no-dedup",
     bug: "a retried write is applied again",
-    edits: [["service/server/dedup.ts", "if (seq > last)", "if (seq > 0)"]],
+    edits: [NO_DEDUP],
     scripts: [...store, ...clerks],
     sweep: 200,
+  },
+  {
+    name: "no-dedup-under-the-readme-harness",
+    bug: "a retried write is applied again, which the README's harness must notice",
+    edits: [NO_DEDUP],
+    scripts: ["test/testing/readme-harness.test.ts"],
   },
   {
     name: "retry-under-a-new-number",
