@@ -60,14 +60,14 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
       ]);
     }));
 
-  test("a batch is full at 64 KiB; a larger call is sent alone", () =>
+  test("a first request is full at 64 KiB, and the next one grows; a large call is sent alone", () =>
     forSeeds(1, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       const { sender, tap } = tapped(group, 1000);
       const half = "x".repeat(33 << 10);
       const large = "y".repeat(100 << 10);
       await Promise.all([half, half, half, large, "z"].map((item) => sender.submit(item)));
-      expect(batchesOf(tap).map((batch) => batch.length)).toEqual([1, 1, 1, 1, 1]);
+      expect(batchesOf(tap).map((batch) => batch.length)).toEqual([1, 2, 1, 1]);
       expect(group.node(await group.leader()).journal.items.map((item) => item.length)).toEqual(
         [half, half, half, large, "z"].map((x) => x.length),
       );

@@ -1,3 +1,4 @@
+// @module-tag slow
 // Transactions that only overwrite a key queue for it only for the sake of one that reads it.
 
 import { expect, test } from "vitest";
@@ -50,7 +51,6 @@ test.each([
   [32, 50, "another key", readAndAddItem],
 ])(
   "%i clerks that overwrite every %i ms and read %s let a reader commit, and then stop queuing",
-  { tags: "slow" },
   (count, everyMs, _, body) =>
     forSeeds(1, async (runtime) => {
       const server = oneServer(runtime);
@@ -79,7 +79,7 @@ test.each([
     }),
 );
 
-test("a reader commits behind more overwriters than a check reads", { tags: "slow" }, () =>
+test("a reader commits behind more overwriters than a check reads", () =>
   forSeeds(1, async (runtime) => {
     const server = oneServer(runtime);
     const clerks = Array.from({ length: 300 }, () => server.clerk());
@@ -94,32 +94,27 @@ test("a reader commits behind more overwriters than a check reads", { tags: "slo
     await reader.transaction(check, { timeoutMs: 20_000 });
     await load.stop();
     expect(await reader.get("checked")).toBe("yes");
-  }),
-);
+  }));
 
-test(
-  "a transaction that lists a range starves beside inserts, is told why, and commits with the manual's cure",
-  { tags: "slow" },
-  () =>
-    forSeeds(1, async (runtime) => {
-      const server = oneServer(runtime);
-      const warnings = [];
-      const lister = server.clerk({ warn: (message) => warnings.push(message) });
-      const clerks = Array.from({ length: 8 }, () => server.clerk());
-      const load = keepWriting(runtime, clerks, 10, addItem);
-      const count = async (tx) => {
-        const { entries } = await tx.list("cart/items/");
-        await runtime.clock.sleep(10);
-        tx.put("cart/count", String(entries.length));
-      };
-      await runtime.clock.sleep(50);
+test("a transaction that lists a range starves beside inserts, is told why, and commits with the manual's cure", () =>
+  forSeeds(1, async (runtime) => {
+    const server = oneServer(runtime);
+    const warnings = [];
+    const lister = server.clerk({ warn: (message) => warnings.push(message) });
+    const clerks = Array.from({ length: 8 }, () => server.clerk());
+    const load = keepWriting(runtime, clerks, 10, addItem);
+    const count = async (tx) => {
+      const { entries } = await tx.list("cart/items/");
+      await runtime.clock.sleep(10);
+      tx.put("cart/count", String(entries.length));
+    };
+    await runtime.clock.sleep(50);
 
-      const cause = /the keys under "cart\/items\/".*no turns on a range.*also writes one key that this one reads/;
-      await expect(lister.transaction(count, { timeoutMs: 1000 })).rejects.toThrow(cause);
-      expect(warnings).toEqual([expect.stringMatching(cause)]);
+    const cause = /the keys under "cart\/items\/".*no turns on a range.*also writes one key that this one reads/;
+    await expect(lister.transaction(count, { timeoutMs: 1000 })).rejects.toThrow(cause);
+    expect(warnings).toEqual([expect.stringMatching(cause)]);
 
-      await lister.transaction((tx) => tx.get("cart/last-item").then(() => count(tx)), { timeoutMs: 1000 });
-      await load.stop();
-      expect(Number(await lister.get("cart/count"))).toBeGreaterThan(500);
-    }),
-);
+    await lister.transaction((tx) => tx.get("cart/last-item").then(() => count(tx)), { timeoutMs: 1000 });
+    await load.stop();
+    expect(Number(await lister.get("cart/count"))).toBeGreaterThan(500);
+  }));

@@ -31,6 +31,7 @@ const DEFAULTING: Calls = {
 
 const REFUSING: Calls = {
   "KvClient.backup": (client, options) => collect(client.backup(options)),
+  "KvClient.rsm": (client, options) => client.rsm("own").query(null, options),
   "ClusterShards.init": ({ shards }, options) => shards.init(options),
   "ClusterShards.join": ({ shards }, options) => shards.join("east", "s4:7004", options),
   "ClusterShards.leave": ({ shards }, options) => shards.leave("east", options),
