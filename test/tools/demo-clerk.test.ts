@@ -25,7 +25,7 @@ const sum = (numbers: number[]) => numbers.reduce((a, b) => a + b, 0);
 test("the README shows the first lines of a real run", async () => {
   const readme = readFileSync("README.md", "utf8").replaceAll("\r\n", "\n");
   const [block, args, shown] = /`npm start -- (--seed \d+ --fast)`.*\n\n```text\n([^]*?)```/.exec(readme);
-  const lines = `${(await run(args)).printed.split("\n").slice(2, 14).join("\n")}\n`;
+  const lines = `${(await run(args)).printed.split("\n").slice(2, 12).join("\n")}\n`;
   expect(lines).toMatch(/append x "b" \.\.\.\n.*partition[^]*not applied again[^]*get x → "ab"/);
   const regenerated = `${block.slice(0, -`${shown}\`\`\``.length)}${lines}\`\`\``;
   await expect(readme.replace(block, () => regenerated)).toMatchFileSnapshot("../../README.md");
