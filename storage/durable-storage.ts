@@ -1,6 +1,8 @@
 // The interface of the storage on disk, which `openStorage` returns. It extends the `Storage` that a consensus engine
-// writes to (types.ts) with health, statistics and maintenance for the node. storage.ts implements it.
+// writes to (types.ts) with health, statistics and maintenance for the node. storage.ts implements it. The
+// witness, which the node keeps for it, is explained in recovery/witness.ts.
 
+import { Internal } from "../runtime/index.js";
 import type { CorruptLogError, DiskFailedError, DiskFullError } from "./errors.js";
 import type { Storage } from "./types.js";
 
@@ -116,3 +118,33 @@ export interface DurableStorage extends Storage, AsyncDisposable {
    */
   close(): Promise<void>;
 }
+
+/** Where a log ended when its storage was closed. */
+export interface ClosedEnd {
+  /** The number of the newest segment. */
+  readonly segment: number;
+  /** The offset after that segment's last record. */
+  readonly bytes: number;
+  /** The term or promised ballot. */
+  readonly term: number;
+}
+
+export interface LogWitness {
+  /** The number of the newest WAL segment ever created, or 0 if there was none. */
+  readonly newest: number;
+  /**
+   * The random salt in that segment's header, if it was stored. It tells the segment from another log's with the same
+   * number.
+   */
+  readonly salt?: number | undefined;
+  /** @internal Where the log ended at the last clean stop, if that was stored. */
+  readonly [Internal.closedEnd]?: ClosedEnd | undefined;
+  /**
+   * Stores a new segment's number and salt durably outside the log. @throws DiskFullError; the storage then retries
+   * later.
+   */
+  note(newest: number, salt?: number): Promise<void>;
+}
+
+/** What a reader that changes nothing needs of a witness. */
+export type Witnessed = Omit<LogWitness, "note">;

@@ -17,13 +17,13 @@ import { nodeDisk } from "./node-disk.js";
 import { encodeArrival, encodeRevocation, encodeWrites } from "./log/records.js";
 import { unsealedFrom, type ScannedSegment } from "./log/replay.js";
 import { Snapshots, writeSnapshot } from "./snapshots/snapshots.js";
-import type { DurableStorage, StorageHealth } from "./durable-storage.js";
+import type { ClosedEnd, DurableStorage, LogWitness, StorageHealth } from "./durable-storage.js";
 import type { RecoveredStorage } from "./recovery/recovered.js";
 import { WalStorage } from "./storage.js";
 import { survey, type Found, type Survey } from "./recovery/survey.js";
 import { readVersion1 } from "./recovery/version-1.js";
-import { NO_WITNESS, problemOf, type LogWitness } from "./recovery/witness.js";
-import { createSegment, Wal, type ClosedEnd, type WalTools } from "./log/wal.js";
+import { NO_WITNESS, problemOf } from "./recovery/witness.js";
+import { createSegment, Wal, type WalTools } from "./log/wal.js";
 
 /** Where `openStorage` keeps its files, and within which limits. Only `dir` is required. */
 export interface StorageOptions extends Partial<StorageLimits> {

@@ -7,7 +7,7 @@
 
 import { assert, concatBytes, Internal, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
-import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
+import type { ClosedEnd, DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogError } from "./errors.js";
 import { KEPT_PREFIX, type Directory } from "./files.js";
 import { segmentName, snapshotName } from "./format.js";
@@ -19,7 +19,7 @@ import { scrub, type Pace } from "./scrub.js";
 import type { Snapshots } from "./snapshots/snapshots.js";
 import { IdleTimer, Pauses } from "./timers.js";
 import { wholeOf, type Paging, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
-import type { ClosedEnd, Wal } from "./log/wal.js";
+import type { Wal } from "./log/wal.js";
 import {
   advanceSnapshot,
   bytesToWrite,

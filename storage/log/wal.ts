@@ -6,6 +6,7 @@
 // consensus/core-loop.ts, which tells the core that the entry is durable.
 
 import type { DiskFile } from "../../runtime/index.js";
+import type { ClosedEnd } from "../durable-storage.js";
 import { DiskFullError, isDiskFull } from "../errors.js";
 import { writeAll, type Directory } from "../files.js";
 import { encodeFrames, encodeHeader, HEADER_BYTES, segmentName } from "../format.js";
@@ -24,16 +25,6 @@ export interface Segment {
   bytes: number;
   /** The highest entry index in all earlier segments. */
   readonly start: number;
-}
-
-/** Where a log ended when its storage was closed. */
-export interface ClosedEnd {
-  /** The number of the newest segment. */
-  readonly segment: number;
-  /** The offset after that segment's last record. */
-  readonly bytes: number;
-  /** The term or promised ballot. */
-  readonly term: number;
 }
 
 /** The WAL's injected dependencies, which keep it free of its own clock and randomness. */

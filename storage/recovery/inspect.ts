@@ -3,6 +3,7 @@
 
 import { InvalidArgumentError, type Disk, type KvraftError } from "../../runtime/index.js";
 import { withDeprecatedFields, type DeprecatedInspection } from "../deprecated.js";
+import type { Witnessed } from "../durable-storage.js";
 import { Directory } from "../files.js";
 import { checksum, segmentName } from "../format.js";
 import { nodeDisk } from "../node-disk.js";
@@ -10,7 +11,7 @@ import { decodeRecord } from "../log/records.js";
 import { unsealedFrom, type ScannedSegment } from "../log/replay.js";
 import { survey, type Found } from "./survey.js";
 import { termIn, type PagingOptions, type Row, type StoredSnapshot } from "../types.js";
-import { NO_WITNESS, problemOf, type Witnessed } from "./witness.js";
+import { NO_WITNESS, problemOf } from "./witness.js";
 
 type Range = readonly [first: number, last: number];
 

@@ -5,6 +5,7 @@ import { KvraftError } from "../../runtime/index.js";
 import { skippingBadSectors } from "./bad-sectors.js";
 import { checkUnlocked } from "../directory/directory-lock.js";
 import { CorruptLogError, DiskFailedError, MissingLogError } from "../errors.js";
+import type { Witnessed } from "../durable-storage.js";
 import { Directory } from "../files.js";
 import { checksum } from "../format.js";
 import { nodeDisk } from "../node-disk.js";
@@ -12,7 +13,7 @@ import { salvage } from "./salvage.js";
 import { survey, type Survey } from "./survey.js";
 import { EMPTY, type PagingOptions, type Row, type StoredState } from "../types.js";
 import { readVersion1 } from "./version-1.js";
-import { NO_WITNESS, problemOf, type Witnessed } from "./witness.js";
+import { NO_WITNESS, problemOf } from "./witness.js";
 
 /** A stopped server's state, whose large parts are still on disk. */
 export interface OpenedState {

@@ -7,32 +7,12 @@
 // stop, a longer segment is intact, and a shorter one was cut.
 
 import { Internal, type KvraftError } from "../../runtime/index.js";
+import type { LogWitness, Witnessed } from "../durable-storage.js";
 import { CorruptLogError, MissingLogError } from "../errors.js";
 import type { Directory } from "../files.js";
 import { segmentName } from "../format.js";
-import type { ClosedEnd } from "../log/wal.js";
 import { termIn } from "../types.js";
 import type { Survey } from "./survey.js";
-
-export interface LogWitness {
-  /** The number of the newest WAL segment ever created, or 0 if there was none. */
-  readonly newest: number;
-  /**
-   * The random salt in that segment's header, if it was stored. It tells the segment from another log's with the same
-   * number.
-   */
-  readonly salt?: number | undefined;
-  /** @internal Where the log ended at the last clean stop, if that was stored. */
-  readonly [Internal.closedEnd]?: ClosedEnd | undefined;
-  /**
-   * Stores a new segment's number and salt durably outside the log. @throws DiskFullError; the storage then retries
-   * later.
-   */
-  note(newest: number, salt?: number): Promise<void>;
-}
-
-/** What a reader that changes nothing needs of a witness. */
-export type Witnessed = Omit<LogWitness, "note">;
 
 export const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
 
