@@ -39,6 +39,8 @@ const ROTATE_FRACTION = 1 / 8;
 const MIN_SHRINK_BYTES = 4096;
 /** The interval between attempts to remove the obsolete files that another program has open. */
 const HELD_RETRY_MS = 1000;
+/** Recording the end of the log takes several syncs. If each takes longer than this, the stop could time out. */
+const SLOW_SYNC_MS = 500;
 
 /** The callbacks of `StorageOptions` (open.ts) that an open storage calls. */
 interface Callbacks {
@@ -502,6 +504,7 @@ export class WalStorage implements DurableStorage {
 
   /** Guards the log against incomplete copies. The log is whole without these steps, so they may fail. */
   async #markClosed(): Promise<void> {
+    if (this.#wal.lastSyncMs > SLOW_SYNC_MS) return;
     try {
       await this.#callbacks.noteClosedEnd?.(this.#wal.closedEnd);
     } catch (error) {

@@ -1,3 +1,4 @@
+// @module-tag slow
 // The mutant `no-dedup-under-the-readme-harness` must fail this test. So it runs on the sources, and not on the build.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +8,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { readText, ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/process/nodes.js";
 
-test("the README's harness passes as printed", { tags: "slow" }, async () => {
+test("the README's harness passes as printed", async () => {
   const [, program] = /## Write your own harness\s.*?```js\n(.*?)```/s.exec(readText("README.md"));
   const folder = scratch();
   const file = join(folder, "harness.ts");
