@@ -46,7 +46,7 @@ const HELP = `npm run bench -- etcd [options]
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also list (of 100 keys), lock and transaction;
-                         YCSB's A to F, A-uniform and A-one-key, or ycsb for all eight;
+                         YCSB's A to F, A-uniform and A-one-key, or ycsb for those eight; A-write-only;
                          beside another version also touch and watch (a put with its event);
                          the default is then put,get,list,watch
   --seconds 1            of each turn, after a quarter of that to warm up

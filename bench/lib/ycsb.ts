@@ -1,4 +1,4 @@
-// The core workloads of the Yahoo! Cloud Serving Benchmark (YCSB), and two variants of A. etcd/ycsb.go makes the same
+// The core workloads of the Yahoo! Cloud Serving Benchmark (YCSB), and variants of A. etcd/ycsb.go makes the same
 // calls.
 
 import { newValues } from "./values.js";
@@ -22,6 +22,7 @@ export const WORKLOADS = {
   F: { ...A, write: "read-modify-write" },
   "A-uniform": { ...A, keys: "uniform" },
   "A-one-key": { ...A, keys: "single" },
+  "A-write-only": { ...A, writeShare: 1 },
 } satisfies Record<string, Workload>;
 
 export type WorkloadName = keyof typeof WORKLOADS;
@@ -30,7 +31,7 @@ export function isWorkload(mix: string): mix is WorkloadName {
   return Object.hasOwn(WORKLOADS, mix);
 }
 
-/** Splits the value of --mixes. "ycsb" stands for all workloads, of which those that enlarge the store come last. */
+/** Splits the value of --mixes. "ycsb" stands for the workloads that read. Those that enlarge the store come last. */
 export function mixesOf(text: string): string[] {
   const all: WorkloadName[] = ["A", "A-uniform", "A-one-key", "B", "C", "F", "D", "E"];
   return text.split(",").flatMap((mix) => (mix === "ycsb" ? all : [mix]));
