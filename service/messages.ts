@@ -75,8 +75,8 @@ export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } a
 export type Reply =
   /**
    * A successful reply. `answers` is shorter than the request if the remaining results did not fit. For queries, `open`
-   * lists the indexes that the client must resend one by one. For commands, it is LEAVE if the client should release
-   * its session.
+   * lists the indexes that the client must resend one by one. For commands, it is LEAVE, OTHERS_WRITE or
+   * absent.
    */
   | readonly [status: typeof Status.ok, server: number, answers: readonly unknown[], open?: readonly number[]]
   | readonly [status: typeof Status.notLeader, server: number, leader: number | null, why?: string]
@@ -97,6 +97,11 @@ export const StoppedReplyAt = { server: 1, why: 2, servers: 3 } as const;
  * open another for its next command.
  */
 export const LEAVE: readonly number[] = [-1];
+/**
+ * Sent as `open` in a reply to commands: other sessions write too, so the client should not let its next request grow.
+ * Clients before 0.12.0 ignore it.
+ */
+export const OTHERS_WRITE: readonly number[] = [-2];
 
 /** A client request that has been proposed and has no reply yet. */
 export interface InFlightRequest {

@@ -25,6 +25,7 @@ import {
   LEAVE,
   NotLeaderReplyAt,
   OkReplyAt,
+  OTHERS_WRITE,
   RefusedReplyAt,
   Status,
   type Denial,
@@ -241,8 +242,10 @@ export class CommandBatcher extends Batcher {
       if (result === null) fail(calls[i] as Call, new LostAnswerError(whyLost(reply, i)));
       else settle(calls[i] as Call, decodeResult(result));
     }
+    const mark = reply[OkReplyAt.open]?.[0];
+    if (mark === OTHERS_WRITE[0]) this.options.window.resetRequestBytes();
     // `LEAVE` asks this client to end its session, because other clients are waiting for one.
-    if (reply[OkReplyAt.open]?.[0] === LEAVE[0]) {
+    if (mark === LEAVE[0]) {
       this.#shouldRelease = true;
       this.options.onSessionsScarce?.();
     }

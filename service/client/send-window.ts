@@ -33,7 +33,8 @@ const RECENT_MS = 1000;
  * while they queue, so that a thin link or a busy leader gets no backlog for other calls to wait behind.
  *
  * On a link that is too short for pipelining, a session has one request in flight, and that request grows instead. It
- * does not grow while several clients write, because the others would wait behind it.
+ * does not grow while several clients write, because the others would wait behind it. It sees the clients of its own
+ * pool, and the leader reports those of other processes.
  */
 export class SendWindow {
   /**
@@ -75,8 +76,13 @@ export class SendWindow {
     const isShared = nowMs - this.#clientChangedAtMs < RECENT_MS;
     // After a pause or a retry, the link or the leader may have changed.
     const isOutdated = nowMs - this.#lastRequestAtMs > RECENT_MS;
-    if (isShared || isOutdated) this.#requestBytes = BASE_REQUEST_BYTES;
+    if (isShared || isOutdated) this.resetRequestBytes();
     this.#lastRequestAtMs = nowMs;
+  }
+
+  /** @internal Makes the next request no larger than the base size. */
+  resetRequestBytes(): void {
+    this.#requestBytes = BASE_REQUEST_BYTES;
   }
 
   hasRoom(bytes: number): boolean {

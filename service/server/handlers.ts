@@ -27,6 +27,7 @@ import { Sequencer } from "./sequencer.js";
 import type { Results, Sessions } from "./sessions.js";
 import { chain, parseRead, parseWrite } from "./steps.js";
 import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
+import { WriteSharing } from "./write-sharing.js";
 
 export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly id: number;
@@ -44,6 +45,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #registrar: Registrar<C, R>;
   readonly #batcher: ProposalBatcher<C, R>;
   readonly #sequencer: Sequencer<C, R>;
+  readonly #sharing: WriteSharing;
   readonly #queries: QueryHandler<Q, A>;
   /** The request in flight for each session id. */
   readonly #inFlight = new RingMap<InFlightRequest>();
@@ -68,6 +70,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.#batcher = new ProposalBatcher(proposer, isBatching ? runtime.atTurnEnd : undefined);
     const hasSmallResult = (command: C): boolean => this.host.hasSmallResult?.(command) === true;
     this.#sequencer = new Sequencer({ ...parts, log: parts.rsm.log, proposer, hasSmallResult });
+    this.#sharing = new WriteSharing(runtime.clock);
     this.#queries = new QueryHandler<Q, A>(this);
   }
 
@@ -197,16 +200,22 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   #propose(write: Write<C>): Promise<Reply> {
     const { session, token, firstSeq, calls: slots } = write;
+    this.#sharing.onWrite(session);
     const proposed =
       write.oldestSeq === undefined
         ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots])
         : this.#sequencer.add(write);
-    // Run `#screen` again. A new leader may have let the request pass before it had applied the entry that makes the
-    // service refuse such calls.
     const lost = this.#state[Internal.lostResults];
-    return proposed.then(
-      (reply) => this.#screen(slots) ?? lost.explain(this.#registrar.withReleaseRequest(reply), session, firstSeq),
-    );
+    return proposed.then((reply) => {
+      // Run `#screen` again. A new leader may have let the request pass before it had applied the entry that makes the
+      // service refuse such calls.
+      const refusal = this.#screen(slots);
+      if (refusal !== null) return refusal;
+
+      // A reply has room for one mark, and the request to release the session matters more.
+      const marked = this.#registrar.withReleaseRequest(this.#sharing.mark(reply, slots));
+      return lost.explain(marked, session, firstSeq);
+    });
   }
 
   /**

@@ -4,8 +4,8 @@ import { expect, onTestFinished, test, vi } from "vitest";
 
 import { connect } from "../../server/index.js";
 import { Pipeline } from "../../service/client/pipeline.js";
-import { SendWindow } from "../../service/client/send-window.js";
-import { Build, RELEASE_0_5 } from "./build.js";
+import { MAX_REQUEST_BYTES, SendWindow } from "../../service/client/send-window.js";
+import { Build, LATEST, RELEASE_0_2, RELEASE_0_5 } from "./build.js";
 import { LIMIT, makeLeader, MixedCluster } from "./cluster.js";
 
 test("a node of 0.5.0 applies pipelined writes, and takes over from a leader that has some in flight", async () => {
@@ -32,4 +32,24 @@ test("a node of 0.5.0 applies pipelined writes, and takes over from a leader tha
   const { entries } = await client.clerk.list("page/", { ...LIMIT, limit: puts.length });
   const first = entries[0]!.modified;
   expect(entries.map(({ version, modified }) => [version, modified])).toEqual(puts.map((_, i) => [1, first + i]));
+});
+
+test.each([RELEASE_0_2, LATEST])("a leader of $name takes grown requests, and a follower of it too", async (old) => {
+  // On busy cores, the client would otherwise pipeline its writes, or find the link too slow for larger requests.
+  vi.spyOn(SendWindow.prototype, "isLinkLong", "get").mockReturnValue(false);
+  vi.spyOn(SendWindow.prototype, "requestBytes", "get").mockReturnValue(MAX_REQUEST_BYTES);
+  const samples = vi.spyOn(SendWindow.prototype, "sample");
+  onTestFinished(() => void vi.restoreAllMocks());
+  const cluster = await MixedCluster.halfUpgraded(Build.of(old));
+  await using client = connect({ nodes: cluster.nodes });
+
+  for (const leader of [2, 1]) {
+    await makeLeader(client, leader);
+    const keys = Array.from({ length: 1000 }, (_, i) => `${leader}/${1000 + i}`);
+    await Promise.all(keys.map((key) => client.clerk.put(key, "v".repeat(1000), LIMIT)));
+    const { entries } = await client.clerk.list(`${leader}/`, { ...LIMIT, limit: keys.length, keysOnly: true });
+    expect(entries.map(({ key, version }) => [key, version])).toEqual(keys.map((key) => [key, 1]));
+    expect(Math.max(...samples.mock.calls.map(([bytes]) => bytes))).toBeGreaterThan(200 << 10);
+    samples.mockClear();
+  }
 });

@@ -37,6 +37,8 @@ function overLink(bytesPerMs, options, tell) {
     const pool = new BatcherPool(settings, 4);
     const client = new Client(settings, pool);
     const neighbour = new Client(settings, pool);
+    // This client has a pool of its own, like one in another process.
+    const stranger = new Client({ ...settings, servers: cluster.clientEnds() });
     for (let i = 0; i < 5; i++) await client.submit([""]);
 
     /** Resolves to the time that each call has taken, or to its error's code. */
@@ -49,7 +51,7 @@ function overLink(bytesPerMs, options, tell) {
         );
       return Promise.all(Array.from({ length: count }, () => outcomeOf(client.submit([VALUE], callOptions))));
     }
-    return tell({ link, client, neighbour, burst, clock });
+    return tell({ link, client, neighbour, stranger, burst, clock });
   });
 }
 
@@ -88,6 +90,23 @@ test("after a pause, a burst begins with a small request, because the link may h
     expect(firstMs).toBeLessThan(600);
   }));
 
+test("requests stay small while a client in another process writes, and grow again a second later", () =>
+  overLink(GIGABIT, {}, async ({ link, stranger, burst, clock }) => {
+    await burst(512);
+    await stranger.submit([""]);
+    // The reply to the first request after that write tells the client about it.
+    await burst(30);
+    link.requests = [];
+    await burst(512);
+    expect(Math.max(...link.requests)).toBe(64);
+
+    await clock.sleep(900);
+    await burst(64);
+    await clock.sleep(200);
+    await burst(512);
+    expect(Math.max(...link.requests)).toBeGreaterThan(250);
+  }));
+
 test("requests stay small while another client of the connection writes, and grow again a second later", () =>
   overLink(GIGABIT, {}, async ({ link, neighbour, burst, clock }) => {
     await burst(512);
@@ -98,8 +117,8 @@ test("requests stay small while another client of the connection writes, and gro
     await clock.sleep(900);
     await burst(64);
     await clock.sleep(200);
-    await burst(256);
-    expect(link.requests.at(-1)).toBe(251);
+    await burst(512);
+    expect(Math.max(...link.requests)).toBeGreaterThan(250);
   }));
 
 test("a large request respects maxBytes, and carries no large value beside others", async () => {
