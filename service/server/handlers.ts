@@ -213,7 +213,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       if (refusal !== null) return refusal;
 
       // A reply has room for one mark, and the request to release the session matters more.
-      const marked = this.#registrar.withReleaseRequest(this.#sharing.mark(reply, slots));
+      const marked = this.#registrar.withReleaseRequest(this.#sharing.mark(reply, session, slots));
       return lost.explain(marked, session, firstSeq);
     });
   }

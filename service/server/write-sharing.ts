@@ -5,15 +5,18 @@ import type { Clock } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";
 import { OkReplyAt, OTHERS_WRITE, Status, type Reply } from "../messages.js";
 
-/** After a write of one session has followed that of another, the leader counts as shared for this long. */
-const SHARED_MS = 1000;
+/** A session counts as writing for this long after its last write. */
+const RECENT_MS = 1000;
 /** A client lets its next request grow only after one that was larger than this, so other replies need no mark. */
 const GROWING_BYTES = 16 << 10;
 
 export class WriteSharing {
   readonly #clock: Clock;
-  #lastSession: number | undefined;
-  #sessionChangedAtMs = -Infinity;
+  /** The session of the latest write, and the time of that write. */
+  #lastSession = 0;
+  #lastAtMs = -Infinity;
+  /** The time of the latest write of any other session than `#lastSession`. */
+  #otherAtMs = -Infinity;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -21,16 +24,17 @@ export class WriteSharing {
 
   /** Records that a write request of this session is being proposed. */
   onWrite(session: number): void {
-    if (this.#lastSession !== undefined && session !== this.#lastSession) this.#sessionChangedAtMs = this.#clock.now();
+    if (session !== this.#lastSession) this.#otherAtMs = this.#lastAtMs;
     this.#lastSession = session;
+    this.#lastAtMs = this.#clock.now();
   }
 
-  /** Marks the successful reply to a large request with `OTHERS_WRITE`, if several sessions have written recently. */
-  mark(reply: Reply, commands: readonly unknown[]): Reply {
+  /** Marks the successful reply to a large request with `OTHERS_WRITE`, if another session has written recently. */
+  mark(reply: Reply, session: number, commands: readonly unknown[]): Reply {
     if (reply[0] !== Status.ok) return reply;
 
-    const isShared = this.#clock.now() - this.#sessionChangedAtMs < SHARED_MS;
-    if (!isShared || sizeOf(commands) <= GROWING_BYTES) return reply;
+    const otherAtMs = session === this.#lastSession ? this.#otherAtMs : this.#lastAtMs;
+    if (this.#clock.now() - otherAtMs >= RECENT_MS || sizeOf(commands) <= GROWING_BYTES) return reply;
     return [reply[0], reply[OkReplyAt.server], reply[OkReplyAt.answers], OTHERS_WRITE];
   }
 }
