@@ -46,7 +46,7 @@ jobs:
           fetch-depth: 0
       # The checkout belongs to the runner's user, so git would refuse it to root.
       - run: git config --system --add safe.directory '*'
-      # .ci/run installs actionlint and Kubernetes with micromamba.
+      # .ci/run installs the newest Node, actionlint and Kubernetes with micromamba.
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run ${{ matrix.stage }}
         env:
