@@ -104,10 +104,11 @@ export class RateLimitStore {
     } catch (error) {
       const isDown = isOutage(error) || hasCode(error, "CLOSED", "STOPPED", "REFUSED");
       if (!this.#isInitialized || !isDown) throw error;
-      if (!this.#hasWarnedOfOutage)
+      if (!this.#hasWarnedOfOutage) {
         emitWarning(
           `a refund of the rate limit on ${this.prefix} has failed, so its request may still count: ${String(error)}`,
         );
+      }
       this.#hasWarnedOfOutage = true;
     }
   }

@@ -92,8 +92,11 @@ export class ItemWatch {
       for (const change of changes) {
         const name = this.#keys.nameOf(change.key);
         if (name === null) continue;
-        if (change.type === "put") this.#modified.set(name, change.entry.modified);
-        else this.#modified.delete(name);
+        if (change.type === "put") {
+          this.#modified.set(name, change.entry.modified);
+        } else {
+          this.#modified.delete(name);
+        }
         void this.#report(change.type === "put" ? "update" : "remove", name);
       }
     }
@@ -113,7 +116,8 @@ export class ItemWatch {
   }
 
   #warn(what: string, error: unknown): void {
-    if (!this.#stopped.signal.aborted)
+    if (!this.#stopped.signal.aborted) {
       emitWarning(`the watch of unstorage on ${this.#keys.prefix} ${what}: ${String(error)}`);
+    }
   }
 }

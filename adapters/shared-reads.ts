@@ -65,8 +65,11 @@ export class SharedReads {
 
   /** Announces an increment. It does not overtake a read that the program has called just before it. */
   beforeIncrement(name: string): void {
-    if (this.#states.get(name)?.hasNewWaiter === true) this.beforeReplace(name);
-    else this.beforeUpdate(name);
+    if (this.#states.get(name)?.hasNewWaiter === true) {
+      this.beforeReplace(name);
+    } else {
+      this.beforeUpdate(name);
+    }
   }
 
   /** Announces a write of the value. It overtakes no earlier read. */

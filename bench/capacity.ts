@@ -128,16 +128,18 @@ async function problemWithOptions(): Promise<string | null> {
   if (!parts.every((part) => PARTS.includes(part))) return `--parts takes ${PARTS.join(", ")}, not "${options.parts}"`;
   if (
     ![...sizes, valueBytes, Number(options["cluster-gigabytes"]), Number(options.overwrite)].every((size) => size > 0)
-  )
+  ) {
     return "the sizes and --overwrite must be numbers above 0";
+  }
   if (kind !== "bytes" && kind !== "text") return `--values takes bytes or text, not "${options.values}"`;
   return parts.includes("etcd") && !(await hasEtcd()) ? `install ${PACKAGES}, or leave etcd out of --parts` : null;
 }
 
 beginBenchmark(options, HELP);
 const problem = await problemWithOptions();
-if (problem === null) await main();
-else {
+if (problem === null) {
+  await main();
+} else {
   console.error(problem);
   process.exitCode = 2;
 }

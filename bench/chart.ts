@@ -101,5 +101,8 @@ function draw(page: string): string {
 }
 
 const chart = draw(readFileSync(PAGE, "utf8"));
-if (!process.argv.includes("--check")) writeFileSync(CHART, chart);
-else if (readFileSync(CHART, "utf8") !== chart) throw new Error(`${CHART} is outdated; run "npm run bench -- chart"`);
+if (!process.argv.includes("--check")) {
+  writeFileSync(CHART, chart);
+} else if (readFileSync(CHART, "utf8") !== chart) {
+  throw new Error(`${CHART} is outdated; run "npm run bench -- chart"`);
+}

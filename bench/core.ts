@@ -180,5 +180,8 @@ for (const [name, makeCore] of ENGINES) {
   }
 }
 
-if (await hasEtcd()) compareWithEtcd(await compileGo("bench/lib/etcd/core.go", FOLDER));
-else console.log(`install ${PACKAGES} to compare the core with etcd's`);
+if (await hasEtcd()) {
+  compareWithEtcd(await compileGo("bench/lib/etcd/core.go", FOLDER));
+} else {
+  console.log(`install ${PACKAGES} to compare the core with etcd's`);
+}

@@ -127,8 +127,9 @@ async function compareLoads(stores: readonly Embedded[]): Promise<string[][]> {
   const loads = Object.entries(LOADS).map(([title, load]) => ({ title, load, figures: [] as number[][] }));
   for (const { load } of loads) for (const store of stores) await rateOf(store, load, WARM_UP_MS);
   for (let round = 0; round < rounds; round++) {
-    for (const { load, figures } of loads)
+    for (const { load, figures } of loads) {
       figures.push(await measureRound((store) => rateOf(stores[store] as Embedded, load, TURN_MS)));
+    }
   }
   return loads.map(({ title, figures }) => rowOf(title, figures));
 }
@@ -238,21 +239,28 @@ async function main(folder: string): Promise<void> {
   console.log(markdownTable(rows));
 }
 
-if (options.help) console.log(HELP);
-else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0) {
+if (options.help) {
+  console.log(HELP);
+} else if (options.shared && spawnSync("redis-server", ["--version"]).status !== 0) {
   console.error("--shared compares with Redis, but cannot run redis-server; install it, and add its folder to PATH");
   process.exitCode = 2;
 } else {
   mkdirSync(options.dir, { recursive: true });
   const folder = mkdtempSync(join(options.dir, "embedded-"));
   process.once("exit", () => rmSync(folder, { recursive: true, force: true }));
-  if (options.shared)
+  if (options.shared) {
     console.log(
       markdownTable(await compareShared(folder, install(options.dir, IOREDIS), rounds, options["guest-only"])),
     );
-  else if (options.count) await measureCount(folder);
-  else if (options.sale) await measureSales(folder);
-  else if (options.adapters) await measureAdapters(folder);
-  else if (options.mixes !== undefined) await measureWorkloads(folder, mixesOf(options.mixes));
-  else await main(folder);
+  } else if (options.count) {
+    await measureCount(folder);
+  } else if (options.sale) {
+    await measureSales(folder);
+  } else if (options.adapters) {
+    await measureAdapters(folder);
+  } else if (options.mixes !== undefined) {
+    await measureWorkloads(folder, mixesOf(options.mixes));
+  } else {
+    await main(folder);
+  }
 }

@@ -141,8 +141,9 @@ const ROWS: Readonly<Record<string, (engine: MakeLog) => Promise<string>>> = {
 /** Measures all rows, and returns the table as Markdown. */
 async function engineTable(): Promise<string> {
   const lines = ["| | Raft | Paxos |", "| --- | --- | --- |"];
-  for (const [what, measure] of Object.entries(ROWS))
+  for (const [what, measure] of Object.entries(ROWS)) {
     lines.push(`| ${what} | ${await measure(makeRaft)} | ${await measure(makePaxos)} |`);
+  }
   return lines.join("\n");
 }
 

@@ -130,8 +130,9 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
     // The warm-up in `main` calls only the leader, so this one also warms up the other nodes' etcd ports.
     const seconds = Number(options["warm-up"]) / 2;
     for (const side of seconds > 0 ? sides : []) {
-      for (const mix of ["put", "get"] as const)
+      for (const mix of ["put", "get"] as const) {
         await side.measure({ mix, clients: PORT_CLIENTS, connections: 3, spread: true }, seconds);
+      }
     }
     yield [...COLUMNS.slice(0, -1), "nodes' CPU µs per operation", "CPU ratio"];
     const cellsFor = async (load: SideLoad): Promise<string[]> => {
@@ -236,8 +237,9 @@ async function main(): Promise<void> {
   const delayMs = Number(options.delay);
   if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
   const keys = options.keys === undefined ? undefined : Number(options.keys);
-  if (keys !== undefined && (rival === "etcd" || options.parts === "port"))
+  if (keys !== undefined && (rival === "etcd" || options.parts === "port")) {
     throw new Error("--keys needs another version as --rival, and a part other than port");
+  }
   const ownMix = mixes.find((mix) => mix === "watch" || mix === "touch");
   if (rival === "etcd" && ownMix !== undefined) throw new Error(`the mix ${ownMix} needs another version as --rival`);
   const isPort = options.parts === "port";
@@ -262,7 +264,12 @@ async function main(): Promise<void> {
 }
 
 beginBenchmark(options, HELP);
-if (options.parts === "regions") await compareRegions();
-else if (options.parts === "failover") await measureFailovers();
-else if (options.parts === "sale") await measureSales();
-else await main();
+if (options.parts === "regions") {
+  await compareRegions();
+} else if (options.parts === "failover") {
+  await measureFailovers();
+} else if (options.parts === "sale") {
+  await measureSales();
+} else {
+  await main();
+}

@@ -69,8 +69,9 @@ async function measure(script: string, name: string): Promise<string[]> {
   const step = 10_000;
   let written = 0;
   const fill = async (): Promise<void> => {
-    for (const room = { isLeft: true }; room.isLeft; written += step)
+    for (const room = { isLeft: true }; room.isLeft; written += step) {
       await putAll(clerks, step, async (clerk, i) => (room.isLeft &&= await put(clerk, written + i)));
+    }
   };
   const isDeleted = (i: number): boolean => hash(i + 1) % 100 < DELETED_PERCENT;
   await fill();
@@ -78,8 +79,9 @@ async function measure(script: string, name: string): Promise<string[]> {
   await fill();
   // The first snapshot that ends may have begun before the store was full.
   const snapshots = new Set<number>();
-  while (snapshots.add((await status()).snapshotIndex).size < 3)
+  while (snapshots.add((await status()).snapshotIndex).size < 3) {
     await putAll(clerks, step, (clerk) => put(clerk, Math.floor(Math.random() * written)));
+  }
 
   const peakMib = takePeakOf(nodes.running(1).pid) / MIB;
   const { keys = 0, bytes = 0 } = (await status()).store ?? {};

@@ -133,5 +133,8 @@ async function main(): Promise<void> {
 }
 
 beginBenchmark(options, HELP);
-if (options.node === undefined) await main();
-else await runNode(JSON.parse(options.node) as PaxosConfig, options.engine as EngineName);
+if (options.node === undefined) {
+  await main();
+} else {
+  await runNode(JSON.parse(options.node) as PaxosConfig, options.engine as EngineName);
+}

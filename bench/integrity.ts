@@ -90,8 +90,9 @@ async function measure(): Promise<Finding[]> {
     await nodes.terminate(...nodes.ids);
     verifyInterval = intervalMs;
     await nodes.startAll();
-    for (const id of nodes.ids)
+    for (const id of nodes.ids) {
       await nodes.until(client, (each) => each.id === id && storeOf(each).isCaughtUp === true);
+    }
     await sleep(SETTLE_MS);
     return measurePhase(nodes, client);
   };

@@ -123,8 +123,9 @@ const words = process.argv.slice(2);
 // `--rival` without a name before it selects the benchmark "etcd".
 const [name = "--help", ...options] = /^--rival(=|$)/.test(words[0] ?? "") ? ["etcd", ...words] : words;
 const benchmark = Object.hasOwn(BENCHMARKS, name) ? BENCHMARKS[name] : undefined;
-if (name === "--help") console.log(USAGE);
-else if (benchmark === undefined) {
+if (name === "--help") {
+  console.log(USAGE);
+} else if (benchmark === undefined) {
   console.error(`there is no benchmark "${name}"\n\n${USAGE}`);
   process.exit(2);
 }

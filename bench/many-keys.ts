@@ -97,10 +97,12 @@ async function main(): Promise<void> {
 }
 
 async function problemWithOptions(): Promise<string | null> {
-  if (!names.every((name) => NAMES.includes(name)))
+  if (!names.every((name) => NAMES.includes(name))) {
     return `--systems takes ${NAMES.join(", ")}, not "${options.systems}"`;
-  if (![...sizes, Number(options.sample)].every((count) => Number.isInteger(count) && count > 1))
+  }
+  if (![...sizes, Number(options.sample)].every((count) => Number.isInteger(count) && count > 1)) {
     return "--keys and --sample must be whole numbers above 1";
+  }
   if (!(Number(options.seconds) >= 0)) return `--seconds must be 0 or more, not "${options.seconds}"`;
   if (!(Number.isInteger(restarts) && restarts > 0)) return `--restarts must be 1 or more, not "${options.restarts}"`;
   if (names.includes("redis") && !hasRedis()) return "install redis-server, or leave redis out of --systems";
@@ -111,8 +113,9 @@ async function problemWithOptions(): Promise<string | null> {
 
 beginBenchmark(options, HELP);
 const problem = await problemWithOptions();
-if (problem === null) await main();
-else {
+if (problem === null) {
+  await main();
+} else {
   console.error(problem);
   process.exitCode = 2;
 }

@@ -53,4 +53,6 @@ const parts = options.parts.split(",");
 if (options.help || !parts.every((part) => Object.hasOwn(PARTS, part))) {
   process.stdout.write(HELP);
   process.exitCode = options.help ? 0 : 2;
-} else for (const part of parts) console.log(`${await PARTS[part]?.()}\n`);
+} else {
+  for (const part of parts) console.log(`${await PARTS[part]?.()}\n`);
+}

@@ -38,8 +38,11 @@ async function client(runtime: SimRuntime, network: Network, id: number, untilMs
   for (; clock.now() < untilMs; operations++) {
     await clock.sleep(random.int(0, 200));
     const key = `k${random.int(0, 9)}`;
-    if (random.int(0, 1) === 0) await clerk.get(key);
-    else await clerk.put(key, `${id} ${operations}`);
+    if (random.int(0, 1) === 0) {
+      await clerk.get(key);
+    } else {
+      await clerk.put(key, `${id} ${operations}`);
+    }
   }
   return operations;
 }

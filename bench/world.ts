@@ -52,8 +52,11 @@ function timerChain(runtime: SimRuntime, events: number): Promise<void> {
   return new Promise((resolve) => {
     let left = events;
     const next = (): void => {
-      if (--left === 0) resolve();
-      else runtime.clock.setTimeout(next, 1);
+      if (--left === 0) {
+        resolve();
+      } else {
+        runtime.clock.setTimeout(next, 1);
+      }
     };
     next();
   });

@@ -230,8 +230,11 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
       const entry = this.#read?.entries[index - this.#read.firstIndex] ?? log.entryAt(index);
       if (isPaged(entry)) return this.#readFrom(index);
       const { type, term, data } = entry;
-      if (type === EntryType.command) this.#batch.push({ type: "command", index, term, command: decode(data) });
-      else if (this.#batch.length === 0) this.#takenIndex = index;
+      if (type === EntryType.command) {
+        this.#batch.push({ type: "command", index, term, command: decode(data) });
+      } else if (this.#batch.length === 0) {
+        this.#takenIndex = index;
+      }
       if (this.#batch.length > 0 && (bytes += data.length) >= BATCH_BYTES) break;
     }
   }

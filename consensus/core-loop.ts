@@ -119,8 +119,11 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
       case "send":
       case "reply":
       case "restore":
-        if (effect.after > this.#core.state.durableWrite) this.#gated.push(effect);
-        else this.#release(effect);
+        if (effect.after > this.#core.state.durableWrite) {
+          this.#gated.push(effect);
+        } else {
+          this.#release(effect);
+        }
         break;
       default:
         this.#host.notify(effect);
@@ -145,8 +148,11 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
   scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
-    if (this.#runtime.atTurnEnd !== undefined) this.#runtime.atTurnEnd(this.flush);
-    else void MICROTASK.then(this.flush);
+    if (this.#runtime.atTurnEnd !== undefined) {
+      this.#runtime.atTurnEnd(this.flush);
+    } else {
+      void MICROTASK.then(this.flush);
+    }
   }
 
   readonly flush = (): void => {
@@ -177,8 +183,11 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
   readonly #onTimer = (): void => {
     this.#timer = null;
     if (this.#isStopped) return;
-    if (this.#now() >= this.#core.deadline()) this.step({ type: "tick" });
-    else this.#arm();
+    if (this.#now() >= this.#core.deadline()) {
+      this.step({ type: "tick" });
+    } else {
+      this.#arm();
+    }
     if (!this.#isStopped) this.#host.onTimer();
   };
 }

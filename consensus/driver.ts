@@ -266,8 +266,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   #read({ id, promise }: ReturnType<ReadCalls["openUnapplied"]>): Promise<void> {
     if (!this.#reads.has(id)) return promise;
-    if (this.#isKilled || !this.#core.read(this.#now(), id)) this.#reads.reject(id, this.#notLeader());
-    else this.#loop.scheduleFlush();
+    if (this.#isKilled || !this.#core.read(this.#now(), id)) {
+      this.#reads.reject(id, this.#notLeader());
+    } else {
+      this.#loop.scheduleFlush();
+    }
     return promise;
   }
 
@@ -276,9 +279,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const calls = this.#transfers;
     const { id, promise } = calls.open(options);
     if (!calls.has(id)) return promise;
-    if (this.#isKilled || !this.#core.state.isLeader()) calls.reject(id, this.#notLeader());
-    else if (target === this.id) calls.resolve(id, undefined);
-    else {
+    if (this.#isKilled || !this.#core.state.isLeader()) {
+      calls.reject(id, this.#notLeader());
+    } else if (target === this.id) {
+      calls.resolve(id, undefined);
+    } else {
       const wish = { ...wishOf(options), preferred: this[Internal.preferredLeaders] };
       const { keepsWaiting } = wish;
       // A caller that has aborted or timed out waits no longer.
@@ -373,8 +378,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #notify(effect: Notice<Q, A>): void {
     switch (effect.type) {
       case "commit":
-        if (this.#core.state.isLeader()) this.#channel.wake();
-        else this.#channel.wakeLast();
+        if (this.#core.state.isLeader()) {
+          this.#channel.wake();
+        } else {
+          this.#channel.wakeLast();
+        }
         break;
       case "readReady":
         this.#reads.confirm(effect.reads, effect.index);

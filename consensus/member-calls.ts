@@ -86,9 +86,13 @@ export class MemberCalls {
 
   #settle({ id, next, term }: { readonly id: number; readonly next: MemberList; readonly term: number }): void {
     const state = this.#state;
-    if (isSameList(state.memberHistory.at(state.commitIndex), next)) this.#calls.resolve(id, undefined);
-    else if (state.isLeader() && state.term === term) return;
-    else this.#calls.reject(id, this.#notLeader());
+    if (isSameList(state.memberHistory.at(state.commitIndex), next)) {
+      this.#calls.resolve(id, undefined);
+    } else if (state.isLeader() && state.term === term) {
+      return;
+    } else {
+      this.#calls.reject(id, this.#notLeader());
+    }
     this.#change = null;
   }
 

@@ -30,8 +30,9 @@ export class MemberEnds {
   constructor(options: LogOptions, state: ReplicaState) {
     this.#state = state;
     this.#endOf = options.endOf;
-    if (this.#endOf === undefined)
+    if (this.#endOf === undefined) {
       idsOf(options).ids.forEach((id, i) => this.#ends.set(id, options.peers[i] as ClientEnd));
+    }
   }
 
   /** Whether servers other than `peers` may exist. */

@@ -35,8 +35,11 @@ export class ReadCalls extends Pending<void> {
   /** Resolves `reads` as soon as entry `index` is applied. */
   confirm(reads: readonly number[], index: number): void {
     for (const read of reads) {
-      if (index <= this.#channel.appliedIndex || this.#unapplied.has(read)) this.resolve(read, undefined);
-      else this.#waits.push({ read, index });
+      if (index <= this.#channel.appliedIndex || this.#unapplied.has(read)) {
+        this.resolve(read, undefined);
+      } else {
+        this.#waits.push({ read, index });
+      }
     }
   }
 

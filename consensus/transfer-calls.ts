@@ -45,8 +45,11 @@ export class TransferCalls extends Pending<void> {
 
   end(ok: boolean): void {
     for (const id of this.#waiting.splice(0)) {
-      if (ok) this.resolve(id, undefined);
-      else this.reject(id, new TransferError("the target did not take over in time"));
+      if (ok) {
+        this.resolve(id, undefined);
+      } else {
+        this.reject(id, new TransferError("the target did not take over in time"));
+      }
     }
   }
 }

@@ -31,8 +31,9 @@ export function estimateWork(store: KvStore, txn: Branches): number {
   const read = (key: ByteString, rangeEnd: ByteString): void => {
     if (work >= MAX_TXN_WORK) return;
     const { items } = store.view;
-    if (rangeEnd === "") work += (items.get(key)?.bytes ?? 0) / BYTES_PER_WORK;
-    else {
+    if (rangeEnd === "") {
+      work += (items.get(key)?.bytes ?? 0) / BYTES_PER_WORK;
+    } else {
       const averageBytes = store.bytes / Math.max(1, store.size);
       work += items.countIn(...boundsOfRange(key, rangeEnd)) * (KEY_WORK + averageBytes / BYTES_PER_WORK);
     }
@@ -45,8 +46,11 @@ export function estimateWork(store: KvStore, txn: Branches): number {
       work += step[TxnStepAt.compares].length;
       step[TxnStepAt.success].forEach(visit);
       step[TxnStepAt.failure].forEach(visit);
-    } else if (step[0] !== StepKind.put) read(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
-    else if ((step[PutStepAt.flags] & (PutFlag.prevKv | PutFlag.ignoreValue)) !== 0) read(step[PutStepAt.key], "");
+    } else if (step[0] !== StepKind.put) {
+      read(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
+    } else if ((step[PutStepAt.flags] & (PutFlag.prevKv | PutFlag.ignoreValue)) !== 0) {
+      read(step[PutStepAt.key], "");
+    }
   };
   visit([StepKind.txn, ...txn]);
   return Math.min(Math.ceil(work), MAX_TXN_WORK);

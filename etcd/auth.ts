@@ -155,8 +155,9 @@ class Authenticator {
   #accept(credentials: Credentials, login: Login | Refusal): Login {
     const { certificate, address } = credentials;
     const isByCertificate = this.#isByCertificate(credentials);
-    if (login instanceof Refusal)
+    if (login instanceof Refusal) {
       this.#refuse(credentials, login, isByCertificate ? "permissionDenied" : "invalidAuthToken");
+    }
     if (isByCertificate && certificate !== undefined && !this.#loggedIn.has(certificate)) {
       this.#loggedIn.add(certificate);
       this.#logLogin(login.user, address);
@@ -178,8 +179,9 @@ class Authenticator {
 
   #loginOf(credentials: Credentials): Login | Refusal {
     const { token = "", certificate } = credentials;
-    if (this.#isByCertificate(credentials))
+    if (this.#isByCertificate(credentials)) {
       return certificate !== undefined && this.#parse(certificate).isNode ? OWNER : this.#clientOf(certificate);
+    }
     const kind = token[0];
     if (kind === TokenKind.nodeSecret) {
       const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.ofOwner));
@@ -258,11 +260,13 @@ class Authenticator {
     const { name } = secret;
     // A user's secret contains a signing key of the nodes that issued it (`secret.nodes`), so this cheap test refuses
     // callers that never had a secret of this cluster. The nodes' earlier keys are stored with the users.
-    if (!this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes))
+    if (!this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes)) {
       return new Refusal("the password is a secret of another cluster", this.#users.find(name)?.name);
+    }
     const passwords = this.#userPasswords;
-    if (passwords.findVerified(secret, this.#verifiersOf(this.#users.find(name))) === undefined)
+    if (passwords.findVerified(secret, this.#verifiersOf(this.#users.find(name))) === undefined) {
       await this.#pace(address);
+    }
     const user = this.#users.find(name);
     const verifiers = this.#verifiersOf(user);
     const verifier = passwords.findVerified(secret, verifiers) ?? passwords.verify(secret, verifiers);

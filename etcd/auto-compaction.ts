@@ -28,8 +28,9 @@ export async function compactPeriodically(replica: Replica, retentionMs: number,
   const intervalMs = Math.min(retentionMs / SAMPLES_PER_RETENTION, MAX_INTERVAL_MS);
   const sampleAndCheck = (): boolean => {
     samples.push({ atMs: clock.now(), revision: store.revision });
-    for (; samples[0] !== undefined && clock.now() - samples[0].atMs >= retentionMs; samples.shift())
+    for (; samples[0] !== undefined && clock.now() - samples[0].atMs >= retentionMs; samples.shift()) {
       due = samples[0].revision;
+    }
     return due > Math.max(0, store.view.compacted);
   };
   await poll(clock, { intervalMs, signal }, async () => {

@@ -270,11 +270,15 @@ class Queues {
     try {
       return await new Promise((resolve, reject) => {
         const send = ({ canceled, cancelReason, compactRevision = 0, events = [] }: M.WatchResponse): boolean => {
-          if (events.length > 0) resolve(events);
-          // The watch was compacted, so the caller will read again. Wait until the state is readable, because that read
-          // would time out while a diverged replica is being rebuilt.
-          else if (compactRevision > 0) this.#replica.server.whenReadable(() => resolve([]));
-          else if (canceled === true) reject(failure(cancelReason || "lost watcher waiting for delete"));
+          if (events.length > 0) {
+            resolve(events);
+          } else if (compactRevision > 0) {
+            // The watch was compacted, so the caller will read again. Wait until the state is readable, because that
+            // read would time out while a diverged replica is being rebuilt.
+            this.#replica.server.whenReadable(() => resolve([]));
+          } else if (canceled === true) {
+            reject(failure(cancelReason || "lost watcher waiting for delete"));
+          }
           return events.length === 0;
         };
         const end = (error?: Error): void => reject(error ?? etcdError("stopped"));

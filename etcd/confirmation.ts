@@ -89,8 +89,11 @@ export class Confirmation {
       const settle = (outcome: boolean | Error): void => {
         this.#waiters.delete(waiter);
         removeListener();
-        if (outcome instanceof Error) reject(outcome);
-        else resolve(outcome);
+        if (outcome instanceof Error) {
+          reject(outcome);
+        } else {
+          resolve(outcome);
+        }
       };
       const waiter = { deadlineMs: this.#replica.runtime.clock.now() + timeoutMs, settle };
       const removeListener = onAbort(signal, () => settle(cancelledError()));

@@ -80,9 +80,11 @@ export async function readAs(replica: Replica, read: Read, call: Call): Promise<
 
 /** Waits for a confirmation, unless the read is serializable and the last confirmed rights allow it. */
 async function awaitVerdict({ confirmation, mayRead }: UserLogin, read: Read, { signal }: Call): Promise<void> {
-  if (!read.isSerializable) await confirmation.wait(signal);
-  else if (!confirmation.isFinal(read.ranges.every(([key, rangeEnd]) => mayRead(key, rangeEnd))))
+  if (!read.isSerializable) {
+    await confirmation.wait(signal);
+  } else if (!confirmation.isFinal(read.ranges.every(([key, rangeEnd]) => mayRead(key, rangeEnd)))) {
     await confirmation.awaitFinal(signal);
+  }
 }
 
 /** Runs a read. Returns undefined if it needs data that the store has applied after the last confirmation. */

@@ -75,7 +75,9 @@ export function bytesOfWrites(store: KvStore, steps: readonly (RangeStep | PutSt
       if ((step[PutStepAt.flags] & PutFlag.prevKv) !== 0) add(step[StepAt.key], "");
     } else if (step[0] === StepKind.delete) {
       if (step[DeleteStepAt.prevKv]) add(step[StepAt.key], step[DeleteStepAt.rangeEnd]);
-    } else if (returnsKeys(step)) add(step[StepAt.key], step[RangeStepAt.rangeEnd]);
+    } else if (returnsKeys(step)) {
+      add(step[StepAt.key], step[RangeStepAt.rangeEnd]);
+    }
   }
   return steps.length * STEP_BYTES + (visited > MAX_VISITED_KEYS ? MAX_WRITE_BYTES : Math.min(bytes, MAX_WRITE_BYTES));
 }

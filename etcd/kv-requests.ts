@@ -45,8 +45,9 @@ const orZero = (value: number): number => (value > 0 ? value : 0);
 export function rangeStepOf(request: M.RangeRequest): RangeStep {
   const { key, maxCreateRevision, maxModRevision, sortOrder, sortTarget } = request;
   if (key === "") throw etcdError("emptyKey");
-  if (!isUpTo(sortOrder, SortOrder.descend) || !isUpTo(sortTarget, SortTarget.value))
+  if (!isUpTo(sortOrder, SortOrder.descend) || !isUpTo(sortTarget, SortTarget.value)) {
     throw etcdError("invalidSortOption");
+  }
   // A negative limit, revision or minimum means none, but a negative maximum filters out every key.
   const matchesNothing = maxModRevision < 0 || maxCreateRevision < 0;
   return [
@@ -142,12 +143,14 @@ function compareOf(compare: M.Compare): EtcdCompare {
   if (key === "") throw etcdError("emptyKey");
   const field = OPERANDS[target];
   const isKnownResult = isUpTo(result, CompareResult.notEqual);
-  if (field !== undefined && isKnownResult)
+  if (field !== undefined && isKnownResult) {
     return [key, rangeEnd, target, result, field === "lease" ? compare.lease || 0 : compare[field]];
+  }
   // The target or the operator (`result`) is unknown. In etcd an unknown target compares as equal, and an unknown
   // operator holds unless it is for the value of an absent key. Comparisons of the version imitate that: `< 0` never
   // holds, `> 0` holds if the key exists, and `> -1` always holds.
-  if (isKnownResult && result !== CompareResult.equal)
+  if (isKnownResult && result !== CompareResult.equal) {
     return [key, rangeEnd, CompareTarget.version, CompareResult.less, 0];
+  }
   return [key, rangeEnd, CompareTarget.version, CompareResult.greater, field === "value" ? 0 : -1];
 }

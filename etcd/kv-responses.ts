@@ -83,8 +83,9 @@ class FoundKeyValues implements M.LazyKeyValues {
   }
 
   *[Symbol.iterator](): Generator<M.KeyValue> {
-    for (let index = 0; index < this.length; index++)
+    for (let index = 0; index < this.length; index++) {
       yield keyValueOf(etcdRowOf(this.#items.at(index), this.#keysOnly));
+    }
   }
 }
 

@@ -50,8 +50,9 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
     async put(request, call) {
       const step = putStepOf(request);
       checkWrite(call.rights, step);
-      if (step[PutStepAt.lease] !== 0)
+      if (step[PutStepAt.lease] !== 0) {
         await call.rights.checkLease("write", step[PutStepAt.lease], call, [step[PutStepAt.key]]);
+      }
       try {
         const [revision, , results] = await writeStep(replica, step, request.prevKv, call);
         return putResponseOf(replica.header(revision), results[0] as PutResult);
@@ -95,8 +96,9 @@ function checkWrite(rights: Rights, step: PutStep | DeleteStep): void {
   const isPut = step[0] === StepKind.put;
   const rangeEnd = isPut ? "" : step[DeleteStepAt.rangeEnd];
   rights.check("write", step[StepAt.key], rangeEnd);
-  if (isPut ? (step[PutStepAt.flags] & PutFlag.prevKv) !== 0 : step[DeleteStepAt.prevKv])
+  if (isPut ? (step[PutStepAt.flags] & PutFlag.prevKv) !== 0 : step[DeleteStepAt.prevKv]) {
     rights.check("read", step[StepAt.key], rangeEnd);
+  }
 }
 
 function hasLease(step: PutStep | DeleteStep): step is PutStep {

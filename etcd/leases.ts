@@ -199,8 +199,11 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     if (waiting !== undefined) await waiting;
     // Checking a lease's keys would wait until this replica has applied its backlog of entries. So the lease's owner
     // skips that check: its right to write each key was checked when the key was attached.
-    if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) rights.checkGrant();
-    else await rights.checkLease("write", id, this.#call);
+    if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) {
+      rights.checkGrant();
+    } else {
+      await rights.checkLease("write", id, this.#call);
+    }
     // The header is taken first, so that it never names a revision at which the lease had already ended.
     const header = replica.header(replica.store.revision || 1);
     return { header, id, ttl: secondsOf(await replica.query<number>([QueryKind.renewLease, id || 0], true)) };
@@ -212,12 +215,16 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
       if (outcome === undefined) break;
       this.#slots.shift();
       this.#call.memory.changeBacklog(-KEEP_ALIVE_BYTES);
-      if (outcome instanceof Error) this.#end(outcome);
-      else this.#isClientBehind = !this.#out.send(outcome);
+      if (outcome instanceof Error) {
+        this.#end(outcome);
+      } else {
+        this.#isClientBehind = !this.#out.send(outcome);
+      }
     }
     if (this.#isOver) return;
-    if (this.#hasAllRequests && this.#slots.length === 0) this.#end();
-    else if (this.#slots.length <= (this.#resumeAt ?? -1)) {
+    if (this.#hasAllRequests && this.#slots.length === 0) {
+      this.#end();
+    } else if (this.#slots.length <= (this.#resumeAt ?? -1)) {
       this.#resumeAt = undefined;
       this.#out.resume();
     }

@@ -187,8 +187,11 @@ export class Replica {
       onBegin: (call) => {
         const check = (): void => {
           const leftMs = this.#timeLeftMs(start);
-          if (leftMs > 0) timer = clock.setTimeout(check, leftMs);
-          else endEarly(call, (maybeApplied) => new TimeoutError("the etcd call timed out", maybeApplied));
+          if (leftMs > 0) {
+            timer = clock.setTimeout(check, leftMs);
+          } else {
+            endEarly(call, (maybeApplied) => new TimeoutError("the etcd call timed out", maybeApplied));
+          }
         };
         let timer = clock.setTimeout(check, this.#timeLeftMs(start));
         const { release } = call;

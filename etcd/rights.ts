@@ -144,8 +144,9 @@ export class CallerRights implements Rights {
 
   async #checkLease(right: Right, id: Int64, attaching: readonly ByteString[], call: Call): Promise<void> {
     const check = (): Promise<void> | void => {
-      if (this.#needsUsers(id, attaching) && this.#confirmation?.isConfirmed() === false)
+      if (this.#needsUsers(id, attaching) && this.#confirmation?.isConfirmed() === false) {
         return this.#confirmation.wait(call.signal).then(() => this.#replica.whenReadable<void>(check));
+      }
       return this.#checkKeysOfLease(right, id, attaching);
     };
     await this.#replica.linearize();

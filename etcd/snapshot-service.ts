@@ -133,8 +133,11 @@ class SnapshotStream implements Inbound<object> {
     signal.throwIfAborted();
     // A caller without a login has every right. Checking a read of all keys only notices if its secret has been
     // dropped.
-    if (rights.login === undefined) rights.check("read", "\0", "\0");
-    else rights.login.check();
+    if (rights.login === undefined) {
+      rights.check("read", "\0", "\0");
+    } else {
+      rights.login.check();
+    }
     if (this.#replaced?.aborted) throw interrupted("this node has replaced its state with the leader's");
   }
 }

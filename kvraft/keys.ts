@@ -60,8 +60,11 @@ export function toByteString(text: string): ByteString {
     const start = at;
     const runStart = length;
     for (; isEscapeAt(utf8, at); at += 4) bytes[length++] = unescapedAt(utf8, at);
-    if (at === start) bytes[length++] = utf8[at++] as number;
-    else if (!needsEscapes(bytes, runStart, length)) length = runStart + utf8.copy(bytes, runStart, start, at);
+    if (at === start) {
+      bytes[length++] = utf8[at++] as number;
+    } else if (!needsEscapes(bytes, runStart, length)) {
+      length = runStart + utf8.copy(bytes, runStart, start, at);
+    }
   }
   return bytes.toString("latin1", 0, length);
 }

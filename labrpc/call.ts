@@ -211,12 +211,20 @@ export class LabCall {
 
   private finish(reply: Uint8Array | RemoteError): void {
     this.state.observer?.replied(this, reply);
-    if (reply instanceof RemoteError) this.state.refusals.addError(this.end.name, this.method, this.slot.name, reply);
-    else this.state.refusals.onAnswer();
-    if (this.isReplyLost()) this.lose("reply lost");
-    else if (reply instanceof RemoteError) this.deliver(() => this.reject(reply));
-    else if (this.longReordering) this.deliver(() => this.arrive(reply));
-    else this.arrive(reply);
+    if (reply instanceof RemoteError) {
+      this.state.refusals.addError(this.end.name, this.method, this.slot.name, reply);
+    } else {
+      this.state.refusals.onAnswer();
+    }
+    if (this.isReplyLost()) {
+      this.lose("reply lost");
+    } else if (reply instanceof RemoteError) {
+      this.deliver(() => this.reject(reply));
+    } else if (this.longReordering) {
+      this.deliver(() => this.arrive(reply));
+    } else {
+      this.arrive(reply);
+    }
   }
 
   /**

@@ -86,8 +86,11 @@ export class Network {
   /** Enables or disables an end. @throws InvalidArgumentError for an unknown end. */
   enable(endName: string, on: boolean): void {
     const end = this.#end(endName);
-    if (switchOf("network.enable(endName, on)", on)) end.enabled = true;
-    else this.#disable(end);
+    if (switchOf("network.enable(endName, on)", on)) {
+      end.enabled = true;
+    } else {
+      this.#disable(end);
+    }
   }
 
   /** Registers a server under `name`, replacing any other server of that name. */
@@ -130,8 +133,9 @@ export class Network {
    */
   getCount(name: string): number {
     const server = this.#slots.get(name)?.lastServer;
-    if (!server)
+    if (!server) {
       throw new InvalidArgumentError(`no server "${name}" was ever added; known servers: ${this.#knownServers()}`);
+    }
     return server.getCount();
   }
 

@@ -31,8 +31,9 @@ const PAXOS: Engine<Request, Reply, PaxosState> = {
     return { ...message, snapshot: { ...message.snapshot, data } };
   },
   entriesIn: (message) => {
-    if (message.type === "accept" && message.entries.length > 0)
+    if (message.type === "accept" && message.entries.length > 0) {
       return { firstIndex: message.first, entries: message.entries };
+    }
     if (message.type !== "learnReply" || message.chosen[0] === undefined) return null;
     return { firstIndex: message.chosen[0].instance, entries: message.chosen.map(({ entry }) => entry) };
   },

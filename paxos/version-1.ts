@@ -34,8 +34,9 @@ export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonl
       lastIndex = b;
       lastTerm = renew(c);
     }
-    if (kind <= Kind.noop)
+    if (kind <= Kind.noop) {
       votes.set(a, [renew(b), renew(c), kind === Kind.noop ? EntryType.noop : EntryType.command, data.subarray(25)]);
+    }
   }
   assert(snapshot === null || lastIndex > 0, "no mark says which instance the stored snapshot reaches");
   const kept: Row[] = [];

@@ -26,8 +26,11 @@ const realScheduler = (): typeof scheduler => Object.getPrototypeOf(scheduler) a
 
 /** Like `setImmediate`, also while a test runner's fake timers are on. */
 export function realImmediate(fn: () => void): void {
-  if (isFakeTimer(globalThis.setImmediate)) void realScheduler().yield.call(scheduler).then(fn);
-  else realFunction(setImmediate)(fn);
+  if (isFakeTimer(globalThis.setImmediate)) {
+    void realScheduler().yield.call(scheduler).then(fn);
+  } else {
+    realFunction(setImmediate)(fn);
+  }
 }
 
 /** A browser has only the global `performance`. */
@@ -46,8 +49,11 @@ export function realTimeOfDay(): number {
 
 /** The timers of Deno and of jsdom may be numbers. */
 function unrefTimer(timer: NodeJS.Timeout | number): void {
-  if (typeof timer === "object") timer.unref();
-  else (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
+  if (typeof timer === "object") {
+    timer.unref();
+  } else {
+    (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
+  }
 }
 
 class RealTimer {
@@ -95,8 +101,11 @@ class RealClock implements Clock {
   setTimeout(fn: () => void, ms: number): TimerHandle {
     const timer = new RealTimer();
     const arm = (left: number): void => {
-      if (left > MAX_TIMEOUT_MS) timer.set(() => arm(left - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS, this.#ref);
-      else timer.set(fn, Math.max(left, 0), this.#ref);
+      if (left > MAX_TIMEOUT_MS) {
+        timer.set(() => arm(left - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS, this.#ref);
+      } else {
+        timer.set(fn, Math.max(left, 0), this.#ref);
+      }
     };
     arm(ms);
     return timer;
@@ -208,8 +217,11 @@ export function readOrEmpty(path: string): string {
 
 /** Emits a process warning. A browser has no process, so there the warning goes to the console. */
 export function emitWarning(message: string): void {
-  if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(visible(message), "KvraftWarning");
-  else console.warn(visible(message));
+  if (typeof globalThis.process?.emitWarning === "function") {
+    process.emitWarning(visible(message), "KvraftWarning");
+  } else {
+    console.warn(visible(message));
+  }
 }
 
 /** The simulator sets `queue` while simulated code runs, and emits its messages after each batch of events. */
@@ -219,8 +231,11 @@ export const heldWarnings = processWide<{ queue: string[] | null }>("heldWarning
  * Emits a warning whose listeners run outside any simulation, so that one which reads the clock cannot change a run.
  */
 export function warnOutsideRun(message: string): void {
-  if (heldWarnings.queue === null) emitWarning(message);
-  else heldWarnings.queue.push(message);
+  if (heldWarnings.queue === null) {
+    emitWarning(message);
+  } else {
+    heldWarnings.queue.push(message);
+  }
 }
 
 /**

@@ -79,8 +79,11 @@ const modules = publishedModules();
 /** The declarations that the entry points export, as TypeDoc's reflections. */
 const exportedDeclarations = new Set();
 const pages = await generate();
-if (flags.check) check();
-else write();
+if (flags.check) {
+  check();
+} else {
+  write();
+}
 
 /**
  * Returns each import path with its page, its entry point, the summary at the top of that file, and its documented
@@ -156,8 +159,9 @@ function checkDefinitions({ path, names }, definitions) {
   const seen = new Set();
   for (const definition of definitions) {
     const { name } = definition;
-    if (!isPublished(definition) || !names.includes(name))
+    if (!isPublished(definition) || !names.includes(name)) {
       throw new Error(`the page of ${path} defines an internal ${name}; gatherUnexported must move or remove it`);
+    }
     // A constant and a type may share a name.
     const isValue = (definition.getTargetReflectionDeep?.() ?? definition).kindOf(ReflectionKind.SomeValue);
     const meaning = `the ${isValue ? "value" : "type"} ${name}`;
@@ -165,8 +169,9 @@ function checkDefinitions({ path, names }, definitions) {
     seen.add(meaning);
   }
   const missing = names.filter((name) => !definitions.some((definition) => definition.name === name));
-  if (missing.length > 0)
+  if (missing.length > 0) {
     throw new Error(`${path} exports ${missing.join(", ")}, which the reference lacks; is it marked @internal?`);
+  }
 }
 
 /**
@@ -207,8 +212,11 @@ function gatherUnexported(project, serializer) {
   const pending = [];
   for (const { page } of modules) {
     for (const type of project.getChildByName([page]).children) {
-      if (isPublished(type)) pending.push(type);
-      else unexported.add(type);
+      if (isPublished(type)) {
+        pending.push(type);
+      } else {
+        unexported.add(type);
+      }
     }
   }
   const page = project.getChildByName([UNEXPORTED.page]);

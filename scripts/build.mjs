@@ -106,8 +106,9 @@ async function compile(paths) {
     if (errors.length > 0) throw new Error(`${path}: ${errors[0].message}\n${errors[0].codeframe ?? ""}`);
     // A runtime helper would be imported from a package that only this repository has.
     const [helper] = target === "dist" ? Object.keys(helpersUsed) : [];
-    if (helper !== undefined)
+    if (helper !== undefined) {
       throw new Error(`${path}: Node 20 lacks what needs ${helper}; write \`using\` as try and finally`);
+    }
     replaceFile(compiled(path), code + writeMap(path, map));
     if (code.startsWith("#!")) chmodSync(compiled(path), 0o755);
     // The output gets its source's modification time. Testing for equality also detects an older version that git

@@ -13,9 +13,11 @@ const { files } = JSON.parse(read("package.json"));
 // `remove` restores first too, in case the last packing was interrupted. A page that was edited since then is kept.
 for (const { page, original, packed } of existsSync(BACKUP) ? JSON.parse(read(BACKUP)) : []) {
   if (!existsSync(page) || read(page) === original) continue;
-  if (read(page) === packed) writeFileSync(page, original);
-  else
+  if (read(page) === packed) {
+    writeFileSync(page, original);
+  } else {
     console.error(`${page} was edited after packing removed its links to sources; restore any that it lacks from git`);
+  }
 }
 rmSync(BACKUP, { force: true });
 

@@ -46,7 +46,9 @@ function fill(text, firstPrefix, laterPrefix) {
     if (line !== "" && `${prefix}${line} ${word}`.length > WIDTH) {
       lines.push(prefix + line);
       line = word;
-    } else line = line === "" ? word : `${line} ${word}`;
+    } else {
+      line = line === "" ? word : `${line} ${word}`;
+    }
   }
   lines.push((lines.length === 0 ? firstPrefix : laterPrefix) + line);
   return lines.map((each) => each.replaceAll("\0", " "));
@@ -55,8 +57,9 @@ function fill(text, firstPrefix, laterPrefix) {
 /** Wraps the paragraph that continues from line `first`. Returns its new lines, and the number of old ones. */
 function wrapParagraph(lines, first, isComment) {
   const [, indent, oneLine] = /^(\s*)\/\*\* (.*) \*\/$/.exec(lines[first]) ?? [];
-  if (oneLine !== undefined)
+  if (oneLine !== undefined) {
     return { count: 1, wrapped: [`${indent}/**`, ...fill(oneLine, `${indent} * `, `${indent} * `), `${indent} */`] };
+  }
   const [, marker, text] = LINE.exec(lines[first]) ?? [];
   if (text === undefined || VERBATIM.test(text)) return undefined;
   const [lead] = ITEM.exec(text) ?? /^\s*/.exec(text);
@@ -102,8 +105,11 @@ for (const path of (positionals.length > 0 ? positionals : ["."]).flatMap(source
   const { text, long } = wrap(path, readFileSync(path, "utf8"));
   if (long.length === 0) continue;
   if (values.check) {
-    for (const line of long)
+    for (const line of long) {
       console.error(`${path}:${line}: this comment exceeds ${WIDTH} columns; run npm run format`);
+    }
     process.exitCode = 1;
-  } else writeFileSync(path, text);
+  } else {
+    writeFileSync(path, text);
+  }
 }

@@ -209,11 +209,13 @@ function nodeOptionsOf(options: WithUnits<StoreOptions>, runtime: Runtime): Node
 }
 
 async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: number): Promise<Store> {
-  if (options.dataDir === undefined)
+  if (options.dataDir === undefined) {
     throw new ConfigError("dataDir", "shared: true needs a dataDir, in which the processes find each other");
+  }
   for (const name of ["runtime", "disk"] as const) {
-    if (options[name] !== undefined)
+    if (options[name] !== undefined) {
       throw new ConfigError(name, `a shared store needs the real ${name}; leave out either ${name} or shared`);
+    }
   }
   const runtime = realRuntime();
   refuseIfSimulated(runtime);
@@ -240,8 +242,9 @@ function checkStoreOptions(options: GivenOptions): void {
   }
   configured(() => checkOptions("openStore", options, STORE_OPTIONS));
   const shared = options.shared ?? false;
-  if (typeof shared !== "boolean")
+  if (typeof shared !== "boolean") {
     throw new ConfigError("shared", `shared must be true or false, not ${JSON.stringify(shared)}`);
+  }
 }
 
 /**

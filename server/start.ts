@@ -149,8 +149,9 @@ function checkGroupSettings(groupSettings: NonNullable<NodeOptions["groupSetting
   for (const [group, settings] of Object.entries(groupSettings)) {
     for (const name of Object.keys(settings ?? {})) {
       const field = `groupSettings.${group}.${name}`;
-      if (name !== "maxRules" && NEAR_MAX_RULES.test(name))
+      if (name !== "maxRules" && NEAR_MAX_RULES.test(name)) {
         throw new ConfigError(field, `${field} is unknown; write maxRules`);
+      }
       if (name === "maxRules" && !groups.includes(group)) {
         throw new ConfigError(
           field,

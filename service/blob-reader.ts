@@ -63,8 +63,9 @@ export class BlobReader {
     const bytes = view?.length === length ? view : this.peek(length);
     this.left -= length;
     this.#skipped += length;
-    while (this.#skipped >= (this.#buffers.at(0)?.length ?? Infinity))
+    while (this.#skipped >= (this.#buffers.at(0)?.length ?? Infinity)) {
       this.#skipped -= (this.#buffers.shift() as Uint8Array).length;
+    }
     return bytes;
   }
 

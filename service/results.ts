@@ -45,9 +45,13 @@ export function firstResults<T>(
 /** Returns an upper bound of the bytes that a value takes in a message. */
 function maxBytesOf(value: Field): number {
   let bytes = 9;
-  if (typeof value === "string") bytes += value.length < LONG_STRING ? 3 * value.length : utf8Length(value);
-  else if (value instanceof Uint8Array) bytes += value.length;
-  else if (Array.isArray(value)) for (const element of value) bytes += maxBytesOf(element);
+  if (typeof value === "string") {
+    bytes += value.length < LONG_STRING ? 3 * value.length : utf8Length(value);
+  } else if (value instanceof Uint8Array) {
+    bytes += value.length;
+  } else if (Array.isArray(value)) {
+    for (const element of value) bytes += maxBytesOf(element);
+  }
   return bytes;
 }
 

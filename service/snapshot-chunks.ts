@@ -79,9 +79,11 @@ export async function* streamChunks(
     if (buffer.length < wanted && (atTurnEnd === undefined || clock.now() - begun < MAX_FILL_MS)) continue;
     yield buffer.take();
     const workedMs = clock.now() - begun;
-    if (atTurnEnd !== undefined && isBehind()) await new Promise<void>((resolve) => atTurnEnd(resolve));
-    else if (atTurnEnd !== undefined && workedMs > 0)
+    if (atTurnEnd !== undefined && isBehind()) {
+      await new Promise<void>((resolve) => atTurnEnd(resolve));
+    } else if (atTurnEnd !== undefined && workedMs > 0) {
       await clock.sleep(Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS));
+    }
     begun = clock.now();
   }
   buffer.add(uint32(END));

@@ -84,8 +84,9 @@ export function checkConfig(given: unknown): ShardConfig {
     names.add(name);
     for (const address of servers) {
       const user = users.get(`${group} ${address}`) ?? name;
-      if (user !== name)
+      if (user !== name) {
         throw new InvalidArgumentError(`${visibleJson(address)} is already a server of group "${user}"`);
+      }
       users.set(`${group} ${address}`, name);
     }
   }
@@ -141,8 +142,9 @@ export function rebalance(config: ShardConfig): ShardConfig {
     shards[shard] = names[least] as string;
     (counts[least] as number)++;
   };
-  for (const [shard, owner] of config.shards.entries())
+  for (const [shard, owner] of config.shards.entries()) {
     if (owner === null || !names.includes(owner)) giveToLeast(shard);
+  }
   while (Math.max(...counts) - Math.min(...counts) > 1) {
     const most = counts.indexOf(Math.max(...counts));
     giveToLeast(shards.indexOf(names[most] as string));

@@ -248,14 +248,17 @@ export class ShardController {
     for (;;) {
       const state = await this.#map.read(call);
       const { number, shards } = state.config;
-      if (config.shards.length !== shards.length)
+      if (config.shards.length !== shards.length) {
         throw new InvalidArgumentError(
           `the store has ${shards.length} shards, not ${config.shards.length}; that cannot change`,
         );
-      if (config.number > number + 1)
+      }
+      if (config.number > number + 1) {
         throw new InvalidArgumentError(`the next configuration has the number ${number + 1}, not ${config.number}`);
-      if (config.number <= number)
+      }
+      if (config.number <= number) {
         return JSON.stringify(await this.#map.configAt(config.number, call)) === JSON.stringify(config);
+      }
       if (await this.#map.propose(state, config, call).catch(falseIfInDoubt)) return true;
     }
   }

@@ -48,8 +48,9 @@ export const LEAVE_GRACE_MS = 30_000;
 /** @throws InvalidArgumentError */
 export function checkShardOptions(call: string, options: ShardOptions): void {
   checkOptions(call, options, ["map", "endsOf", "runtime", "shardOf", "inDoubtMs", "maxBytes", "onWaiting"]);
-  if (typeof options?.map?.list !== "function")
+  if (typeof options?.map?.list !== "function") {
     throw mustBe("map", "a clerk of the store with the shard map", options?.map);
+  }
   if (typeof options.endsOf !== "function") throw mustBe("endsOf", "a function", undefined);
   if (options.inDoubtMs !== undefined) number(0, Infinity)(options.inDoubtMs, "inDoubtMs");
 }

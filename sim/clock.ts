@@ -45,8 +45,11 @@ export class VirtualClock implements Clock {
     }
     const event: SimEvent = { time, seq: this.#seq++, depth, fn };
     // A timer at Infinity never fires, and must not keep alive a simulation that waits for nothing else.
-    if (!this.#stopped && time < Infinity) this.heap.push(event);
-    else event.fn = null;
+    if (!this.#stopped && time < Infinity) {
+      this.heap.push(event);
+    } else {
+      event.fn = null;
+    }
     return event;
   }
 

@@ -19,8 +19,9 @@ export function describeValue(value: HistoryValue | undefined, longest: number):
   if (typeof value === "boolean") return value ? "existed" : "did not exist";
   if (typeof value === "number") return `${value} keys`;
   if (isSteps(value)) return describeSteps(value, longest);
-  if (isCas(value))
+  if (isCas(value)) {
     return `${quote(value[HistoryValueAt.expected], longest)} → ${quote(value[HistoryValueAt.value], longest)}`;
+  }
   if ("entries" in value) return describeList(value, longest);
   if ("ttlMs" in value) return `${quote(value.value, longest)} for ${value.ttlMs} ms`;
   if ("ok" in value) return `${value.ok ? "ok" : "refused"}, version ${value.version}`;

@@ -154,8 +154,11 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
   switch (event) {
     case "unhandledRejection": {
       const [reason, promise] = args;
-      if (program !== undefined) program.onUncaught(reason, promise);
-      else if (!followsExit(run, reason)) run.rejections.set(promise, reason);
+      if (program !== undefined) {
+        program.onUncaught(reason, promise);
+      } else if (!followsExit(run, reason)) {
+        run.rejections.set(promise, reason);
+      }
       return true;
     }
     case "rejectionHandled":
@@ -164,8 +167,11 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
       const [error, origin] = args;
       // With --unhandled-rejections=strict, Node reports a rejection as both events.
       if (origin === "unhandledRejection") return true;
-      if (program !== undefined) program.onUncaught(error);
-      else if (!followsExit(run, error)) run.fail(error);
+      if (program !== undefined) {
+        program.onUncaught(error);
+      } else if (!followsExit(run, error)) {
+        run.fail(error);
+      }
       return true;
     }
     default:

@@ -136,8 +136,11 @@ export class Scheduler implements GuardedRun {
 
   readonly #enterBatch = (): void => {
     const { signal } = this.#options;
-    if (signal?.aborted === true) this.fail(new AbortError("the simulation was aborted", false, signal.reason));
-    else if (this.clock.timerCount !== this.#timersBeforeBatch) this.#onWokenFromOutside();
+    if (signal?.aborted === true) {
+      this.fail(new AbortError("the simulation was aborted", false, signal.reason));
+    } else if (this.clock.timerCount !== this.#timersBeforeBatch) {
+      this.#onWokenFromOutside();
+    }
     this.#isInBatch = true;
     this.#stepsTaken = 0;
     heldWarnings.queue = [];
@@ -168,8 +171,11 @@ export class Scheduler implements GuardedRun {
     let result: Promise<unknown> | undefined;
     const start = (): void => void (result = this.#options.main());
     try {
-      if (this.scopes === null) start();
-      else this.scopes.enter(this.scopes.main, start);
+      if (this.scopes === null) {
+        start();
+      } else {
+        this.scopes.enter(this.scopes.main, start);
+      }
       Promise.resolve(result).then(onReturn, onError);
     } catch (error) {
       this.fail(error);
@@ -246,8 +252,11 @@ export class Scheduler implements GuardedRun {
   }
 
   #onWokenFromOutside(): void {
-    if (this.scopes === null) this.#wasWokenFromOutside = true;
-    else this.fail(new KvraftError("NOT_DETERMINISTIC", WOKEN_FROM_OUTSIDE));
+    if (this.scopes === null) {
+      this.#wasWokenFromOutside = true;
+    } else {
+      this.fail(new KvraftError("NOT_DETERMINISTIC", WOKEN_FROM_OUTSIDE));
+    }
   }
 
   /**

@@ -124,8 +124,11 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
       } catch (error) {
         return fail(error);
       }
-      if (outcome.ok) resolve(outcome.value as T);
-      else fail(outcome.error);
+      if (outcome.ok) {
+        resolve(outcome.value as T);
+      } else {
+        fail(outcome.error);
+      }
     };
     const waiting = (): string[] => [...reporters].flatMap((reporter) => reporter());
     new Scheduler({

@@ -68,9 +68,12 @@ export class Directory {
    */
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
-      if (!this.#followsHeldSegment(name) && (await this.#tryToRemove(name))) this.held.delete(name);
-      // The name of a temporary file may be used again, so only the next start can remove that file safely.
-      else if (!name.endsWith(TEMPORARY)) this.held.add(name);
+      if (!this.#followsHeldSegment(name) && (await this.#tryToRemove(name))) {
+        this.held.delete(name);
+      } else if (!name.endsWith(TEMPORARY)) {
+        // The name of a temporary file may be used again, so only the next start can remove that file safely.
+        this.held.add(name);
+      }
     }
   }
 

@@ -67,8 +67,9 @@ export function encodeHeader(kind: keyof typeof MAGIC, number: number, salt: num
 
 /** Returns the format version in a file's header. @throws CorruptLogError, FormatTooNewError */
 export function versionOf(kind: keyof typeof MAGIC, file: string, bytes: Buffer): number {
-  if (bytes.length < HEADER_BYTES)
+  if (bytes.length < HEADER_BYTES) {
     throw new CorruptLogError(file, bytes.length, `its header has ${bytes.length} of ${HEADER_BYTES} bytes`);
+  }
   if (!bytes.subarray(0, 8).equals(MAGIC[kind])) throw new CorruptLogError(file, 0, "it has the wrong magic number");
   const version = bytes.readUInt32LE(8);
   if (version <= FORMAT_VERSION) return version;

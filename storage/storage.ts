@@ -170,8 +170,9 @@ export class WalStorage implements DurableStorage {
   condemn(): void {
     const { newest } = this.#snapshots;
     if (newest !== null) this.#directory.damaged.set(snapshotName(newest.index), KEPT_PREFIX.rebuild);
-    for (const { sequence } of this.#wal.segments)
+    for (const { sequence } of this.#wal.segments) {
       this.#directory.damaged.set(segmentName(sequence), KEPT_PREFIX.rebuild);
+    }
     this.#rotateSoon = true;
   }
 
@@ -435,8 +436,9 @@ export class WalStorage implements DurableStorage {
   }
 
   #cleanUpInBackground(): void {
-    if (this.#closing === null && this.#health.state !== "failed")
+    if (this.#closing === null && this.#health.state !== "failed") {
       this.#cleanUp().catch((error: unknown) => this.#fail(error));
+    }
   }
 
   async #removeReplaced(): Promise<void> {
@@ -459,8 +461,9 @@ export class WalStorage implements DurableStorage {
    * Waits for one retry interval. Returns false if the storage is closing or has failed, so that a retry is pointless.
    */
   async #waitForSpace(): Promise<boolean> {
-    if (this.#closing === null && this.#health.state !== "failed")
+    if (this.#closing === null && this.#health.state !== "failed") {
       await this.#pauses.wait(this.#limits.diskFullRetryMs);
+    }
     return this.#closing === null && this.#health.state !== "failed";
   }
 

@@ -35,8 +35,11 @@ export class IdleTimer {
     this.#timer = this.#clock.setTimeout(() => {
       this.#timer = undefined;
       const leftMs = this.#touchedMs + this.#idleMs - this.#clock.now();
-      if (leftMs >= 1) this.#wait(leftMs);
-      else this.#onIdle();
+      if (leftMs >= 1) {
+        this.#wait(leftMs);
+      } else {
+        this.#onIdle();
+      }
     }, ms);
   }
 }

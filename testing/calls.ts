@@ -77,8 +77,9 @@ export class CallObserver {
     this.#noteArguments(name, facts, args);
     const returned = next(facts.lock === "runs" ? { ...made, args: args.map((each) => this.#asLocked(each)) } : made);
     const call = this.#recordStart(name, facts, args);
-    if (call !== undefined && facts.yields !== undefined)
+    if (call !== undefined && facts.yields !== undefined) {
       return this.#observeWatch(returned as AsyncIterable<Changes>, call);
+    }
     if (!(returned instanceof Promise)) {
       if (call !== undefined) this.#recordEnd(call, "ok", "");
       return returned;
@@ -93,8 +94,9 @@ export class CallObserver {
         return result;
       },
       (error: Partial<KvraftError> | undefined) => {
-        if (call !== undefined)
+        if (call !== undefined) {
           this.#recordEnd(call, error?.maybeApplied ? "info" : "fail", String((error?.code as unknown) ?? ""));
+        }
         // The error may come from the program's own function, whose stack must stay.
         if (facts.isComposite) throw error;
         // The recorder of calls (history.ts) also waits for each request, and V8's async stack traces stop at a promise
@@ -107,9 +109,11 @@ export class CallObserver {
   /** Records the items and the end of a watch. */
   #observeWatch(watch: AsyncIterable<Changes>, call: number): AsyncIterable<Changes> {
     const onItem = (item: IteratorResult<Changes>): void => {
-      if (item.done === true) this.#recordEnd(call, "ok", "");
-      else if (this.#watches.has(call))
+      if (item.done === true) {
+        this.#recordEnd(call, "ok", "");
+      } else if (this.#watches.has(call)) {
         this.#context.recorder?.[Internal.callYields](call, describeChanges(item.value));
+      }
     };
     const onError = (error: Partial<KvraftError> | undefined): void =>
       this.#recordEnd(call, error?.name === "AbortError" ? "ok" : "fail", error?.code ?? "");
@@ -177,8 +181,11 @@ export class CallObserver {
     const isValue = name.startsWith("put") || typeof value === "string" || typeof value === "number";
     const argument = isValue ? describe(value) : "";
     const call = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
-    if (facts.yields !== undefined) this.#watches.add(call);
-    else this.#inFlight.set(call, typeof key === "string" ? `${name} ${describe(key)}` : name);
+    if (facts.yields !== undefined) {
+      this.#watches.add(call);
+    } else {
+      this.#inFlight.set(call, typeof key === "string" ? `${name} ${describe(key)}` : name);
+    }
     return call;
   }
 

@@ -174,8 +174,11 @@ export class Chaos {
     if (leftMs <= 0) return;
     const durationMs = durationFor(fault.random, program, moment, leftMs);
     const when = moment === null ? "" : ` ${MOMENTS[moment]}`;
-    if (fault.kind === "isolateApp") this.#cutOff(fault, [program], `${program.name} is cut off${when}`, durationMs);
-    else this.#stop(fault, program, when, durationMs);
+    if (fault.kind === "isolateApp") {
+      this.#cutOff(fault, [program], `${program.name} is cut off${when}`, durationMs);
+    } else {
+      this.#stop(fault, program, when, durationMs);
+    }
   }
 
   #cutOff(fault: Fault, side: readonly MachineMember[], text: string, durationMs: number): void {
@@ -189,14 +192,20 @@ export class Chaos {
     if (!machine.isOn || machine.isPaused) return;
     const isCrash = fault.kind === "crash" || fault.kind === "crashApp";
     const logEnd = this.#log(fault, `${name} ${isCrash ? "crashes" : "is paused"}${when}`, [member]);
-    if (isCrash) machine.crash(false);
-    else machine.pause();
+    if (isCrash) {
+      machine.crash(false);
+    } else {
+      machine.pause();
+    }
     const { boot } = machine;
     this.#undoAfter(fault, durationMs, () => {
       logEnd();
       if (machine.boot !== boot || member.isKeptDown) return;
-      if (isCrash) machine.start();
-      else machine.resume();
+      if (isCrash) {
+        machine.start();
+      } else {
+        machine.resume();
+      }
     });
   }
 

@@ -71,8 +71,11 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const thrown = errorLines(failed);
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
   const warnings = [...run.warnings].map((warning) => shortened(`Possible cause: ${warning}`));
-  if (warnings.length > 0) lines.push(...truncated(warnings, MAX_WARNING_LINES));
-  else if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
+  if (warnings.length > 0) {
+    lines.push(...truncated(warnings, MAX_WARNING_LINES));
+  } else if (codeOf(run) === "SIMULATION_TIMEOUT") {
+    lines.push("If the test needs more virtual time, raise limitMs.");
+  }
   lines.push(
     ...outputLines(recorded),
     "",
@@ -161,8 +164,11 @@ function writePage(run: Run, text: string, isMinimal: boolean, pageDir: string):
   const hints = [
     `Replay: run this test with ${replayVariables(run.plan.seed, run.plan.onlyFaults)} ${shellVariables({ TZ: timeZone() })}`,
   ];
-  if (run.faults.length === 0) hints.unshift(NO_FAULT);
-  else if (isMinimal) hints.unshift("Of the random faults, this run has only the fewest that still cause it.");
+  if (run.faults.length === 0) {
+    hints.unshift(NO_FAULT);
+  } else if (isMinimal) {
+    hints.unshift("Of the random faults, this run has only the fewest that still cause it.");
+  }
   const record = recorder.finish({ outcome: { ok: false, text, hints }, illegal: null, hash: report.traceHash });
   // A logger may colour its output for a terminal.
   const texts = record.texts.map((each) => stripVTControlCharacters(each));

@@ -60,8 +60,11 @@ export class StoreHistory {
     const complete = this.#invoke(invocation);
     pending.then(
       (result) => {
-        if (isRefusal(result)) complete("fail");
-        else complete("ok", outputOf(op, result));
+        if (isRefusal(result)) {
+          complete("fail");
+        } else {
+          complete("ok", outputOf(op, result));
+        }
       },
       (error: KvraftError) => complete(error.maybeApplied ? "info" : "fail"),
     );

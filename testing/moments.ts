@@ -69,8 +69,11 @@ export class Moments {
   sent(message: NetMessage): Diversion | undefined {
     const program = this.#programsByHost.get(message.to);
     if (program === undefined) return undefined;
-    if (message.method === WRITE) this.#seen.add("commit");
-    else if (message.method === READ) this.#seen.add("read");
+    if (message.method === WRITE) {
+      this.#seen.add("commit");
+    } else if (message.method === READ) {
+      this.#seen.add("read");
+    }
     const isEarly = program.earlyReads < STARTUP_READS;
     let fired: Trigger | undefined;
     if (message.method === WRITE && this.#triggers.has("commit") && isSuccess(message)) {

@@ -101,8 +101,11 @@ function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRe
         unmetered(() => recorder.restore(server, index, concatBytes(joinChunks(state.snapshot()))));
       const restoring = state.restore(chunks, index);
       // The server handles a rejection itself.
-      if (restoring instanceof Promise) restoring.then(record, () => {});
-      else record();
+      if (restoring instanceof Promise) {
+        restoring.then(record, () => {});
+      } else {
+        record();
+      }
       return restoring;
     },
     [Internal.streamsRestore]: state[Internal.streamsRestore] ?? false,

@@ -71,8 +71,9 @@ export class Service implements ProgramMain {
   onExit(code: number): void {
     this.exitCode = code;
     this.#hangUp(`exits with code ${code}`);
-    if (this.#context.restarts) this.#scheduleRestart();
-    else if (code !== 0) {
+    if (this.#context.restarts) {
+      this.#scheduleRestart();
+    } else if (code !== 0) {
       const remedy = "if a supervisor would start it again, pass restart: true to cluster.run";
       this.#context.warn(`${this.#program().name} has exited with code ${code}; ${remedy}`);
     }

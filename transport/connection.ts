@@ -211,8 +211,11 @@ export class Connection implements DialOwner {
         : new NamedDial(names, this.#target, credential as Credential, this);
     // If a credential is withdrawn, close the connection, because the server may be an impostor that has used it.
     this.#unfollowKeyring = this.#target.keyring.onChange((isWithdrawn) => {
-      if (isWithdrawn) this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
-      else this.#dial?.checkAuthority();
+      if (isWithdrawn) {
+        this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
+      } else {
+        this.#dial?.checkAuthority();
+      }
     });
   }
 
@@ -226,8 +229,11 @@ export class Connection implements DialOwner {
     this.#reported = "";
     const unsent = this.#takeUnsent();
     for (const call of unsent) {
-      if (call.bytes > this.#maxRequestBytes) call.reject(this.#tooLarge(call));
-      else this.#transmit(channel, call);
+      if (call.bytes > this.#maxRequestBytes) {
+        call.reject(this.#tooLarge(call));
+      } else {
+        this.#transmit(channel, call);
+      }
     }
     this.#owner.onReady(welcome, called);
   }
@@ -270,8 +276,11 @@ export class Connection implements DialOwner {
 
   #afterBackoff(): void {
     this.#backoffTimer = undefined;
-    if (this.#isEager) this.#connect();
-    else this.status = "idle";
+    if (this.#isEager) {
+      this.#connect();
+    } else {
+      this.status = "idle";
+    }
   }
 
   /** Logs a connection failure, but not the same error again for each further attempt. */
@@ -284,10 +293,13 @@ export class Connection implements DialOwner {
     if (!wasReady && this.#reported === kind) return;
     this.#reported = kind;
     const { host, port, logger } = this.#target;
-    if (isUnresolved)
+    if (isUnresolved) {
       logger.info({ host, port, code }, `the name ${host} does not resolve yet; retrying the DNS lookup`);
-    else if (error instanceof RefusedError) logger.error({ err: error, host, port }, "the connection was refused");
-    else logger.warn({ err: error, host, port }, wasReady ? "the connection was lost" : "no connection");
+    } else if (error instanceof RefusedError) {
+      logger.error({ err: error, host, port }, "the connection was refused");
+    } else {
+      logger.warn({ err: error, host, port }, wasReady ? "the connection was lost" : "no connection");
+    }
   }
 
   /** Resolves all pending calls with null. */

@@ -74,8 +74,9 @@ function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error
   if (cause instanceof RefusedError) return cause;
   // If a user's sockets have tried several addresses, the AggregateError has an empty message.
   const what = cause.message === "" ? (cause.code ?? cause.name) : cause.message;
-  if (TLS_CODE.test(cause.code ?? ""))
+  if (TLS_CODE.test(cause.code ?? "")) {
     return new RefusedError("auth", `TLS: ${what}; both sides need certificates signed by ca`);
+  }
   return new DisconnectedError(wasReady ? `the connection failed: ${what}` : `cannot connect: ${what}`, { cause });
 }
 
@@ -134,8 +135,11 @@ export class Dial implements ChannelOwner {
 
   /** Aborts the connection at any stage. `onLost` receives the error, unless it has been called already. */
   close(error: Error): void {
-    if (this.#channel !== null) this.#channel.destroy(error);
-    else this.#socket.destroy();
+    if (this.#channel !== null) {
+      this.#channel.destroy(error);
+    } else {
+      this.#socket.destroy();
+    }
     this.onClose(error);
   }
 
@@ -226,8 +230,11 @@ export class Dial implements ChannelOwner {
     if (this.#isReady) {
       // This side may have joined or chosen another cluster since the handshake.
       const refusal = this.#instanceRefusal() ?? this.#identityRefusal();
-      if (refusal === null) this.#owner.onFrame(kind, id, body);
-      else this.close(refusal);
+      if (refusal === null) {
+        this.#owner.onFrame(kind, id, body);
+      } else {
+        this.close(refusal);
+      }
       return;
     }
     const channel = this.#channel as Channel;
@@ -236,9 +243,13 @@ export class Dial implements ChannelOwner {
       return;
     }
     try {
-      if (kind === FrameKind.challenge && this.#transcript === null) this.#onChallenge(channel, body);
-      else if (kind === FrameKind.welcome && this.#transcript !== null) this.#onWelcome(channel, body);
-      else throw new FrameError(`unexpected frame of kind ${kind} during the handshake`);
+      if (kind === FrameKind.challenge && this.#transcript === null) {
+        this.#onChallenge(channel, body);
+      } else if (kind === FrameKind.welcome && this.#transcript !== null) {
+        this.#onWelcome(channel, body);
+      } else {
+        throw new FrameError(`unexpected frame of kind ${kind} during the handshake`);
+      }
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
       // Send the refusal to the server, so that both sides log the reason.

@@ -75,8 +75,9 @@ export class Forwarder {
     const bytes = 2 + length + args.length;
     const isFull = held.bytes + bytes > limits.maxQueuedBytes;
     // Fail at once if the peer is down or of an older release, so that the client can try another node.
-    if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || length > 0xff_ff)
+    if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || length > 0xff_ff) {
       return onReply(null);
+    }
     if (!this.#client.canVouch()) return onReply(null);
     const upstream = this.#upstreams.get(peer) ?? this.#open(peer);
     if (upstream === undefined) return onReply(null);

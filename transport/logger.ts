@@ -85,8 +85,11 @@ export class RateLimitedLogger implements Logger {
       kind.sinceMs = nowMs;
       kind.lines = 0;
     }
-    if (++kind.lines <= MAX_LINES) kind.log(shortened(details), message);
-    else this.#timer ??= this.#clock.setTimeout(this.#flushCounts, MINUTE_MS);
+    if (++kind.lines <= MAX_LINES) {
+      kind.log(shortened(details), message);
+    } else {
+      this.#timer ??= this.#clock.setTimeout(this.#flushCounts, MINUTE_MS);
+    }
   }
 
   /** Drops the kinds whose minute is over, and the users without a kind. The timer runs only after a flood. */

@@ -95,8 +95,11 @@ export class LongPolls {
     while (this.#queue.length > 0 && this.#hasCapacity && this.#slicer.admit(this.#drain)) {
       const call = this.#queue.shift() as Queued;
       call.poll.setQueued(false);
-      if (call.poll.isCancelled) call.resolve(null);
-      else this.#transmit(call);
+      if (call.poll.isCancelled) {
+        call.resolve(null);
+      } else {
+        this.#transmit(call);
+      }
     }
   };
 }

@@ -29,8 +29,9 @@ let lastRoute = "";
  */
 function routeIn(body: Buffer, end: number): string {
   let isSame = end - 2 === lastRoute.length;
-  for (let at = 2; isSame && at < end; at++)
+  for (let at = 2; isSame && at < end; at++) {
     isSame = body[at] === lastRoute.charCodeAt(at - 2) && (body[at] as number) < 0x80;
+  }
   if (!isSame) lastRoute = body.toString("utf8", 2, end);
   return lastRoute;
 }
@@ -202,8 +203,11 @@ export class Requests {
     this.#reserveCalls(1);
     const args = body.subarray(routeEnd);
     const request = new Request(id, route, handler, bytes, this.#sender, this.#budget);
-    if (this.#flow !== null && !this.#host.fairQueue.tryAdmit(this.#flow, request)) this.#wait(request, args);
-    else this.#begin(request, args);
+    if (this.#flow !== null && !this.#host.fairQueue.tryAdmit(this.#flow, request)) {
+      this.#wait(request, args);
+    } else {
+      this.#begin(request, args);
+    }
   }
 
   #forward(forwarder: Forwarder, nodeId: string, id: number, route: string, args: Uint8Array): void {
@@ -211,8 +215,11 @@ export class Requests {
     forwarder.send(nodeId, route, args, (reply) => {
       this.#reserveCalls(-1);
       if (this.#channel.isClosed) return;
-      if (reply === null) this.#channel.send(FrameKind.busy, id, null, null);
-      else this.#reply({ id, route }, reply);
+      if (reply === null) {
+        this.#channel.send(FrameKind.busy, id, null, null);
+      } else {
+        this.#reply({ id, route }, reply);
+      }
     });
   }
 
@@ -341,7 +348,9 @@ export class Requests {
     } else if (this.#channel.queuedBytes + reply.length > this.#host.endpoint.limits.maxQueuedBytes) {
       // The caller is not reading its replies. Drop this one and queue a small `busy` frame instead.
       this.#channel.send(FrameKind.busy, id, null, null);
-    } else this.#channel.send(FrameKind.reply, id, null, reply);
+    } else {
+      this.#channel.send(FrameKind.reply, id, null, reply);
+    }
   }
 
   #sendError(id: number, error: RemoteError): void {

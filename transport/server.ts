@@ -214,8 +214,11 @@ class TcpServer implements TransportServer, SessionHost {
     checkOptions("close", options, CALL_OPTIONS);
     const { signal, timeoutMs = CLOSE_TIMEOUT_MS } = options;
     this.#closed ??= this.#close(timeoutMs);
-    if (signal?.aborted) this.#destroySockets();
-    else signal?.addEventListener("abort", () => this.#destroySockets(), { once: true });
+    if (signal?.aborted) {
+      this.#destroySockets();
+    } else {
+      signal?.addEventListener("abort", () => this.#destroySockets(), { once: true });
+    }
     return this.#closed;
   }
 
@@ -284,8 +287,11 @@ class TcpServer implements TransportServer, SessionHost {
   #onSecureConnection(socket: TLSSocket): void {
     const chain = chainOf(socket);
     const refusal = certificateRefusal(socket, chain, this.endpoint.keyring);
-    if (refusal === null) this.#onConnection(socket, chain);
-    else this.#refuseHandshake(socket, refusal);
+    if (refusal === null) {
+      this.#onConnection(socket, chain);
+    } else {
+      this.#refuseHandshake(socket, refusal);
+    }
   }
 
   #refuseHandshake(socket: TLSSocket, failure: HandshakeFailure | null): void {
@@ -301,8 +307,11 @@ class TcpServer implements TransportServer, SessionHost {
     const { keyring } = this.endpoint;
     this.#tlsServer?.setSecureContext(serverTls(keyring.tls as TransportTls));
     for (const session of this.#sessions) {
-      if (isSecretWithdrawn && !session.hasUserSecret) session.finish(WITHDRAWN);
-      else if (!keyring.stillTrusts(session.chain)) session.finish(authorityWithdrawn());
+      if (isSecretWithdrawn && !session.hasUserSecret) {
+        session.finish(WITHDRAWN);
+      } else if (!keyring.stillTrusts(session.chain)) {
+        session.finish(authorityWithdrawn());
+      }
     }
   }
 
@@ -380,9 +389,13 @@ class TcpServer implements TransportServer, SessionHost {
     if (session.role === "peer") this.#reportIfGone((session.hello as Hello).name);
     const { remoteAddress } = session;
     const details = { err: error, role: session.hello?.role, name: session.hello?.name, remoteAddress };
-    if (error instanceof RefusedError) this.#logger.warn(details, "a connection was refused");
-    else if (error instanceof DisconnectedError) this.#logger.debug(details, "a connection ended");
-    else this.#logger.warn(details, "a connection was closed for an error");
+    if (error instanceof RefusedError) {
+      this.#logger.warn(details, "a connection was refused");
+    } else if (error instanceof DisconnectedError) {
+      this.#logger.debug(details, "a connection ended");
+    } else {
+      this.#logger.warn(details, "a connection was closed for an error");
+    }
   }
 
   #reportIfGone(nodeId: string): void {

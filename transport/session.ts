@@ -310,8 +310,11 @@ export class Session implements ChannelOwner, CountedConnection {
     this.caller = { ...method.caller, address: via ?? this.remoteAddress };
     this.holder = holderOf(this.caller.name, this.caller.address);
     // From here on, a forwarding node's connection is that of its client, with a client's services and limits.
-    if (onBehalfOf === undefined) this.#claim = claimFor(this.caller, this.#host.authPolicy);
-    else this.hello = { ...hello, role: "client" };
+    if (onBehalfOf === undefined) {
+      this.#claim = claimFor(this.caller, this.#host.authPolicy);
+    } else {
+      this.hello = { ...hello, role: "client" };
+    }
     const refusal = this.#host.admit(this);
     if (refusal !== null) throw refusal;
     this.isReady = true;

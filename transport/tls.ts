@@ -38,8 +38,11 @@ export function clientTls(tls: TransportTls, calledHost: string, expectNodeId: s
   const { ca, cert, key, nodeName } = tls;
   const options: ConnectionOptions = { ca, cert, key, rejectUnauthorized: true, minVersion: "TLSv1.2" };
   // Node sends no SNI unless it is given one. RFC 6066 allows neither an IP address nor a trailing dot.
-  if (expectNodeId !== "") options.servername = expectNodeId;
-  else if (isIP(calledHost) === 0) options.servername = calledHost.replace(/\.$/, "");
+  if (expectNodeId !== "") {
+    options.servername = expectNodeId;
+  } else if (isIP(calledHost) === 0) {
+    options.servername = calledHost.replace(/\.$/, "");
+  }
   options.checkServerIdentity = (host, peer) => {
     const mismatch = process.getBuiltinModule("node:tls").checkServerIdentity(host, peer);
     if (mismatch === undefined && nodeName === undefined) return undefined;

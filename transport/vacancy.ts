@@ -10,8 +10,11 @@ export type Vacancy = "refused" | "hung up";
 const vacancies = new WeakMap<Error, Vacancy>();
 
 export function noteVacancy(error: Error, vacancy: Vacancy | undefined): void {
-  if (vacancy === undefined) vacancies.delete(error);
-  else vacancies.set(error, vacancy);
+  if (vacancy === undefined) {
+    vacancies.delete(error);
+  } else {
+    vacancies.set(error, vacancy);
+  }
 }
 
 /** Returns what this error, or one that has caused it, says about the address. */

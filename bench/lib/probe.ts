@@ -83,9 +83,13 @@ async function measureMemory(): Promise<Memory> {
 if (process.send !== undefined) {
   watchPauses();
   process.on("message", (measure: Measure) => {
-    if (measure === "pause") void takePause().then((pause) => process.send?.({ pause }));
-    else if (measure === "cpu") process.send?.({ cpu: ownCpuMicros() });
-    else if (measure === "memory") void measureMemory().then((memory) => process.send?.({ memory }));
+    if (measure === "pause") {
+      void takePause().then((pause) => process.send?.({ pause }));
+    } else if (measure === "cpu") {
+      process.send?.({ cpu: ownCpuMicros() });
+    } else if (measure === "memory") {
+      void measureMemory().then((memory) => process.send?.({ memory }));
+    }
   });
   // The listener must not keep a node alive whose start has failed, or the parent would wait for it.
   process.channel?.unref();

@@ -112,8 +112,9 @@ export async function* measureRegions(
   yield ["load", "leader", "one Clerk", "a Clerk for each caller", "etcd, one client"];
   for (const [place, leader] of Object.entries(LEADERS)) {
     // The client calls the leader, and the leader calls the followers.
-    for (const [i, front] of fronts.entries())
+    for (const [i, front] of fronts.entries()) {
       delay(front, roundTripMs(i + 1 === leader ? CLIENT_REGION : leader, i + 1) / 2);
+    }
     await using client = kvraft.connect({ nodes });
     await client.clerk.put("first", "", LIMIT);
     await client.transferLeadership(leader, LIMIT);
@@ -124,8 +125,9 @@ export async function* measureRegions(
         () => measurePuts(clerks, load, seconds),
         () => etcd.measure({ ...load, part: "put", connections: 1, leader, seconds }),
       ].map((measure) => ({ measure, values: new Array<number>() }));
-      for (let round = 0; round <= rounds; round++)
+      for (let round = 0; round <= rounds; round++) {
         for (const { measure, values } of sides) values.push((await measure())[field]);
+      }
       // The first round is the warm-up.
       yield [what, place, ...sides.map(({ values }) => grouped(percentile(values.slice(1), 0.5)))];
     }

@@ -110,8 +110,9 @@ export async function measureShops<Name extends string>(
   }
   for (const { name, shop, sales } of sides) {
     const totals = await shop.totals();
-    if (totals.stock !== FIRST_STOCK - sales || totals.revenue !== sales * PRICE || totals.orders !== sales)
+    if (totals.stock !== FIRST_STOCK - sales || totals.revenue !== sales * PRICE || totals.orders !== sales) {
       throw new Error(`the shop "${name}" has ${JSON.stringify(totals)} after ${sales} sales`);
+    }
   }
   return Object.fromEntries(sides.map(({ name, rates }) => [name, rates])) as Record<Name, number[]>;
 }

@@ -222,8 +222,9 @@ export async function etcdSide(folder: string, kvraft?: Package, hasTls = false)
   const etcd = await EtcdCluster.start(folder, program, kvraft?.script, hasTls);
   const shared = { clients: 256, connections: 1 };
   // Put random keys until nearly all of them exist.
-  for (let puts = 0; puts < 4 * PLAN.keys;)
+  for (let puts = 0; puts < 4 * PLAN.keys;) {
     puts += (await etcd.measure({ ...shared, part: "put", seconds: 1 })).perSecond;
+  }
   return {
     name: kvraft === undefined ? "etcd" : `etcd port of ${kvraft.name}`,
     measure: ({ mix, ...load }, seconds) =>

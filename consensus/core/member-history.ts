@@ -59,8 +59,11 @@ export class MemberHistory {
    */
   noteSnapshot({ index, members, memberList, membersIndex = index }: Snapshot): void {
     this.#snapshotIndex = index;
-    if (memberList !== undefined) this.#base = { index: membersIndex, list: memberList };
-    else if (members.length > 0) this.setFirst(firstMemberList(members));
+    if (memberList !== undefined) {
+      this.#base = { index: membersIndex, list: memberList };
+    } else if (members.length > 0) {
+      this.setFirst(firstMemberList(members));
+    }
     this.#prune();
   }
 

@@ -207,12 +207,14 @@ export function flatten(entries: readonly Entry[]): unknown[] {
 /** Decodes the entry at offset `at` of a flat array. Its term must be between `minTerm` and `maxTerm`. */
 export function entryAt(flat: readonly unknown[], at: number, minTerm: number, maxTerm: number): Entry {
   const term = count(flat[at], "term");
-  if (term < minTerm || term > maxTerm)
+  if (term < minTerm || term > maxTerm) {
     throw new BadMessageError(`an entry's term must be from ${minTerm} to ${maxTerm}, got ${term}`);
+  }
   const type = flat[at + 1] as EntryType;
   const data = bytes(flat[at + 2], "data");
-  if (type === EntryType.members) decodeMembers(data);
-  else if (type !== EntryType.command && type !== EntryType.noop) {
+  if (type === EntryType.members) {
+    decodeMembers(data);
+  } else if (type !== EntryType.command && type !== EntryType.noop) {
     throw new BadMessageError(`unknown entry type ${formatValue(type)}; the sender may run a newer version`);
   }
   return makeEntry(term, type, data);

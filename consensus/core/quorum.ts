@@ -50,8 +50,11 @@ export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>):
   let open = 0;
   for (const voter of unique) {
     const vote = votes.get(voter);
-    if (vote === undefined) open++;
-    else if (vote) granted++;
+    if (vote === undefined) {
+      open++;
+    } else if (vote) {
+      granted++;
+    }
   }
   const quorum = (unique.size >>> 1) + 1;
   if (unique.size === 0 || granted >= quorum) return "won";

@@ -89,8 +89,9 @@ export class ServerCore<
 
   deadline(): number {
     const { state } = this;
-    if (!state.isLeader())
+    if (!state.isLeader()) {
       return Math.min(state.electionDeadline, state.voteRetryAt, state.earlyElection?.dueAt ?? Infinity);
+    }
     return Math.min(state.heartbeatAt, state.nextBatchAt, state.transferDeadline, state.notices.dueAt);
   }
 
@@ -185,8 +186,11 @@ export class ServerCore<
   #continueElection(): void {
     const { state } = this;
     this.#protocol.countVotes(state);
-    if (state.isLeader()) this.#announceLeadership();
-    else if (state.voteRetryAt === -Infinity) this.#requestVotes();
+    if (state.isLeader()) {
+      this.#announceLeadership();
+    } else if (state.voteRetryAt === -Infinity) {
+      this.#requestVotes();
+    }
   }
 
   /**
@@ -227,8 +231,11 @@ export class ServerCore<
     checkChange(state, next);
     if (isSameList(next, state.members.list)) return true;
     state.needsFlush = true;
-    if (this.#protocol.proposeMembers === undefined) this.#append(EntryType.members, [encodeMembers(next)]);
-    else this.#protocol.proposeMembers(state, encodeMembers(next));
+    if (this.#protocol.proposeMembers === undefined) {
+      this.#append(EntryType.members, [encodeMembers(next)]);
+    } else {
+      this.#protocol.proposeMembers(state, encodeMembers(next));
+    }
     return true;
   }
 
@@ -277,9 +284,11 @@ export class ServerCore<
     if (!hasStored && follower.readContext === confirmed) return;
     // If the quorum does not need this follower, delay its messages and send them in batches. After a ReadIndex reply,
     // delay only the read rounds: the follower that confirms reads first may be the slowest to store entries.
-    if (isOutsideQuorum(state, follower))
+    if (isOutsideQuorum(state, follower)) {
       defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
-    else if (follower.deferred !== null) this.#resume(follower);
+    } else if (follower.deferred !== null) {
+      this.#resume(follower);
+    }
   }
 
   #sendBatches(): void {
@@ -408,8 +417,11 @@ export class ServerCore<
     state.endTransfer(false);
     state.transfer = new Transfer(state, follower, target === undefined, wish);
     // If the caller can wait, let the target answer first. A paused one would campaign late, with an outdated log.
-    if (wish.keepsWaiting === undefined) state.transfer.checkProgress(follower);
-    else this.#protocol.sendHeartbeat(state, follower);
+    if (wish.keepsWaiting === undefined) {
+      state.transfer.checkProgress(follower);
+    } else {
+      this.#protocol.sendHeartbeat(state, follower);
+    }
     this.#sendBatches();
     this.#continueTransfer();
     return true;

@@ -212,8 +212,11 @@ export abstract class ServerState<
    * terms of a candidate that cannot win could keep it from ever campaigning.
    */
   postponeElection(): void {
-    if (this.votedFor === null) this.electionDeadline = this.now + this.config.heartbeatMs;
-    else this.resetElectionTimer();
+    if (this.votedFor === null) {
+      this.electionDeadline = this.now + this.config.heartbeatMs;
+    } else {
+      this.resetElectionTimer();
+    }
   }
 
   /**
@@ -441,8 +444,11 @@ export abstract class ServerState<
     const incoming = this.incomingSnapshot as IncomingSnapshot;
     this.incomingSnapshot = null;
     const data = incoming.verified(checksum);
-    if (data === null) this.effects.push({ type: "badSnapshot", server: from, index: incoming.index });
-    else snapshotSenders.set(data, from);
+    if (data === null) {
+      this.effects.push({ type: "badSnapshot", server: from, index: incoming.index });
+    } else {
+      snapshotSenders.set(data, from);
+    }
     return data;
   }
 
@@ -467,16 +473,22 @@ export abstract class ServerState<
   // ---- effects ------------------------------------------------------------------------------------------------------
 
   send(to: number, message: Q, after = 0, slice?: Slice): void {
-    if (slice === undefined) this.effects.push({ type: "send", after, to, message });
-    else this.effects.push({ type: "send", after, to, message, slice });
+    if (slice === undefined) {
+      this.effects.push({ type: "send", after, to, message });
+    } else {
+      this.effects.push({ type: "send", after, to, message, slice });
+    }
   }
 
   /** Queues a reply, which is sent once all earlier writes are durable (Figure 2: persist before responding). */
   reply(request: number, message: A, slice?: Slice): void {
     this.persistHardState();
     const after = this.lastWrite;
-    if (slice === undefined) this.effects.push({ type: "reply", after, request, message });
-    else this.effects.push({ type: "reply", after, request, message, slice });
+    if (slice === undefined) {
+      this.effects.push({ type: "reply", after, request, message });
+    } else {
+      this.effects.push({ type: "reply", after, request, message, slice });
+    }
   }
 
   /**

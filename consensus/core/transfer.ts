@@ -87,8 +87,9 @@ export class Transfer {
     const leader = this.#leader;
     const { electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatMs } = leader.config;
     const ageMs = leader.now - this.#beganAt;
-    if (this.#mayChangeTarget && !this.isHandingOver && !this.hasToldTarget && ageMs >= electionTimeoutMinMs)
+    if (this.#mayChangeTarget && !this.isHandingOver && !this.hasToldTarget && ageMs >= electionTimeoutMinMs) {
       leader.transferTarget = pickSuccessor(leader, { ...this.#wish, preferred: [] })?.id ?? leader.transferTarget;
+    }
     if (leader.now < leader.transferDeadline) return;
     if (ageMs >= electionTimeoutMaxMs + MAX_DELAY_MS || !this.#wish.keepsWaiting?.()) return leader.endTransfer(false);
     // Do not stop the writes again before the target has stored the entries that this handover waited for.

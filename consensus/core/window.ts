@@ -108,8 +108,11 @@ export class Window {
     const { bytes, seq } = this.inflight.at(at) as InflightRequest;
     this.#bytes -= bytes;
     this.#outOfOrder.delete(seq);
-    if (at === 0) this.inflight.shift();
-    else this.inflight.remove(at);
+    if (at === 0) {
+      this.inflight.shift();
+    } else {
+      this.inflight.remove(at);
+    }
   }
 
   protected removeAll(): void {

@@ -76,8 +76,9 @@ const FNV_PRIME = 0x100_0000_01b3n;
 /** Returns the checksum of a meta page: FNV-1a 64 of its fields. */
 export function metaChecksum(page: Uint8Array): bigint {
   let hash = FNV_OFFSET;
-  for (const byte of page.subarray(MetaAt.magic, MetaAt.checksum))
+  for (const byte of page.subarray(MetaAt.magic, MetaAt.checksum)) {
     hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * FNV_PRIME);
+  }
   return hash;
 }
 

@@ -48,16 +48,18 @@ async function readContents(trees: Trees, budget: HistoryBudget | null): Promise
     const name = row.key.toString("latin1");
     if (KNOWN_BUCKETS.includes(name)) buckets.set(name, row);
   });
-  for (const name of [Bucket.key, Bucket.meta])
+  for (const name of [Bucket.key, Bucket.meta]) {
     if (!buckets.has(name)) throw damage(`it has no bucket "${name}", so it may be another program's bbolt database`);
+  }
   const visit = async (name: string, onRow: (row: Row) => void): Promise<void> => {
     const bucket = buckets.get(name);
     if (bucket !== undefined) await trees.visitBucket(bucket, onRow);
   };
   let compacted = -1;
   await visit(Bucket.meta, ({ key, value, position }) => {
-    if (COMPACTION_KEYS.some((name) => name === key.toString()))
+    if (COMPACTION_KEYS.some((name) => name === key.toString())) {
       compacted = Math.max(compacted, revisionOf(value, position));
+    }
   });
   const leases = new Map<Int64, LeaseRow>();
   await visit(Bucket.lease, (row) => {

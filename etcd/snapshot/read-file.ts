@@ -81,8 +81,9 @@ export class DatabaseFile {
     if (meta === undefined) throw damage("neither of its meta pages is valid");
     const needed = meta.pageCount * meta.pageSize;
     if (size < needed) throw truncation(`ends after ${size} of ${needed} bytes`);
-    if (![0, HASH_BYTES].includes(size % HASH_ALIGNMENT))
+    if (![0, HASH_BYTES].includes(size % HASH_ALIGNMENT)) {
       throw truncation(`ends after ${size} bytes, within a page or its SHA-256`);
+    }
     return new DatabaseFile(file, size, metas);
   }
 

@@ -81,7 +81,9 @@ export function memoryInNode(items: readonly IndexedItem[], leaseCount: number):
       const record = { key, value: "", bytes, lease };
       tally.bytes += bytesOf(record, SINCE.packedPages);
       tally.heapBytes += heapBytesOf(record, SINCE.packedPages);
-    } else tally.countItem(1, item);
+    } else {
+      tally.countItem(1, item);
+    }
   }
   return tally;
 }
@@ -135,15 +137,22 @@ export class KeyIndex {
     if (key === "" || revision === 0) return;
     const before = this.items.get(key) ?? null;
     if (isTombstone(row.key)) {
-      if (before !== null) this.#retire(before);
-      else if (revision !== this.#mark) return;
+      if (before !== null) {
+        this.#retire(before);
+      } else if (revision !== this.#mark) {
+        return;
+      }
       this.items.delete(key);
     } else {
-      if (before?.created === created) this.state.countItem(-1, before);
-      else if (before !== null) this.#retire(before);
+      if (before?.created === created) {
+        this.state.countItem(-1, before);
+      } else if (before !== null) {
+        this.#retire(before);
+      }
       const base = before?.created === created ? before.base : this.deletedVersion;
-      if (modified !== revision || created < 0 || created > revision || version < 1 || base + version > MAX_NUMBER)
+      if (modified !== revision || created < 0 || created > revision || version < 1 || base + version > MAX_NUMBER) {
         throw damage(`the row at byte ${position} has revisions or a version that do not fit revision ${revision}`);
+      }
       const bytes = typeof value === "string" ? utf8Length(value) : value.length;
       const item: IndexedItem = {
         key: before?.key ?? key,

@@ -29,8 +29,9 @@ function prefixOf({ key, rangeEnd }: Permission): ByteString | undefined {
 /** Drops each prefix that another one covers. */
 function widest(prefixes: readonly string[]): string[] {
   const kept: string[] = [];
-  for (const prefix of prefixes.toSorted())
+  for (const prefix of prefixes.toSorted()) {
     if (kept.length === 0 || !prefix.startsWith(kept.at(-1) as string)) kept.push(prefix);
+  }
   return kept;
 }
 

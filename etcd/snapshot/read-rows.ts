@@ -72,8 +72,9 @@ export const isTombstone = (key: Buffer): boolean =>
 /** Returns the main revision in a revision key, which belongs to the row at `position`. @throws EtcdFileError */
 export function revisionOf(key: Buffer, position: number): number {
   const isKey = key.length === REVISION_KEY_BYTES || isTombstone(key);
-  if (!isKey || key[RevisionKeyAt.separator] !== REVISION_SEPARATOR)
+  if (!isKey || key[RevisionKeyAt.separator] !== REVISION_SEPARATOR) {
     throw damage(`the row at byte ${position} has no revision`);
+  }
   const revision = Number(key.readBigInt64BE(RevisionKeyAt.revision));
   if (revision < 0 || revision > MAX_NUMBER) throw damage(`the row at byte ${position} has revision ${revision}`);
   return revision;

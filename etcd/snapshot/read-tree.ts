@@ -65,8 +65,9 @@ export class Trees {
     if (tableEnd === PAGE_HEADER_BYTES) throw malformed(page, "is a branch without children");
     if (depth === MAX_DEPTH) throw malformed(page, `is more than ${MAX_DEPTH} levels deep`);
     const children: number[] = [];
-    for (let at = PAGE_HEADER_BYTES; at < tableEnd; at += ELEMENT_BYTES)
+    for (let at = PAGE_HEADER_BYTES; at < tableEnd; at += ELEMENT_BYTES) {
       children.push(Number(bytes.readBigUInt64LE(at + BranchAt.child)));
+    }
     for (const child of children) await this.#visit(await this.#load(child), onRow, depth + 1);
   }
 
@@ -110,8 +111,9 @@ function visitLeaf(page: Page, tableEnd: number, onRow: OnRow): void {
 function inOrder(onRow: OnRow): OnRow {
   let last: Buffer | undefined;
   return (row) => {
-    if (last !== undefined && last.compare(row.key) >= 0)
+    if (last !== undefined && last.compare(row.key) >= 0) {
       throw damage(`the row at byte ${row.position} is out of order`);
+    }
     last = row.key;
     onRow(row);
   };

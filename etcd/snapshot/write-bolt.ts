@@ -150,8 +150,9 @@ function encodeLeaf(place: Place, rows: readonly Row[], flags = 0): Buffer {
   for (const [i, row] of rows.entries()) {
     const { key, valueBytes } = row;
     const value = row.value();
-    if (value.length !== valueBytes)
+    if (value.length !== valueBytes) {
       throw new InvariantError(`a row of an etcd snapshot has ${value.length} bytes instead of ${valueBytes}`);
+    }
     const element = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
     node.writeUInt32LE(flags, element + LeafAt.flags);
     node.writeUInt32LE(end - element, element + LeafAt.offset);

@@ -137,8 +137,9 @@ export class FrozenKeys {
         const after = undone.itemOf(number);
         // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is
         // unknown.
-        if (past.before !== null || after !== null || revision === this.#restoredMark)
+        if (past.before !== null || after !== null || revision === this.#restoredMark) {
           ofRevision.push([end - 1, number]);
+        }
         bytes += after?.bytes ?? 0;
         isMark ||= bytes > this.#maxHistoryBytes || !isOneWrite(past, after);
         if (end % SLICE_CHANGES === 0) yield;

@@ -85,8 +85,9 @@ export class SnapshotWriter {
       sub = revision === last ? sub + 1 : 0;
       last = revision;
       const key = this.#bytesOfKey(stored);
-      if (item === null) yield rowOf(revisionKey(revision, sub, true), encode(TYPES.KeyValue, { key }));
-      else {
+      if (item === null) {
+        yield rowOf(revisionKey(revision, sub, true), encode(TYPES.KeyValue, { key }));
+      } else {
         const value = undecoded(borrowValue(item));
         yield keyValueRow(revisionKey(revision, sub), { ...keyValueOf(etcdRowOf(item, true)), key, value });
       }

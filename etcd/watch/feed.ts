@@ -103,8 +103,11 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   /** Calls back, between two revisions, once the present backlog has been dispatched. */
   afterBacklog(callback: () => void): void {
-    if (this.hasBacklog) ((this.backlog.at(this.backlog.length - 1) as Pending).callbacks ??= []).push(callback);
-    else callback();
+    if (this.hasBacklog) {
+      ((this.backlog.at(this.backlog.length - 1) as Pending).callbacks ??= []).push(callback);
+    } else {
+      callback();
+    }
   }
 
   /** Adds a subscriber, whose `next` must be above the store's revision. */
@@ -171,8 +174,11 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   #skip(revision: number, gapEnd: number): void {
     // The first entry cannot be extended, because its dispatch may have begun.
     const last = this.backlog.length > 1 ? this.backlog.at(this.backlog.length - 1) : undefined;
-    if (last !== undefined && last.gapEnd > 0) last.gapEnd = gapEnd;
-    else this.#push({ revision, gapEnd, changes: [], bulk: undefined, bytes: 0, callbacks: undefined }, OBJECT_BYTES);
+    if (last !== undefined && last.gapEnd > 0) {
+      last.gapEnd = gapEnd;
+    } else {
+      this.#push({ revision, gapEnd, changes: [], bulk: undefined, bytes: 0, callbacks: undefined }, OBJECT_BYTES);
+    }
   }
 
   #push(pending: Pending, bytes: number): void {
@@ -253,8 +259,9 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
           }
         }
         // The subscriber may have left while the batch was built.
-        if (next <= revision && batch.events.length > 0 && subscribers.has(subscriber))
+        if (next <= revision && batch.events.length > 0 && subscribers.has(subscriber)) {
           subscriber.onEvents(batch, header);
+        }
         if (budget.spend(LIST_STEPS)) yield;
       }
     }
@@ -271,8 +278,11 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     for (const removal of removals) {
       for (const before of this.#watchedIn(removal)) {
         this.#freeHeapBytes -= heapBytesOf(before, SINCE.surcharges);
-        if (before === undefined || undoRecords.has(before.key)) yield undefined;
-        else yield new Change({ revision, key: before.key, before, appendedAt: -1 }, null);
+        if (before === undefined || undoRecords.has(before.key)) {
+          yield undefined;
+        } else {
+          yield new Change({ revision, key: before.key, before, appendedAt: -1 }, null);
+        }
       }
     }
     yield* changes;

@@ -151,13 +151,21 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     while (!this.#isClosed) {
       if (slice.isSpent) return this.#host.wake(this);
       if (this.#holdIfUnconfirmed()) return;
-      if (outbox.canFlush) outbox.flush();
-      else if (this.#inbox.isReady && outbox.hasRoom(0)) this.#handle(this.#inbox.shift());
-      else if (!outbox.isIdle) return;
-      else if (this.#round !== undefined) this.#notifyNext(this.#round);
-      else if (this.#lagging.size === 0) return this.#scheduleProgress();
-      else if (!outbox.hasRoom(this.#neededBytes)) return this.#retryLater();
-      else yield* this.#catchUp(this.#lagging.next());
+      if (outbox.canFlush) {
+        outbox.flush();
+      } else if (this.#inbox.isReady && outbox.hasRoom(0)) {
+        this.#handle(this.#inbox.shift());
+      } else if (!outbox.isIdle) {
+        return;
+      } else if (this.#round !== undefined) {
+        this.#notifyNext(this.#round);
+      } else if (this.#lagging.size === 0) {
+        return this.#scheduleProgress();
+      } else if (!outbox.hasRoom(this.#neededBytes)) {
+        return this.#retryLater();
+      } else {
+        yield* this.#catchUp(this.#lagging.next());
+      }
     }
     for (const watch of this.#watches.values()) {
       if (slice.isSpent) return this.#host.wake(this);
@@ -222,9 +230,11 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   #handle({ cancelRequest, createRequest, progressRequest }: WatchRequest): void {
     const { replica, slice } = this.#host;
     slice.spend(WATCH_STEPS);
-    if (createRequest !== null) this.#create(createRequest);
-    else if (cancelRequest !== null) this.#cancel(cancelRequest.watchId);
-    else if (progressRequest !== null) {
+    if (createRequest !== null) {
+      this.#create(createRequest);
+    } else if (cancelRequest !== null) {
+      this.#cancel(cancelRequest.watchId);
+    } else if (progressRequest !== null) {
       this.#progressRequests++;
       this.#floor = Math.max(this.#floor, replica.store.revision);
     }
@@ -237,8 +247,9 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const header = host.replica.header(revision);
     const watch = new Watch(this, request, revision);
     const cancelReason = watch.denial(this.#call.rights) ?? this.#refusal(watch);
-    if (cancelReason !== undefined)
+    if (cancelReason !== undefined) {
       return this.#outbox.push({ header, watchId: NO_WATCH, created: true, canceled: true, cancelReason });
+    }
     // Id 0 asks the server to choose one.
     if (watch.id === 0) {
       while (this.#watches.has(this.#nextId)) this.#nextId++;
@@ -248,8 +259,11 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     host.size++;
     host.weights.change(this.#call.holder, watch.weight);
     watch.awaitsLock = this.#awaitsLock(watch);
-    if (watch.next > revision) host.feed.add(watch);
-    else this.#lagging.add(watch);
+    if (watch.next > revision) {
+      host.feed.add(watch);
+    } else {
+      this.#lagging.add(watch);
+    }
     if (watch.next > revision + 1) this.#future.add(watch);
     if (request.progressNotify) this.#notified.add(watch);
     this.#scheduleNotifications();
@@ -298,9 +312,13 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     // While watches are lagging, the outbox must run empty, or they would never be served.
     const mayWait = (): boolean => this.#lagging.size === 0 && this.#outbox.hasRoom(batch.bytes);
     try {
-      if (batch.bytes > this.#host.responses.maxBytes) this.#endAsCompacted(watch, revision + 1);
-      else if (isDirect || mayWait()) this.#deliver(watch, batch, header);
-      else this.fallBehind(watch, revision);
+      if (batch.bytes > this.#host.responses.maxBytes) {
+        this.#endAsCompacted(watch, revision + 1);
+      } else if (isDirect || mayWait()) {
+        this.#deliver(watch, batch, header);
+      } else {
+        this.fallBehind(watch, revision);
+      }
     } catch (error) {
       this.end(error as Error);
     }

@@ -61,8 +61,11 @@ export class Builder {
     const { property } = field;
     if (field.isRepeated) {
       if (--this.#elements < 0) throw etcdError("tooManyOps");
-      if (message[property] === NO_ITEMS) message[property] = [value];
-      else (message[property] as unknown[]).push(value);
+      if (message[property] === NO_ITEMS) {
+        message[property] = [value];
+      } else {
+        (message[property] as unknown[]).push(value);
+      }
       return;
     }
     if (field.isOneof) {

@@ -207,8 +207,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     }
     // Shrink the reservation, which was made for an upper bound on the number of fields.
     this.memory.tryReserveRequest(this.#heapBytesOf(deframer.lastBytes, deframer.lastFields));
-    if (this.#inbound === undefined) this.#runUnary(request);
-    else {
+    if (this.#inbound === undefined) {
+      this.#runUnary(request);
+    } else {
       if (!deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
       this.#inbound.onRequest(request);
     }
@@ -250,8 +251,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     const lacksRequest = this.#inbound === undefined && !this.#admitted.protocol.allowsEmptyBody;
     if (!deframer.isEmpty || lacksRequest) throw deframer.truncated();
     this.#wantsRequests = false;
-    if (this.#inbound === undefined) this.#runUnary({ ...this.method.request.defaults });
-    else this.#inbound.onRequestsEnd();
+    if (this.#inbound === undefined) {
+      this.#runUnary({ ...this.method.request.defaults });
+    } else {
+      this.#inbound.onRequestsEnd();
+    }
   }
 
   #runUnary(request: object): void {
@@ -281,8 +285,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #pauseBody(isPaused: boolean): void {
     if (this.#isBodyPaused === isPaused) return;
     this.#isBodyPaused = isPaused;
-    if (isPaused) this.#admitted.link.body.pause();
-    else this.#admitted.link.body.resume();
+    if (isPaused) {
+      this.#admitted.link.body.pause();
+    } else {
+      this.#admitted.link.body.resume();
+    }
   }
 
   pause(): void {
@@ -324,8 +331,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (this.#isClosed) return;
     const sent = publicError(error, this.method.name, this.#host.logger);
     this.#conclude(sent);
-    if (this.#outbox.cut(sent)) this.#charge();
-    else this.#reset();
+    if (this.#outbox.cut(sent)) {
+      this.#charge();
+    } else {
+      this.#reset();
+    }
   }
 
   onQueued(isProgress: boolean): void {

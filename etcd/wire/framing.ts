@@ -192,9 +192,11 @@ export class JsonDeframer extends Deframer {
     if ((byte >= ZERO && byte <= NINE) || byte === MINUS) return void this.#digits++;
     if (this.#digits >= LONG_INTEGER) this.#noteLongDigits(offset - this.#digits, offset, byte);
     this.#digits = 0;
-    if (byte === QUOTE) this.#isInString = true;
-    else if (byte === CLOSE_OBJECT || byte === CLOSE_ARRAY) this.#depth--;
-    else if (byte === COMMA || byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
+    if (byte === QUOTE) {
+      this.#isInString = true;
+    } else if (byte === CLOSE_OBJECT || byte === CLOSE_ARRAY) {
+      this.#depth--;
+    } else if (byte === COMMA || byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
       if (byte !== COMMA) this.#depth++;
       if (++this.#values > this.limits.jsonValues || this.#depth > MAX_JSON_DEPTH) throw etcdError("tooManyOps");
     }

@@ -87,9 +87,13 @@ function decodeBase64(name: string, text: string): Buffer {
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
     // The codes are those of line feed, carriage return and "=".
-    if (code === 10 || code === 13) breaks++;
-    else if (code === 61) padding++;
-    else if (code > 127) throw mustBe(name, "base64", text);
+    if (code === 10 || code === 13) {
+      breaks++;
+    } else if (code === 61) {
+      padding++;
+    } else if (code > 127) {
+      throw mustBe(name, "base64", text);
+    }
   }
   if (padding > 2 || (text.length - breaks) * 3 !== (bytes.length + padding) * 4) throw mustBe(name, "base64", text);
   return bytes;

@@ -81,8 +81,11 @@ function* writeSlices(type: Type, message: Message, slice: Slice): Slices {
     for (const item of field.isRepeated ? (value as unknown[]) : [value]) {
       slice.text += comma;
       comma = ",";
-      if (isLarge(field.type, item)) yield* writeSlices(field.type, item as Message, slice);
-      else slice.text += valueText(field, item);
+      if (isLarge(field.type, item)) {
+        yield* writeSlices(field.type, item as Message, slice);
+      } else {
+        slice.text += valueText(field, item);
+      }
       if (slice.text.length + ++slice.elements * ELEMENT_WORK < SLICE_WORK) continue;
       const bytes = Buffer.from(slice.text);
       slice.text = "";

@@ -102,8 +102,11 @@ export class Http2Link implements Link {
     if (!this.#isOpen) return;
     const endStream = body === undefined || this.verb === "HEAD";
     this.body.respond({ ":status": status, ...headers }, { endStream });
-    if (endStream) this.#stopRequest();
-    else this.end(body);
+    if (endStream) {
+      this.#stopRequest();
+    } else {
+      this.end(body);
+    }
   }
 
   begin(headers: OutgoingHttpHeaders, hasTrailers: boolean): void {

@@ -195,10 +195,16 @@ class Listener implements WireServer {
       const chain = chainOf(socket);
       const refusal = certificateRefusal(socket, chain, keyring);
       // The connection stays open without the certificate, so that the client gets a status instead of a reset.
-      if (refusal === null) connection.chain = chain;
-      else if (chain.length > 0) this.#logHandshake(refusal);
-      if (socket.alpnProtocol === "h2") this.#serveHttp2(socket, connection);
-      else this.#http1.emit("connection", socket);
+      if (refusal === null) {
+        connection.chain = chain;
+      } else if (chain.length > 0) {
+        this.#logHandshake(refusal);
+      }
+      if (socket.alpnProtocol === "h2") {
+        this.#serveHttp2(socket, connection);
+      } else {
+        this.#http1.emit("connection", socket);
+      }
     });
   }
 
@@ -218,8 +224,11 @@ class Listener implements WireServer {
     const connection = new Connection(socket, this.#tls !== undefined, this.#host);
     this.#connections.add(connection);
     this.#timer ??= this.#host.clock.setTimeout(this.#sweep, SWEEP_MS);
-    if (this.#tls === undefined) this.#sniff(socket, connection);
-    else this.#tls.emit("connection", socket);
+    if (this.#tls === undefined) {
+      this.#sniff(socket, connection);
+    } else {
+      this.#tls.emit("connection", socket);
+    }
   }
 
   #sniff(socket: Socket, connection: Connection): void {
@@ -253,8 +262,11 @@ class Listener implements WireServer {
   #route(link: Link, connection: Connection): void {
     try {
       // A parser may still deliver requests after its connection has been evicted.
-      if (!connection.takeRequest()) link.reset();
-      else this.#router.route(link, connection);
+      if (!connection.takeRequest()) {
+        link.reset();
+      } else {
+        this.#router.route(link, connection);
+      }
       if (connection.isDraining) connection.endStreams();
     } catch (error) {
       this.#logger.error({ err: error }, "an etcd request could not be handled");

@@ -144,10 +144,13 @@ export class Outbox {
     this.#isBusy = false;
     if (this.#state === "ended") return;
     const [first] = this.#queue;
-    if (Buffer.isBuffer(first)) this.#writeSmall();
-    else if (first !== undefined) this.#awaitSlice(first);
-    else if (this.#state === "ending") this.#finish();
-    else if (this.#isBehind) {
+    if (Buffer.isBuffer(first)) {
+      this.#writeSmall();
+    } else if (first !== undefined) {
+      this.#awaitSlice(first);
+    } else if (this.#state === "ending") {
+      this.#finish();
+    } else if (this.#isBehind) {
       this.#isBehind = false;
       this.#owner.onDrain();
     }
@@ -182,8 +185,9 @@ export class Outbox {
       this.#slicer.spend(SLICE_WORK);
       this.bytes += value.length;
     }
-    if (done || value.length === 0) this.pump();
-    else {
+    if (done || value.length === 0) {
+      this.pump();
+    } else {
       this.#isInsideMessage = true;
       this.#write(value, value.length);
     }

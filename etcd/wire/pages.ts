@@ -21,8 +21,9 @@ export interface MetricsSource {
  */
 export async function probePage(checks: Checks, only: string | undefined, query: URLSearchParams): Promise<Page> {
   const names = Object.keys(checks);
-  if (only !== undefined && !names.includes(only))
+  if (only !== undefined && !names.includes(only)) {
     return { status: 404, text: `no such check; the checks are ${names.join(", ")}\n` };
+  }
   const excluded = query.getAll("exclude");
   let status = 200;
   let lines = "";

@@ -67,8 +67,11 @@ export function readPreface(socket: Socket, listener: PrefaceListener): void {
       if (frame[TYPE_OFFSET] === HEADERS_TYPE) repairAuthority(frame);
       next += frame.length;
     }
-    if (isAcknowledged && next > GO_OPENING.length) finish(true);
-    else if (bytes.length > MAX_EARLY_BYTES) socket.destroy();
+    if (isAcknowledged && next > GO_OPENING.length) {
+      finish(true);
+    } else if (bytes.length > MAX_EARLY_BYTES) {
+      socket.destroy();
+    }
   };
   socket.on("data", onData);
 }

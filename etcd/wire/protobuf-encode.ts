@@ -67,9 +67,13 @@ function writeMessage(type: Type, message: Message): void {
   for (const field of type.fields) {
     const value = message[field.property];
     if (isDefault(value)) continue;
-    if (!field.isRepeated) writeField(field, value);
-    else if (field.type === TYPES.WatchEvent) writeEvents(field, value as unknown[]);
-    else for (const item of value as unknown[]) writeField(field, item);
+    if (!field.isRepeated) {
+      writeField(field, value);
+    } else if (field.type === TYPES.WatchEvent) {
+      writeEvents(field, value as unknown[]);
+    } else {
+      for (const item of value as unknown[]) writeField(field, item);
+    }
   }
 }
 
@@ -97,10 +101,15 @@ function writeBytes(bytes: Uint8Array): void {
 function writeField({ tag, kind, type }: Field, value: unknown): void {
   reserve(MAX_FIELD_HEAD_BYTES);
   writeVarint(tag);
-  if (type !== undefined) writeNested(type, value as Message);
-  else if (kind === Kind.bool) out[at++] = 1;
-  else if (kind < Kind.key) writeInteger(value as Int64);
-  else writeValue(value as Value, byteLengthOf(kind, value as Value));
+  if (type !== undefined) {
+    writeNested(type, value as Message);
+  } else if (kind === Kind.bool) {
+    out[at++] = 1;
+  } else if (kind < Kind.key) {
+    writeInteger(value as Int64);
+  } else {
+    writeValue(value as Value, byteLengthOf(kind, value as Value));
+  }
 }
 
 function byteLengthOf(kind: Kind, value: Value): number {
@@ -132,9 +141,13 @@ function writeNested(type: Type, message: Message): void {
 function writeString(text: string, length: number): void {
   writeVarint(length);
   reserve(length);
-  if (length !== text.length) at += out.write(text, at, length, "utf8");
-  else if (length > SHORT_STRING) at += out.write(text, at, length, "latin1");
-  else for (let i = 0; i < length; i++) out[at++] = text.charCodeAt(i);
+  if (length !== text.length) {
+    at += out.write(text, at, length, "utf8");
+  } else if (length > SHORT_STRING) {
+    at += out.write(text, at, length, "latin1");
+  } else {
+    for (let i = 0; i < length; i++) out[at++] = text.charCodeAt(i);
+  }
 }
 
 /** Writes a non-negative safe integer. */
@@ -312,8 +325,11 @@ function* writeSlices(type: Type, message: Message, progress: Progress): Slices 
         continue;
       }
       const start = at;
-      if (list === undefined) writeField(field, items[i]);
-      else writeKeyValue(field.tag, list.at(i), list.valueBytesAt(i));
+      if (list === undefined) {
+        writeField(field, items[i]);
+      } else {
+        writeKeyValue(field.tag, list.at(i), list.valueBytesAt(i));
+      }
       if (!fillsSlice(progress, at - start + ELEMENT_WORK)) continue;
       yield take();
       // Another message may have used the scratch buffer in between, and not have taken its bytes.

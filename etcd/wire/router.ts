@@ -135,8 +135,9 @@ export class Router {
         certificate: connection.certificate,
         address: connection.address,
       });
-      if (typeof rights === "function")
+      if (typeof rights === "function") {
         await this.#unidentified.wait(link, connection.strangerHolder, Infinity, rights);
+      }
     }
     this.#scrape ??= metrics
       .text()
@@ -154,8 +155,9 @@ export class Router {
    * TLS the browser itself checks the name.
    */
   #browserRefusal({ headers, host }: Link, connection: Connection): string | undefined {
-    if (headers.origin !== undefined)
+    if (headers.origin !== undefined) {
       return "web pages may not use this port; send the request without an Origin header";
+    }
     if (host === undefined || !connection.isPlainLoopback) return undefined;
     const name = host.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
     if (isIP(name) !== 0 || this.#names.has(name.toLowerCase())) return undefined;
@@ -199,8 +201,11 @@ export class Router {
         rights = this.#afterElection(identify);
       }
       // A function means that the rights are not known yet, and calling it waits for them.
-      if (typeof rights === "function") this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
-      else this.#admit(call, rights).start();
+      if (typeof rights === "function") {
+        this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
+      } else {
+        this.#admit(call, rights).start();
+      }
     } catch (error) {
       this.#refuse(arrival, error);
     }
@@ -210,8 +215,9 @@ export class Router {
     const name = method?.name ?? "unknown";
     const error = publicError(thrown, name, this.#host.logger);
     // A call that was cancelled while it waited has no client left, and its link would never report its end again.
-    if (error.status === Status.cancelled || connection.socket.destroyed) link.reset();
-    else {
+    if (error.status === Status.cancelled || connection.socket.destroyed) {
+      link.reset();
+    } else {
       protocol.refuse(link, error, method?.isStream ?? false);
       connection.trackReply(link);
     }

@@ -27,11 +27,15 @@ function workLeft(type: Type, message: Message, budget: number): number {
     if (field.kind < Kind.key) continue;
     const value = message[field.property];
     if (!value) continue;
-    if (!field.isRepeated) left = workLeftAfter(field, value, left);
-    // A list that is not an array is lazy: it makes its elements on demand. Such a list is long, and making its
-    // elements only to weigh them would cost more than slices do.
-    else if (!Array.isArray(value)) return -1;
-    else for (const item of value) if ((left = workLeftAfter(field, item, left - ELEMENT_WORK)) < 0) break;
+    if (!field.isRepeated) {
+      left = workLeftAfter(field, value, left);
+    } else if (!Array.isArray(value)) {
+      // A list that is not an array is lazy: it makes its elements on demand. Such a list is long, and making its
+      // elements only to weigh them would cost more than slices do.
+      return -1;
+    } else {
+      for (const item of value) if ((left = workLeftAfter(field, item, left - ELEMENT_WORK)) < 0) break;
+    }
     if (left < 0) break;
   }
   return left;

@@ -68,10 +68,13 @@ async function* messagesOf(socket) {
       while (bytes.length >= HEADER_BYTES && bytes.length >= typeBytes + bytes.readUInt32BE(typeBytes)) {
         const message = bytes.subarray(0, typeBytes + bytes.readUInt32BE(typeBytes));
         bytes = bytes.subarray(message.length);
-        if (typeBytes > 0) yield message;
-        else if (message.readUInt32BE(4) === CANCEL_REQUEST) return;
-        else if (message.readUInt32BE(4) === SSL_REQUEST) socket.write("N");
-        else {
+        if (typeBytes > 0) {
+          yield message;
+        } else if (message.readUInt32BE(4) === CANCEL_REQUEST) {
+          return;
+        } else if (message.readUInt32BE(4) === SSL_REQUEST) {
+          socket.write("N");
+        } else {
           socket.write(greeting);
           typeBytes = 1;
         }

@@ -26,8 +26,11 @@ export function useDatabase(index) {
 
 function store(key, entry) {
   versions.set(key, (versions.get(key) ?? 0) + 1);
-  if (entry === undefined) entries.delete(key);
-  else entries.set(key, entry);
+  if (entry === undefined) {
+    entries.delete(key);
+  } else {
+    entries.set(key, entry);
+  }
 }
 
 function find(key) {
@@ -78,10 +81,15 @@ function set(key, value, ...words) {
   let expiresAt = Infinity;
   while (words.length > 0) {
     const option = words.shift().toUpperCase();
-    if (option === "EX") expiresAt = Date.now() + 1000 * integer(words.shift());
-    else if (option === "PX") expiresAt = Date.now() + integer(words.shift());
-    else if (["NX", "XX", "GET", "KEEPTTL"].includes(option)) flags.add(option);
-    else throw unsupported(`SET ${option}`);
+    if (option === "EX") {
+      expiresAt = Date.now() + 1000 * integer(words.shift());
+    } else if (option === "PX") {
+      expiresAt = Date.now() + integer(words.shift());
+    } else if (["NX", "XX", "GET", "KEEPTTL"].includes(option)) {
+      flags.add(option);
+    } else {
+      throw unsupported(`SET ${option}`);
+    }
   }
   if (expiresAt <= Date.now()) throw new ReplyError("ERR invalid expire time in 'set' command");
   const isRefused = flags.has(find(key) ? "NX" : "XX");

@@ -51,8 +51,11 @@ export class RaftKV implements KVServer {
       this.options.runtime.clock.setTimeout(() => resolve(WRONG_LEADER), COMMIT_TIMEOUT_MS);
       this.waiting.set(index, ({ clientId, requestId }) => {
         // Another leader may have put another op at this index.
-        if (clientId !== op.clientId || requestId !== op.requestId) resolve(WRONG_LEADER);
-        else resolve({ isLeader: true, value: op.op === "get" ? (this.data.get(op.key) ?? "") : "" });
+        if (clientId !== op.clientId || requestId !== op.requestId) {
+          resolve(WRONG_LEADER);
+        } else {
+          resolve({ isLeader: true, value: op.op === "get" ? (this.data.get(op.key) ?? "") : "" });
+        }
       });
     });
   }
@@ -60,8 +63,11 @@ export class RaftKV implements KVServer {
   /** Every server applies the same ops in the same order, so all reach the same state. */
   async applier(): Promise<void> {
     for await (const message of this.raft.applyCh) {
-      if (message.type === "snapshot") this.restore(message.snapshot);
-      else this.apply(message.command as Op, message.index);
+      if (message.type === "snapshot") {
+        this.restore(message.snapshot);
+      } else {
+        this.apply(message.command as Op, message.index);
+      }
     }
   }
 

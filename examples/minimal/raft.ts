@@ -145,7 +145,9 @@ class RaftServer implements Raft {
     while (!this.isKilled) {
       if (this.role === "leader") {
         if (clock.now() >= this.heartbeatAt) this.broadcast();
-      } else if (clock.now() >= this.electionAt) this.startElection();
+      } else if (clock.now() >= this.electionAt) {
+        this.startElection();
+      }
       await clock.sleep(20);
     }
   }
@@ -244,8 +246,9 @@ class RaftServer implements Raft {
     };
     const reply = await this.peers[peer]!.call<AppendEntriesReply>("Raft.AppendEntries", args);
     if (reply === null || !this.stillLeads(args.term, reply.term)) return;
-    if (reply.success) this.matched(peer, prevLogIndex + args.entries.length);
-    else if (this.nextIndex[peer] === prevLogIndex + 1) {
+    if (reply.success) {
+      this.matched(peer, prevLogIndex + args.entries.length);
+    } else if (this.nextIndex[peer] === prevLogIndex + 1) {
       this.nextIndex[peer] = reply.conflictIndex;
       void this.replicate(peer);
     }

@@ -29,9 +29,13 @@ async function summary() {
 async function route({ method, url }) {
   if (method === "GET" && url === "/") return [200, await summary()];
   const [, id, cents] = /^\/deposits\/([\w-]+)\?cents=(\d{1,6})$/.exec(url) ?? [];
-  if (method === "PUT" && id) await deposit(pool, id, Number(cents));
-  else if (method === "POST" && url === "/visits") await countVisit(redis);
-  else return [404, { error: "use GET /, POST /visits or PUT /deposits/ID?cents=N" }];
+  if (method === "PUT" && id) {
+    await deposit(pool, id, Number(cents));
+  } else if (method === "POST" && url === "/visits") {
+    await countVisit(redis);
+  } else {
+    return [404, { error: "use GET /, POST /visits or PUT /deposits/ID?cents=N" }];
+  }
   return [200, {}];
 }
 

@@ -131,8 +131,11 @@ function isRefused(options: CallOptions | undefined): boolean {
 /** Drops what an array passes to its callback after the element, and what a process passes to a signal handler. */
 function dropCallbackArguments({ facts, args }: MethodCall): void {
   const [first, index, array] = args;
-  if (facts.closes && isSignalName(first)) args.length = 0;
-  else if (isArrayCallback(first, index, array)) args.length = 1;
+  if (facts.closes && isSignalName(first)) {
+    args.length = 0;
+  } else if (isArrayCallback(first, index, array)) {
+    args.length = 1;
+  }
 }
 
 function checkFrom(optionsAt: number, { name, facts, args }: MethodCall): void {

@@ -278,8 +278,9 @@ export class PlainClerk implements Clerk {
 
   async withLock<T>(name: string, ...rest: unknown[]): Promise<T> {
     const [options = {}, work, ...surplus] = typeof rest[0] === "function" ? [undefined, ...rest] : rest;
-    if (typeof work !== "function" || surplus.some((argument) => argument !== undefined))
+    if (typeof work !== "function" || surplus.some((argument) => argument !== undefined)) {
       throw new InvalidArgumentError("withLock takes a function as its last argument: withLock(name, [options], work)");
+    }
     checkOptions("withLock", options, Known.lease);
     const lock = await this.#acquire(name, "", options as LockOptions).catch(rejectAtCaller);
     return await runLocked(lock, (options as LockOptions).signal, work as (lock: HeldLock) => T);

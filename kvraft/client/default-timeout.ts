@@ -22,9 +22,11 @@ function inheritedBy(options: object): Record<string, unknown> {
   const inherited: Record<string, unknown> = {};
   for (let from = Reflect.getPrototypeOf(options); from !== null; from = Reflect.getPrototypeOf(from)) {
     if (from === Object.prototype) break;
-    for (const [name, { enumerable, get }] of Object.entries(Object.getOwnPropertyDescriptors(from)))
-      if (name !== "__proto__" && (enumerable === true || get !== undefined))
+    for (const [name, { enumerable, get }] of Object.entries(Object.getOwnPropertyDescriptors(from))) {
+      if (name !== "__proto__" && (enumerable === true || get !== undefined)) {
         inherited[name] = Reflect.get(options, name);
+      }
+    }
   }
   return inherited;
 }

@@ -99,11 +99,13 @@ function hasError(value: unknown): boolean {
 /** Describes what `JSON.stringify` loses of a built-in object that keeps its contents in no enumerable fields. */
 function lossOf(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null) return undefined;
-  if (value instanceof Error)
+  if (value instanceof Error) {
     return "stores an Error without its name, message and stack; copy those into a plain object";
+  }
   const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
-  if (["Object", "Array", "String", "Number", "Boolean"].includes(type) || Object.keys(value).length > 0)
+  if (["Object", "Array", "String", "Number", "Boolean"].includes(type) || Object.keys(value).length > 0) {
     return undefined;
+  }
   const advice = "entries" in value ? "use Object.fromEntries(value)" : "convert it to plain data";
   return `stores an object of type ${type} as {}; ${advice}`;
 }

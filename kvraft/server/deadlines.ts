@@ -70,9 +70,12 @@ export class Deadlines {
     // The store's records of TTLs are visited a page at a time. A page may have nothing that is due, so the number of
     // steps needs a bound too.
     for (let steps = 0; steps < maxKeys && this.next <= nowMs; steps++) {
-      if (this.#heap.next <= this.#nextTtl) take(this.#heap.first as Granted);
-      // `Math.max` keeps a rounding error from excluding the earliest TTL.
-      else ttls.takeEnded(Math.max(nowMs - this.#ttlOrigin(), ttls.nextEndMs), take);
+      if (this.#heap.next <= this.#nextTtl) {
+        take(this.#heap.first as Granted);
+      } else {
+        // `Math.max` keeps a rounding error from excluding the earliest TTL.
+        ttls.takeEnded(Math.max(nowMs - this.#ttlOrigin(), ttls.nextEndMs), take);
+      }
       if (keysLeft <= 0) break;
     }
     return taken.sort((a, b) => a.time - b.time).map(({ id }) => id);

@@ -55,8 +55,11 @@ export class LeaseExpiry implements LeaseListener {
     const term = this.#options.leadingTerm();
     if (term !== (this.#expiry?.term ?? 0)) this.close();
     if (term === 0) return;
-    if (this.#options.leases().size > 0) this.#expiry ??= new TermExpiry(this.#options, term);
-    else if (!this.#options.replica.isReadable) this.#options.replica.whenReadable(() => this.check());
+    if (this.#options.leases().size > 0) {
+      this.#expiry ??= new TermExpiry(this.#options, term);
+    } else if (!this.#options.replica.isReadable) {
+      this.#options.replica.whenReadable(() => this.check());
+    }
   }
 
   /**

@@ -86,8 +86,11 @@ class QueueIndex implements Subscriber {
   }
 
   onChanges(changes: StoredRevision): void {
-    if (this.loading === undefined) this.#follow(changes);
-    else this.#missed.push(changes);
+    if (this.loading === undefined) {
+      this.#follow(changes);
+    } else {
+      this.#missed.push(changes);
+    }
   }
 
   #follow([revision, ...rows]: StoredRevision): void {
@@ -126,8 +129,11 @@ class QueueIndex implements Subscriber {
     this.next = revision + 1;
     const isLong = keys.length > MAX_KEYS_AT_ONCE;
     this.loading = this.#read(keys, isLong ? view.items.copy().lazy() : view.items, [...this.waiters.keys()]);
-    if (isLong) this.#onLoading(this);
-    else runToEnd(this.loading);
+    if (isLong) {
+      this.#onLoading(this);
+    } else {
+      runToEnd(this.loading);
+    }
   }
 
   /** Builds the queue, and notifies the waiters of each `awaited` key that is gone. */
@@ -146,8 +152,11 @@ class QueueIndex implements Subscriber {
     for (const item of next.value) {
       charge(1);
       const key = fromByteString(item.key);
-      if (this.#holding.size < this.permits) this.#hold(key);
-      else this.#waiting.add(key);
+      if (this.#holding.size < this.permits) {
+        this.#hold(key);
+      } else {
+        this.#waiting.add(key);
+      }
       if (mustPause()) yield;
     }
     for (const key of awaited) if (!this.#waiting.has(key)) this.#notify(key, false);
@@ -201,8 +210,9 @@ export class QueueIndexes {
     const [index] = this.#loading;
     if (index === undefined) return false;
     this.#loading.delete(index);
-    if (index.loading !== undefined && runSlice(index.loading, new WorkBudget(SLICE_WORK / 2)).done !== true)
+    if (index.loading !== undefined && runSlice(index.loading, new WorkBudget(SLICE_WORK / 2)).done !== true) {
       this.#loading.add(index);
+    }
     return true;
   }
 
@@ -225,8 +235,11 @@ export class QueueIndexes {
    * the next waiter need not rebuild it.
    */
   release(index: QueueIndex): void {
-    if (index.size > MAX_REREAD_KEYS) this.#idle.set(index, this.#now);
-    else this.#drop(index);
+    if (index.size > MAX_REREAD_KEYS) {
+      this.#idle.set(index, this.#now);
+    } else {
+      this.#drop(index);
+    }
   }
 
   /** Reads all queues again, after a snapshot has replaced the state. */
@@ -306,8 +319,11 @@ export class LockWaiter implements Subscription {
     if (index === undefined) return;
     this.#index = undefined;
     const others = (index.waiters.get(this.#key) ?? []).filter((waiter) => waiter !== this);
-    if (others.length > 0) index.waiters.set(this.#key, others);
-    else index.waiters.delete(this.#key);
+    if (others.length > 0) {
+      index.waiters.set(this.#key, others);
+    } else {
+      index.waiters.delete(this.#key);
+    }
     if (index.waiters.size === 0) this.#indexes.release(index);
   }
 }

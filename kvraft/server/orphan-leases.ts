@@ -71,6 +71,7 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
     return propose(supports(clusterVersion(), "expireIfEmpty") ? [...op, true] : op);
   };
   // A paused transaction may have deleted keys that its rollback brings back.
-  for (let at = 0; at < orphans.length; at += maxIds)
+  for (let at = 0; at < orphans.length; at += maxIds) {
     await replica.whenReadable(() => expire(orphans.slice(at, at + maxIds)), {});
+  }
 }

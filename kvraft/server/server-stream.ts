@@ -155,10 +155,13 @@ export class ServerStream {
     }
     for (const subscription of this.lagging) {
       if (work >= maxWork) break;
-      if (this.#isBelowLimits(subscription)) work += subscription.catchUp(true);
-      // This subscription is below its own limit, so the limit of the stream or of all streams was reached. No other
-      // subscription can catch up either.
-      else if (subscription.queuedBytes < MAX_WATCH_BYTES) break;
+      if (this.#isBelowLimits(subscription)) {
+        work += subscription.catchUp(true);
+      } else if (subscription.queuedBytes < MAX_WATCH_BYTES) {
+        // This subscription is below its own limit, so the limit of the stream or of all streams was reached. No other
+        // subscription can catch up either.
+        break;
+      }
     }
     return work;
   }
@@ -236,13 +239,16 @@ export class StreamWatch implements Subscription, Subscriber {
     const page = this.#nextPage(hasRoom);
     stream.lagging.delete(this);
     // A page of one element means that the revision is compacted. That element is the oldest available revision.
-    if (page.length === 1) stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);
-    else {
-      for (const changes of page[ChangesResultAt.changes])
+    if (page.length === 1) {
+      stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);
+    } else {
+      for (const changes of page[ChangesResultAt.changes]) {
         stream.push(this, [this.id, EventKind.changes, changes], bytesOfRevision(changes));
+      }
       this.next = page[ChangesResultAt.next];
-      if (this.next <= revision) stream.lagging.add(this);
-      else {
+      if (this.next <= revision) {
+        stream.lagging.add(this);
+      } else {
         fanout.add(this);
         // A recall is the notice that a diverged replica may have served wrong data. The client gets the index of the
         // last recall, so that it knows which recalls precede this watch.

@@ -180,8 +180,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
       const batch = ids.slice(at, at + LEASES_PER_ENTRY);
       const { propose, leadingTerm } = this.host.log;
-      if (supports(this.versions.cluster, "leaseClock")) await propose([OpKind.expire, leadingTerm(), batch]);
-      else await Promise.all(batch.map((id) => propose([OpKind.revoke, id as number])));
+      if (supports(this.versions.cluster, "leaseClock")) {
+        await propose([OpKind.expire, leadingTerm(), batch]);
+      } else {
+        await Promise.all(batch.map((id) => propose([OpKind.revoke, id as number])));
+      }
     }
   }
 

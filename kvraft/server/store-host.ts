@@ -148,11 +148,13 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   answer(query: Query | StreamQuery, caller: Caller | undefined, mayHold = true): QueryResult | Promise<QueryResult> {
-    if (typeof query === "string")
+    if (typeof query === "string") {
       return (mayHold ? this.#awaitExpiry(query, () => null) : null) ?? this.store.query(query);
+    }
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
-    if (mayHold && query[0] === QueryKind.entry && !this.store.isHistorical(query))
+    if (mayHold && query[0] === QueryKind.entry && !this.store.isHistorical(query)) {
       return this.#awaitExpiry(query[EntryQueryAt.key], (revision) => [revision, null]) ?? this.store.query(query);
+    }
     if (query[0] === QueryKind.readIndex && this.log.readIndex) return this.log.readIndex();
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
     if (query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return this.#survey(query, caller) as never;
@@ -179,8 +181,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (lease?.isOwn !== true || !this.#expiry.isOverdue(lease)) return null;
     const watch = this.store.query([QueryKind.changes, key, revision + 1]) as Promise<ChangesResult | Compacted>;
     return watch.then(([, changes = []]) => {
-      for (const [changedAt, ...rows] of changes)
+      for (const [changedAt, ...rows] of changes) {
         if (rows.some(([changed, value]) => changed === key && value === undefined)) return missingAt(changedAt);
+      }
       return ASK_AGAIN as never;
     });
   }
@@ -227,8 +230,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const leases: Int64[] = [];
     for (const query of queries) {
       if (typeof query === "string" || isForStream(query)) continue;
-      if (query[0] === QueryKind.renewLease) leases.push(query[RenewLeaseQueryAt.lease]);
-      else oldest = Math.min(oldest, revisionOf(query) || Infinity);
+      if (query[0] === QueryKind.renewLease) {
+        leases.push(query[RenewLeaseQueryAt.lease]);
+      } else {
+        oldest = Math.min(oldest, revisionOf(query) || Infinity);
+      }
     }
     const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
     const isIndexed = oldest === Infinity || this.store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;

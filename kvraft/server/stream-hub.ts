@@ -256,8 +256,9 @@ export class StreamHub implements StreamHost {
     this.totals.watches.change(user, subscription.weight);
     stream.subscriptions.set(id, subscription);
     stream.newcomers.add(subscription);
-    if (query[0] === StreamKind.watch)
+    if (query[0] === StreamKind.watch) {
       this.#endIfRecalled(stream, subscription, query[WatchQueryAt.from], query[WatchQueryAt.isResumed]);
+    }
     this.onReady(stream);
     return [stream.epoch];
   }
@@ -271,9 +272,11 @@ export class StreamHub implements StreamHost {
     const { recall } = this.store[Internal.hooks];
     if (recall === undefined) return;
     const oldest = recall.revision + 1;
-    if (from < oldest) stream.end(watch, [watch.id, EventKind.compacted, from, oldest]);
-    else if (isResumed && from <= recall.served + 1)
+    if (from < oldest) {
+      stream.end(watch, [watch.id, EventKind.compacted, from, oldest]);
+    } else if (isResumed && from <= recall.served + 1) {
       stream.end(watch, [watch.id, EventKind.compacted, recall.revision, oldest, recall.index]);
+    }
   }
 
   /**
@@ -341,8 +344,11 @@ export class StreamHub implements StreamHost {
     const now = this.#clock.now();
     for (const stream of this.#streams.values()) {
       const poll = this.#polls.get(stream);
-      if (poll === undefined && now - stream.usedAt >= STREAM_TIMEOUT_MS) this.#close(stream);
-      else if (poll !== undefined && now >= poll.dueAt) this.onReady(stream);
+      if (poll === undefined && now - stream.usedAt >= STREAM_TIMEOUT_MS) {
+        this.#close(stream);
+      } else if (poll !== undefined && now >= poll.dueAt) {
+        this.onReady(stream);
+      }
     }
     this.#queues.expire(now);
     if (this.#streams.size + this.#queues.size > 0) this.#startTicking();
@@ -384,8 +390,11 @@ export class StreamHub implements StreamHost {
   #serveUrgent(): void {
     for (const stream of this.#urgent) {
       if (this.#slicer.isSpent) return;
-      if (stream.isUrgent) this.#serve(stream);
-      else this.#urgent.delete(stream);
+      if (stream.isUrgent) {
+        this.#serve(stream);
+      } else {
+        this.#urgent.delete(stream);
+      }
     }
   }
 

@@ -186,8 +186,9 @@ export class TermExpiry {
     if (this.#isClosed || this.#defers(() => this.#begin(hasPolled))) return;
     const leases = this.#options.leases();
     const hasStampedTtls = leases.ttlClock.leases > 0 && supports(clusterVersion(), "ttlDowntime");
-    if (!hasPolled && wallClocks !== undefined && hasStampedTtls)
+    if (!hasPolled && wallClocks !== undefined && hasStampedTtls) {
       return void wallClocks.poll().then(() => this.#begin(true));
+    }
     // Leases without keys are ended if their owners may no longer write.
     if (writers !== undefined) {
       const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
@@ -223,8 +224,9 @@ export class TermExpiry {
   *#countDowntime(time: LeaderTime): Generator<number> {
     for (const lease of this.#options.leases().objects.slice()) {
       const deadline = time.countedDeadlineOf(lease);
-      if (this.#isRunning(lease) && deadline < (this.deadlines.get(lease) ?? Infinity))
+      if (this.#isRunning(lease) && deadline < (this.deadlines.get(lease) ?? Infinity)) {
         this.deadlines.set(lease, deadline);
+      }
       yield 1;
     }
     yield* this.#reorderTtls();
@@ -444,8 +446,9 @@ export class TermExpiry {
     if (leases.size === 0) return Infinity;
     // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this
     // term.
-    if (!supports(this.#options.clusterVersion(), "leaseClock"))
+    if (!supports(this.#options.clusterVersion(), "leaseClock")) {
       return Math.max(this.#checkpointedAt, this.#time.startedAt) + MAX_CHECKPOINT_MS;
+    }
     if (leases.term < this.term) return nowMs;
     if (!leases.needsClock) return Infinity;
     // A new leader writes checkpoints more often, so that TTLs also run out in a cluster that keeps restarting.
@@ -531,8 +534,9 @@ export class TermExpiry {
       expired--;
       // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused, for
       // example during a leadership transfer, and is retried.
-      if (wasApplied) this.restart(left);
-      else {
+      if (wasApplied) {
+        this.restart(left);
+      } else {
         this.deadlines.set(left, deadline);
         this.#nextBatchAt = clock.now() + RETRY_MS;
       }

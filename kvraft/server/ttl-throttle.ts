@@ -66,8 +66,11 @@ export class TtlThrottle {
 
   /** Notes whether a store's expiry is late, and how many leases it has ended since its last report. */
   report(expiry: object, isLate: boolean, expired = 0): void {
-    if (isLate) this.#late.add(expiry);
-    else this.#late.delete(expiry);
+    if (isLate) {
+      this.#late.add(expiry);
+    } else {
+      this.#late.delete(expiry);
+    }
     this.#credit = this.#late.size === 0 ? 0 : Math.min(this.#credit + expired * TTLS_PER_EXPIRY, this.#window);
     this.#release();
   }

@@ -31,8 +31,9 @@ export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<
  */
 export function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionOp | null> {
   const firstNamedAt = new KeyMap<number>();
-  for (const [position, [kind, key]] of ops.entries())
+  for (const [position, [kind, key]] of ops.entries()) {
     if (kind !== OpKind.deleteRange && !firstNamedAt.has(key)) firstNamedAt.set(key, position);
+  }
   const positionOf = (key: string): number => firstNamedAt.get(key) as number;
   /** The named keys that may exist, sorted. Deleting the others again would take quadratic time, and do nothing. */
   const present = [...firstNamedAt.keys()].sort();

@@ -121,8 +121,11 @@ export class VisibleItems {
     let items = this.all.fromWith(key, this.#read);
     for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
       run = this.isHidden(item) ? run + 1 : 0;
-      if (run === 0) yield item;
-      else if (yieldsNulls) yield null;
+      if (run === 0) {
+        yield item;
+      } else if (yieldsNulls) {
+        yield null;
+      }
       if (run < MAX_RUN) continue;
       const next = this.#skipHiddenBlocks(item.key);
       if (next === null) return;
@@ -142,8 +145,9 @@ export class VisibleItems {
       if (this.countIn(from, to) > 0) {
         if (blocks === 1) return from;
         blocks = 1;
-      } else if (to === "") return null;
-      else {
+      } else if (to === "") {
+        return null;
+      } else {
         from = to;
         blocks = 2 * blocks;
       }
@@ -161,8 +165,11 @@ export class VisibleItems {
       if (this.countIn(from, to) === 0) {
         to = from;
         blocks = 2 * blocks;
-      } else if (blocks === 1) break;
-      else blocks = 1;
+      } else if (blocks === 1) {
+        break;
+      } else {
+        blocks = 1;
+      }
     }
     return to;
   }
@@ -281,11 +288,12 @@ export class ItemMap extends VisibleItems {
   /** Returns a copy-on-write snapshot. */
   copy(): VisibleItems {
     const hidden: Hidden = new Map();
-    for (const [lease, lists] of this.#lists)
+    for (const [lease, lists] of this.#lists) {
       hidden.set(
         lease,
         lists.map((list) => list.freeze()),
       );
+    }
     return new VisibleItems(this.#map.freeze(), hidden);
   }
 
@@ -300,7 +308,10 @@ export class ItemMap extends VisibleItems {
 
   #dropEmptyLists(lease: Int64): void {
     const lists = this.#lists.get(lease)?.filter(({ size }) => size > 0) ?? [];
-    if (lists.length === 0) this.#lists.delete(lease);
-    else this.#lists.set(lease, lists);
+    if (lists.length === 0) {
+      this.#lists.delete(lease);
+    } else {
+      this.#lists.set(lease, lists);
+    }
   }
 }

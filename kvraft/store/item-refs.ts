@@ -174,9 +174,13 @@ export class ItemRefs {
 
   /** Returns the new length. */
   push(item: Item): number {
-    if (item instanceof PageItem) this.#add(item.page, item.offset);
-    else if (item instanceof PastItem && item.whole === undefined) this.#add(item.changes, item.index);
-    else this.#add(item, 0);
+    if (item instanceof PageItem) {
+      this.#add(item.page, item.offset);
+    } else if (item instanceof PastItem && item.whole === undefined) {
+      this.#add(item.changes, item.index);
+    } else {
+      this.#add(item, 0);
+    }
     return this.length;
   }
 

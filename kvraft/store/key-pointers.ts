@@ -49,8 +49,11 @@ export class KeyPointers {
     const pointers = this.#byBuffer.get(bytes) ?? [];
     if (pointers.length === 0) this.#byBuffer.set(bytes, pointers);
     const previous = pointers.findIndex(({ offset }) => offset === slot);
-    if (previous < 0) pointers.push(pointer);
-    else pointers.splice(previous, 1, pointer)[0]?.copyKey();
+    if (previous < 0) {
+      pointers.push(pointer);
+    } else {
+      pointers.splice(previous, 1, pointer)[0]?.copyKey();
+    }
     pointer.holder = bytes;
     pointer.offset = slot;
   }
@@ -75,8 +78,11 @@ export class KeyPointers {
     const bySlot = slots.map((): KeyPointer | undefined => undefined);
     for (const pointer of this.#byBuffer.get(bytes) ?? []) {
       const index = slots.indexOf(pointer.offset);
-      if (index >= 0 && metadataAt(bytes, pointer.offset).lease !== 0) bySlot[index] = pointer;
-      else pointer.copyKey();
+      if (index >= 0 && metadataAt(bytes, pointer.offset).lease !== 0) {
+        bySlot[index] = pointer;
+      } else {
+        pointer.copyKey();
+      }
     }
     this.#byBuffer.delete(bytes);
     return bySlot;

@@ -189,8 +189,11 @@ export class Keyspace {
       this.#footprint.count(item, -1);
       this.#footprint.count(next, 1);
     }
-    if (item.lease !== next.lease) this.attach(next);
-    else if (next.lease !== 0) this.leases.updateItem(next);
+    if (item.lease !== next.lease) {
+      this.attach(next);
+    } else if (next.lease !== 0) {
+      this.leases.updateItem(next);
+    }
   }
 
   delete(item: Item): void {
@@ -218,8 +221,11 @@ export class Keyspace {
       ? []
       : removed.all.from()) {
       if (!this.hasGarbage) break;
-      if (lease !== 0) yield* this.collectAll();
-      else if (mustPause()) yield;
+      if (lease !== 0) {
+        yield* this.collectAll();
+      } else if (mustPause()) {
+        yield;
+      }
     }
     return removed;
   }

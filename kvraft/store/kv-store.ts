@@ -240,8 +240,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   onRules(clusterVersion: number): void {
     this.#clusterVersion = clusterVersion;
-    if (supports(clusterVersion, "byteKeys") && !this.#keys.isUpgraded)
+    if (supports(clusterVersion, "byteKeys") && !this.#keys.isUpgraded) {
       runToEnd(this[Internal.prepareRules](clusterVersion));
+    }
   }
 
   /** @internal */
@@ -372,8 +373,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     const spare = retention ? spareBytes(retention, this.#keys, this.#clusterVersion, this.#history) : 0;
     const historyBytes = (limits.historyBytes ?? 0) + spare;
     const first = steps[0] as Step;
-    if (steps.length > 1 || isRemoval(first) || this.#fanout.size > 0 || this.#hooks.listener !== undefined)
+    if (steps.length > 1 || isRemoval(first) || this.#fanout.size > 0 || this.#hooks.listener !== undefined) {
       return this.#commitAll(steps.splice(0), historyBytes);
+    }
     // Most writes change one key that is not watched.
     const { oldest } = this.#history;
     this.#history.add(first, historyBytes);

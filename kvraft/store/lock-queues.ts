@@ -39,9 +39,13 @@ export class LockQueues {
     if (!isInQueue(queue, key)) return;
     const members = this.#membersOf(queue);
     const next = change > 0 ? withKey(members, key) : withoutKey(members, key);
-    if (sizeOf(next) === 0) this.#members.delete(queue);
-    else if (sizeOf(next) === 1) this.#members.set(queue, (next as readonly [string])[0]);
-    else this.#members.set(queue, next);
+    if (sizeOf(next) === 0) {
+      this.#members.delete(queue);
+    } else if (sizeOf(next) === 1) {
+      this.#members.set(queue, (next as readonly [string])[0]);
+    } else {
+      this.#members.set(queue, next);
+    }
   }
 
   /** Returns the number of keys in a queue, or undefined if this prefix is not counted. */

@@ -113,8 +113,9 @@ export function skipNewerKeys(view: StoreView, query: ListQuery): ListQuery | nu
   for (const item of itemsAt(view, at, ...storedBounds(view, query), isReverse)) {
     if (typeof item !== "string") break;
     // The empty key is the last of a reverse list, and as a bound it would mean "unbounded".
-    if (++skipped > 1 && workDone() - before >= SLICE_WORK && item !== "")
+    if (++skipped > 1 && workDone() - before >= SLICE_WORK && item !== "") {
       return query.with(isReverse ? ListQueryAt.to : ListQueryAt.from, fromByteString(item)) as unknown as ListQuery;
+    }
   }
   return null;
 }
@@ -160,8 +161,9 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
     const isFull = isLate || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
     // `countKeys` asks for one key without its value, which is a query that older nodes accept too.
     const hasTotal = isFull || (keysOnly && limit === 1 && rows.length === 1);
-    if (hasTotal && revision === view.revision && supports(view.clusterVersion, "streams"))
+    if (hasTotal && revision === view.revision && supports(view.clusterVersion, "streams")) {
       return [revision, rows, true, view.items.countIn(...bounds)];
+    }
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
     rows.push(hasTtl ? withTtl(view, item, row) : row);
     bytes += rowBytes;

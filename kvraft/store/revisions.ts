@@ -64,8 +64,11 @@ export function* rowsOf(changes: Changeset, fanout: Fanout, { items, unknown }: 
   for (const { before, key } of changes.undoRecords.values()) {
     if (mustPause()) yield;
     const after = items.get(key);
-    if (after !== undefined) rows.push(storedRowOf(after, unknown));
-    else if (before !== null) rows.push([fromByteString(key)]);
+    if (after !== undefined) {
+      rows.push(storedRowOf(after, unknown));
+    } else if (before !== null) {
+      rows.push([fromByteString(key)]);
+    }
   }
   const removals = changes.removals.filter(({ prefix }) => fanout.watches(prefix));
   function* all(): Generator<StoredRow> {

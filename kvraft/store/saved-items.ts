@@ -50,8 +50,9 @@ export function readItems(
 function checkedItem(bytes: PageBytes, offset: number): Item {
   const item = checkedRecord(ITEM_RECORD, bytes, offset);
   const { value } = item;
-  if (typeof value === "string" && value.includes("\ufffd") && utf8Length(value) !== item.bytes)
+  if (typeof value === "string" && value.includes("\ufffd") && utf8Length(value) !== item.bytes) {
     throw damagedPage("a text is not valid UTF-8");
+  }
   return item;
 }
 

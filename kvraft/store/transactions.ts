@@ -105,15 +105,21 @@ function* run(
     if (op[0] === OpKind.get) {
       const item = items.get(op[GetAt.key]);
       readBytes += item?.bytes ?? 0;
-      if (readBytes > MAX_READ_BYTES) refusal = [Refused.readBytes, readBytes, MAX_READ_BYTES];
-      else results.push(item === undefined ? null : rowOf(item, store.unknown));
+      if (readBytes > MAX_READ_BYTES) {
+        refusal = [Refused.readBytes, readBytes, MAX_READ_BYTES];
+      } else {
+        results.push(item === undefined ? null : rowOf(item, store.unknown));
+      }
     } else {
       if (op[0] === INCREMENT_STEP) position = branch.indexOf(op, position + 1);
       const result = yield* op[0] === INCREMENT_STEP
         ? store.increment(op, position, context)
         : store.write(op, context);
-      if (typeof result === "number") results.push(result);
-      else refusal = result;
+      if (typeof result === "number") {
+        results.push(result);
+      } else {
+        refusal = result;
+      }
     }
     if (refusal !== undefined) break;
   }

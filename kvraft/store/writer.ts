@@ -320,8 +320,9 @@ export class Writer {
       keys.bytesIn(context.rules) +
       (supports(context.rules, "surcharges") ? Surcharge.lease : (leases.size + 1) * ITEM_BYTES);
     yield* keys.makeRoom(wanted() - keys.bytesIn(context.rules), context);
-    if (!keys.hasCapacity(wanted, context.limits.stateBytes))
+    if (!keys.hasCapacity(wanted, context.limits.stateBytes)) {
       return [Refused.stateBytes, wanted(), context.limits.stateBytes];
+    }
     const refusal = heapRefusalOf(keys, Surcharge.lease, context);
     if (refusal !== null) return refusal;
     return keys.leaseOf(id) === undefined && leases.grant(id, ttlMs, false, true, owner) ? 1 : 0;
@@ -331,9 +332,9 @@ export class Writer {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
     const isUndoLogFull = this.#steps.length > MAX_COPIED_STEPS && supports(context.rules, "packedPages");
-    if (size > (isUndoLogFull ? 1 : MAX_EAGER_DELETES))
+    if (size > (isUndoLogFull ? 1 : MAX_EAGER_DELETES)) {
       this.#deleteLazily(yield* this.#keys.cut(from, to, context.rules));
-    else if (size > 0) {
+    } else if (size > 0) {
       // The map must not change during an iteration.
       const items: Item[] = [];
       for (const item of this.#keys.items.from(from)) {
@@ -447,8 +448,9 @@ export class Writer {
     chargeBytes(text.length);
     const bytes = item.bytes + utf8Length(text);
     // Check the size before concatenating, because V8 throws if the string gets too long.
-    if (bytes > MAX_VALUE_BYTES)
+    if (bytes > MAX_VALUE_BYTES) {
       return [Refused.valueBytes, bytes, Math.min(context.limits.valueBytes, MAX_VALUE_BYTES)];
+    }
     const joined = appended(value, text, bytes);
     const refusal = refusalOf(this.#keys, item, { key, value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;

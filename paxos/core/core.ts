@@ -35,8 +35,11 @@ const PAXOS: Protocol<Request, Reply, AcceptorProgress, PaxosState> = {
   requestVote: requestPromise,
   countVotes(state) {
     const result = state.tallyVotes();
-    if (result === "lost") state.becomeFollower(state.term, null);
-    else if (result === "won") (state.role === "precandidate" ? prepare : becomeLeader)(state);
+    if (result === "lost") {
+      state.becomeFollower(state.term, null);
+    } else if (result === "won") {
+      (state.role === "precandidate" ? prepare : becomeLeader)(state);
+    }
   },
   append,
   proposeMembers,

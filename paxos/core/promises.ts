@@ -43,8 +43,11 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
   const reply = makePrepareReply(state, message, granted, votes, next);
   // A probe promises nothing, so its reply does not wait for the votes that a slow disk is syncing. If it did, this
   // server's own timer would fire meanwhile, and the two proposers would duel.
-  if (message.probe) state.replyAfterHardState(request, reply);
-  else state.reply(request, reply);
+  if (message.probe) {
+    state.replyAfterHardState(request, reply);
+  } else {
+    state.reply(request, reply);
+  }
 }
 
 function makePrepareReply(
@@ -102,8 +105,11 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
     wholeTo: state.log.wholeTo,
   };
   // The leader takes the commit index as proof that this server will still know the members after a restart.
-  if (isHeartbeat && state.durableWrite >= state.membersWrite) state.replyAfterHardState(request, reply);
-  else state.reply(request, reply);
+  if (isHeartbeat && state.durableWrite >= state.membersWrite) {
+    state.replyAfterHardState(request, reply);
+  } else {
+    state.reply(request, reply);
+  }
 }
 
 /**

@@ -230,8 +230,11 @@ export class AcceptorStore {
   #replay(record: JournalRecord): void {
     if (record.kind === "trim") return this.#registersOf(record.key).trim(record.below);
     const acceptor = this.#find(record);
-    if (record.kind === "promise") acceptor.prepare(record.ballot);
-    else acceptor.accept(record.ballot, record.value, record.author);
+    if (record.kind === "promise") {
+      acceptor.prepare(record.ballot);
+    } else {
+      acceptor.accept(record.ballot, record.value, record.author);
+    }
     this.#put(record, acceptor);
   }
 }

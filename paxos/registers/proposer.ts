@@ -164,8 +164,9 @@ export class Proposer {
     checkOptions(call, options, CALL_OPTIONS);
     // Copy the value, so that the caller's later mutations do not change the proposal.
     const copy = own && { value: copyOf(own.value), author: own.author };
-    if (this.#isBusy)
+    if (this.#isBusy) {
       throw new InvalidArgumentError("a proposer handles one call at a time; create one for each concurrent call");
+    }
     this.#hasProposed = false;
     const what = `${own === null ? "reading" : "writing"} ${nameOf(this.register)}`;
     const maybeApplied = (): boolean => this.#hasProposed;

@@ -15,8 +15,11 @@ import type { RequestVote, RequestVoteReply, TimeoutNow } from "./messages.js";
 
 /** Figure 2, followers and candidates: when the election timeout elapses, start a new election. */
 export function handleElectionTimeout(state: RaftState): void {
-  if (state.config.preVote) state.startElection("precandidate");
-  else campaign(state, false);
+  if (state.config.preVote) {
+    state.startElection("precandidate");
+  } else {
+    campaign(state, false);
+  }
 }
 
 /**
@@ -80,8 +83,11 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
   // A pre-vote promises nothing, so its reply does not wait for the entries that a slow disk is syncing. If it did,
   // this server's own timer would fire meanwhile, both servers would win their pre-votes, and they would split the
   // vote.
-  if (message.preVote) state.replyAfterHardState(request, reply);
-  else state.reply(request, reply);
+  if (message.preVote) {
+    state.replyAfterHardState(request, reply);
+  } else {
+    state.reply(request, reply);
+  }
 }
 
 /** The vote rule, with the steps of Figure 2. */
@@ -117,7 +123,11 @@ export function handleRequestVoteReply(state: RaftState, from: number, message: 
 export function countVotes(state: RaftState): void {
   const result = state.tallyVotes();
   if (result === "pending") return;
-  if (result === "lost") state.becomeFollower(state.term, null);
-  else if (state.role === "precandidate") campaign(state, false);
-  else state.becomeLeader();
+  if (result === "lost") {
+    state.becomeFollower(state.term, null);
+  } else if (state.role === "precandidate") {
+    campaign(state, false);
+  } else {
+    state.becomeLeader();
+  }
 }

@@ -48,8 +48,11 @@ export function handleAppendEntries(state: RaftState, request: number, message: 
     hintIndex: 0,
     hintTerm: 0,
   };
-  if (message.entries.length === 0 && index <= state.durableIndex) state.replyAfterHardState(request, reply);
-  else state.reply(request, reply);
+  if (message.entries.length === 0 && index <= state.durableIndex) {
+    state.replyAfterHardState(request, reply);
+  } else {
+    state.reply(request, reply);
+  }
 }
 
 function replyMismatch(
@@ -131,8 +134,11 @@ function install(state: RaftState, snapshot: Snapshot): void {
   // Figure 13, steps 6 and 7: keep the entries after the snapshot if the log matches its last entry, else discard the
   // log.
   const extendsSnapshot = log.termAt(snapshot.index) === snapshot.term;
-  if (extendsSnapshot) log.compactTo(snapshot.index);
-  else log.reset(snapshot.index, snapshot.term);
+  if (extendsSnapshot) {
+    log.compactTo(snapshot.index);
+  } else {
+    log.reset(snapshot.index, snapshot.term);
+  }
   state.persistSnapshot(snapshot, !extendsSnapshot, !extendsSnapshot);
   state.effects.push({ type: "restore", after: state.lastWrite, snapshot });
   state.advanceCommit(snapshot.index);

@@ -84,8 +84,11 @@ export function sendAppends(state: RaftState, progress: FollowerProgress): boole
 export function sendHeartbeat(state: RaftState, progress: FollowerProgress): void {
   // A follower that is storing a snapshot can acknowledge no index but 0, so its heartbeat has prevLogIndex 0.
   const term = progress.state === "snapshot" ? undefined : state.log.termAt(progress.matchIndex);
-  if (term === undefined) send(state, progress, 0, 0, NO_ENTRIES);
-  else send(state, progress, progress.matchIndex, term, NO_ENTRIES);
+  if (term === undefined) {
+    send(state, progress, 0, 0, NO_ENTRIES);
+  } else {
+    send(state, progress, progress.matchIndex, term, NO_ENTRIES);
+  }
 }
 
 function send(
@@ -122,8 +125,11 @@ export function handleAppendEntriesReply(state: RaftState, from: number, message
   if (progress === undefined) return;
   // `readContext` is the number of the latest ReadIndex round that the follower has seen, and so confirms.
   if (message.readContext > progress.readContext) progress.readContext = message.readContext;
-  if (message.success) onMatch(state, progress, message.index);
-  else onMismatch(state, progress, message);
+  if (message.success) {
+    onMatch(state, progress, message.index);
+  } else {
+    onMismatch(state, progress, message);
+  }
   sendAppends(state, progress);
 }
 
@@ -199,8 +205,11 @@ export function handleInstallSnapshotReply(state: RaftState, from: number, messa
   if (message.done) onMatch(state, progress, message.lastIncludedIndex);
   const snapshot = progress.snapshot;
   if (snapshot !== null && snapshot.index === message.lastIncludedIndex) {
-    if (message.done) progress.becomeReplicate();
-    else if (message.offset <= snapshot.data.length) progress.acknowledgeChunk(message.seq, message.offset);
+    if (message.done) {
+      progress.becomeReplicate();
+    } else if (message.offset <= snapshot.data.length) {
+      progress.acknowledgeChunk(message.seq, message.offset);
+    }
   }
   sendAppends(state, progress);
 }

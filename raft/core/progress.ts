@@ -70,7 +70,10 @@ export class FollowerProgress extends Progress {
   }
 
   retreat(): void {
-    if (this.state === "replicate") this.becomeProbe(this.matchIndex + 1);
-    else this.restartAt(this.offset);
+    if (this.state === "replicate") {
+      this.becomeProbe(this.matchIndex + 1);
+    } else {
+      this.restartAt(this.offset);
+    }
   }
 }

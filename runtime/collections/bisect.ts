@@ -8,8 +8,11 @@ export function bisect(from: number, to: number, isReached: (at: number) => bool
   while (low < high) {
     // A log index may exceed 32 bits, so this is not a shift.
     const middle = Math.floor((low + high) / 2);
-    if (isReached(middle)) high = middle;
-    else low = middle + 1;
+    if (isReached(middle)) {
+      high = middle;
+    } else {
+      low = middle + 1;
+    }
   }
   return low;
 }

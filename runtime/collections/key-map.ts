@@ -108,8 +108,11 @@ export class KeyMap<V> {
     let low = 0;
     for (let high = sorted.length; low < high;) {
       const middle = (low + high) >>> 1;
-      if (textOf(sorted[middle] as Handle) < key) low = middle + 1;
-      else high = middle;
+      if (textOf(sorted[middle] as Handle) < key) {
+        low = middle + 1;
+      } else {
+        high = middle;
+      }
     }
     return low;
   }

@@ -41,8 +41,11 @@ export class RingMap<V> {
   }
 
   set(key: number, value: V): void {
-    if (this.#size === 0) this.#base = key;
-    else if (this.has(key)) this.delete(key);
+    if (this.#size === 0) {
+      this.#base = key;
+    } else if (this.has(key)) {
+      this.delete(key);
+    }
     const slot = this.#slotOf(key);
     const before = this.#keys[slot] ?? EMPTY;
     if (before !== EMPTY) this.#overflow.set(before, this.#values[slot] as V);
@@ -57,7 +60,9 @@ export class RingMap<V> {
     if (this.#keys[slot] === key) {
       this.#keys[slot] = EMPTY;
       this.#values[slot] = undefined;
-    } else if (!this.#overflow.delete(key)) return;
+    } else if (!this.#overflow.delete(key)) {
+      return;
+    }
     this.#size--;
   }
 

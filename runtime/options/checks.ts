@@ -135,8 +135,9 @@ export function allOf<C extends Checks, O extends Checks = {}>(
   return (value, field) => {
     const found = checkPresent(value, field);
     // Calling the check of a missing field with undefined throws that field's own error message.
-    for (const name of Object.keys(fields))
+    for (const name of Object.keys(fields)) {
       if (found[name] === undefined) fields[name]!(undefined, within(field, name));
+    }
     return found as Checked<C> & Partial<Checked<O>>;
   };
 }

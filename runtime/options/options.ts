@@ -252,8 +252,9 @@ function reportUnknown(call: string, name: string, known: readonly string[]): vo
   const hint = hintFor(call, name, known);
   // Throw only if the name would also be refused without the added options, so that older programs keep working.
   const released = known.filter((option) => !ADDED_OPTIONS[call]?.includes(option));
-  if (hintFor(call, name, released) !== undefined)
+  if (hintFor(call, name, released) !== undefined) {
     throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
+  }
   if (warningCount === MAX_WARNINGS) return;
   warned.set(call, (warned.get(call) ?? new Set<string>()).add(name));
   const last = ++warningCount === MAX_WARNINGS ? ". Further unknown options are not reported" : "";

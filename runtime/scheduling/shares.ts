@@ -91,11 +91,17 @@ export class Shares {
   /** Gives back a negative amount, or takes a positive one whether it fits or not. */
   change(holder: string, by: number): void {
     const held = this.heldBy(holder) + by;
-    if (held === 0) this.#held.delete(holder);
-    else this.#held.set(holder, held);
+    if (held === 0) {
+      this.#held.delete(holder);
+    } else {
+      this.#held.set(holder, held);
+    }
     this.#total += by;
-    if (by < 0) this.#wake();
-    else if (this.#total > this.#peak) this.#peak = this.#total;
+    if (by < 0) {
+      this.#wake();
+    } else if (this.#total > this.#peak) {
+      this.#peak = this.#total;
+    }
   }
 
   isWaiting(holder: string): boolean {

@@ -99,8 +99,11 @@ class FollowingClock implements Clock, FakeTime {
   atTurnEnd(fn: () => void): void {
     const isFirst = this.#turnEnd.push(fn) === 1;
     this.#observe();
-    if (this.#followed !== null) this.#settle();
-    else if (isFirst) this.#atRealTurnEnd(this.#endTurn);
+    if (this.#followed !== null) {
+      this.#settle();
+    } else if (isFirst) {
+      this.#atRealTurnEnd(this.#endTurn);
+    }
   }
 
   [Internal.afterMicrotasks](fn: () => void): void {
@@ -210,8 +213,11 @@ class FollowingClock implements Clock, FakeTime {
     if (this.#isSettling) return;
     this.#isSettling = true;
     this.#settlingSince = this.realClock.now();
-    if (this.#blockingMs() > MAX_BLOCKING_MS) realImmediate(this.#step);
-    else afterMicrotasks(this.realClock, this.#step);
+    if (this.#blockingMs() > MAX_BLOCKING_MS) {
+      realImmediate(this.#step);
+    } else {
+      afterMicrotasks(this.realClock, this.#step);
+    }
   }
 
   #blockingMs(): number {
@@ -232,8 +238,11 @@ class FollowingClock implements Clock, FakeTime {
       work();
     } finally {
       if (this.realClock.now() - this.#gatedSince > MAX_SETTLING_MS) this.#openGates();
-      if (this.realClock.now() - this.#settlingSince > MAX_SETTLING_MS) realImmediate(this.#step);
-      else afterMicrotasks(this.realClock, this.#step);
+      if (this.realClock.now() - this.#settlingSince > MAX_SETTLING_MS) {
+        realImmediate(this.#step);
+      } else {
+        afterMicrotasks(this.realClock, this.#step);
+      }
     }
   };
 

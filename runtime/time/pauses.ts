@@ -78,8 +78,11 @@ export class PauseDetector {
       const pausedMs = this.pausedSince(beganAtMs);
       // A real timer may fire a millisecond early, which is not worth a second one.
       const leftMs = pausedMs > 0 ? Math.floor(beganAtMs + pausedMs + ms - this.#seenAtMs) : 0;
-      if (leftMs > 0) timer = this.#watch(onTimer, leftMs);
-      else fn();
+      if (leftMs > 0) {
+        timer = this.#watch(onTimer, leftMs);
+      } else {
+        fn();
+      }
     };
     let timer = this.#watch(onTimer, ms);
     return () => this.clock.clearTimeout(timer);

@@ -123,8 +123,11 @@ export class GoneFiles {
   #onChange(error: FilesGoneError | null): void {
     const { groups, logger, runtime } = this.#node;
     this.#goneAtMs = runtime.clock.now();
-    if (error === null) logger.warn({}, "the files are back, and this node resumes");
-    else this.#report("error", error.message);
+    if (error === null) {
+      logger.warn({}, "the files are back, and this node resumes");
+    } else {
+      this.#report("error", error.message);
+    }
     for (const group of groups.values()) group.suspension.set(error);
   }
 
@@ -132,8 +135,11 @@ export class GoneFiles {
   #report(level: "warn" | "error", message: string): void {
     const { logger, options } = this.#node;
     const isOwnDisk = options.disk === undefined || isRealDisk(options.disk);
-    if (options.logger === undefined && isOwnDisk) emitWarning(message);
-    else logger[level]({}, message);
+    if (options.logger === undefined && isOwnDisk) {
+      emitWarning(message);
+    } else {
+      logger[level]({}, message);
+    }
   }
 
   async #isMajorityHealthy(): Promise<boolean> {

@@ -15,8 +15,11 @@ const firstStarts = new WeakMap<object, object>();
 const ownObjectOf = (machine: object): object => (Reflect.get(machine, Internal.wrapped) as object | null) ?? machine;
 
 function warn({ options: { logger }, runtime }: Node, group: string, message: string): void {
-  if (logger === undefined) (runtime.warn ?? emitWarning)(message);
-  else logger.warn({ group }, message);
+  if (logger === undefined) {
+    (runtime.warn ?? emitWarning)(message);
+  } else {
+    logger.warn({ group }, message);
+  }
 }
 
 /** Returns a group's settings, with an `isCommand` that warns the first time that it returns a promise. */

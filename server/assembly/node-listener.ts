@@ -38,8 +38,9 @@ type ListenerParts = Pick<
 export function listenFor(parts: ListenerParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
   const { address, bind, myid, clusterId, engine, allowUnauthenticated } = parts.config;
   const node = { peer: new Server(), client: new Server() };
-  for (const server of [node.peer, node.client])
+  for (const server of [node.peer, node.client]) {
     server.addService(makeNodeService(actions, parts.access, parts.rotation));
+  }
   for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
   node.peer.addService(joining.service);
   node.peer.addService(parts.files.space.service);

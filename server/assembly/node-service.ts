@@ -104,8 +104,9 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     },
     AdmitGroup: (args: unknown, caller) => {
       const [mapGroup, given, dryRun] = Array.isArray(args) ? (args as unknown[]) : [];
-      if (typeof mapGroup !== "string" || typeof dryRun !== "boolean")
+      if (typeof mapGroup !== "string" || typeof dryRun !== "boolean") {
         throw new InvalidArgumentError("malformed request: expected a group name, a shard group and a boolean");
+      }
       const group = checkGroup(given);
       const what = `${dryRun ? "check" : "admit"} shard group ${quote(group.name)} at ${clip(JSON.stringify(group.servers), 500)}`;
       // Operator commands run one at a time, and an admission waits for another cluster. So only an empty command takes

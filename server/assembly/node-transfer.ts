@@ -38,8 +38,9 @@ export async function transferFrom(
   }
   // A retry must not undo a later transfer. Each operator's transfer pauses `preferredLeaders` on all nodes, so the
   // time of that pause shows when the latest transfer began.
-  if (ageMs !== undefined && preference.hasPausedWithin(ageMs))
+  if (ageMs !== undefined && preference.hasPausedWithin(ageMs)) {
     throw new TransferError("the transfer was superseded by a newer one");
+  }
   preference.pause();
   if (leftMs === undefined) return await raft.transferLeadership(target, options);
   const giveUpAt = clock.now() + WAIT_FRACTION * leftMs;
@@ -76,8 +77,9 @@ export async function transferWithRetry(
     const ageMs = clock.now() - gaveWayAt;
     if (elected === parts.id) return await transferFrom(parts, { ...request, leftMs: undefined, ageMs });
     const reply = await parts.peers.call<AdminReply>(elected, `${NODE_SERVICE}.Transfer`, [group, target, ageMs]);
-    if (reply?.ok !== true)
+    if (reply?.ok !== true) {
       throw new TransferError(`node ${target} has lost the election to node ${elected}; try again`);
+    }
   };
   const timeoutMs = Math.max(0, beganAt + leftMs - gaveWayAt);
   await withDeadline(clock, "leadership transfer", { ...options, timeoutMs }, retry());

@@ -15,8 +15,11 @@ export function auditLeases(name: string, group: GroupStore, log: AuditLog): Ste
     // The owners are looked up first, because a revoked lease no longer has one.
     const actions = calls.map((command) => command && foreignRevocation(command, group, caller));
     return withAnswers(actions, next(write), (action, answer) => {
-      if (answer === undefined) log.recordOnce(caller, `${action} (in group ${name}): outcome unknown`);
-      else if (typeof answer === "number" && answer > 0) log.record(caller, `${action} (in group ${name})`);
+      if (answer === undefined) {
+        log.recordOnce(caller, `${action} (in group ${name}): outcome unknown`);
+      } else if (typeof answer === "number" && answer > 0) {
+        log.record(caller, `${action} (in group ${name})`);
+      }
     });
   };
 }

@@ -25,8 +25,11 @@ export function auditShards(name: string, group: GroupStore, log: AuditLog): Sha
       const failure = failureOf(isStep ? null : action, answer);
       const text = `${what} (in group ${name})${failure === null ? "" : `: ${failure}`}`;
       // A mover repeats its steps, and a client retries a write that has changed nothing.
-      if (!isStep && failure === null) log.record(caller, text);
-      else log.recordOnce(caller, text);
+      if (!isStep && failure === null) {
+        log.record(caller, text);
+      } else {
+        log.recordOnce(caller, text);
+      }
     });
   };
 }

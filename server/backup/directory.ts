@@ -148,8 +148,9 @@ async function* partsOf(
         for await (const part of partsOfGroup({ ...group, snapshot: snapshot?.data ?? null, entries })) {
           check();
           if (part.type === "snapshot") progress(name, part.bytes.length, total);
-          if (part.type !== "entries") yield part;
-          else {
+          if (part.type !== "entries") {
+            yield part;
+          } else {
             progress(name, bytesOf(part.entries), total);
             yield { ...part, entries: await withData(part.entries, next, files) };
             next += part.entries.length;

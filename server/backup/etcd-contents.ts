@@ -103,25 +103,29 @@ export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRig
 function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick<EtcdUser, "commands" | "notes"> {
   const without = (note: string): Pick<EtcdUser, "commands" | "notes"> => ({ commands: [], notes: [note] });
   if (name === ROOT) return without("needs no user, and logs in with the nodes' secret as its password");
-  if (name === DEFAULT_USER)
+  if (name === DEFAULT_USER) {
     return without("this name stands for every caller without a user; add it under another one");
-  if (!USER_NAME.test(name) || name.startsWith("-"))
+  }
+  if (!USER_NAME.test(name) || name.startsWith("-")) {
     return without('add it under a name of up to 64 letters, digits, ".", "_", "@" and "-"');
+  }
   const add = (...flags: string[]): string => shell`kvraft user add ${name} ${flags}`;
   if (isRoot) return { commands: [add("--all", "--role", "operator")], notes: [] };
 
   const notes = new Set<string>();
   const quoted = (key: string): string => JSON.stringify(key.slice(0, SHOWN_KEY_BYTES));
   for (const key of rights.widened) notes.add(`gains the keys that begin with ${quoted(key)}, which was a single key`);
-  for (const [start, end] of rights.omitted)
+  for (const [start, end] of rights.omitted) {
     notes.add(`lacks the range from ${quoted(start)} to ${quoted(end)}, which is no prefix of text`);
+  }
   const flagsOf = (right: "read" | "write"): string[] => {
     if (rights[right][0] === "") return [`--${right}-all`];
     // The flag splits at commas and drops the blanks after them, and a terminal does not show control characters.
     const fits = (prefix: string): boolean => prefix.length <= MAX_PREFIX_LENGTH && !/^\s|[,\p{C}]/u.test(prefix);
     const kept = new Set(rights[right].filter(fits).slice(0, MAX_PREFIXES));
-    for (const prefix of rights[right])
+    for (const prefix of rights[right]) {
       if (!kept.has(prefix)) notes.add(`lacks the prefix ${quoted(prefix)}, which the command cannot take`);
+    }
     return flagWords(`--${right}`, [...kept].join(","));
   };
   return { commands: [add(...flagsOf("read"), ...flagsOf("write"))], notes: [...notes] };

@@ -206,8 +206,9 @@ function parsePart(type: number, payload: Uint8Array): BackupPart | null {
   }
   if (type === TYPES.header && isHeader(value)) return { type: "header", header: value };
   if (type === TYPES.group && isGroup(value)) return { type: "group", group: value };
-  if (type === TYPES.entries && Array.isArray(value) && value.every(isEntry))
+  if (type === TYPES.entries && Array.isArray(value) && value.every(isEntry)) {
     return { type: "entries", entries: value };
+  }
   return null;
 }
 
@@ -269,8 +270,11 @@ class Order {
 export async function* chunksOf(source: BackupBytes): AsyncGenerator<Uint8Array, void> {
   const isStream = Symbol.asyncIterator in Object(source) || Symbol.iterator in Object(source);
   for await (const chunk of isStream && !isBytes(source) ? source : [source]) {
-    if (isBytes(chunk)) yield chunk;
-    else throw new InvalidArgumentError("a backup must be a stream of bytes, such as createReadStream(file)");
+    if (isBytes(chunk)) {
+      yield chunk;
+    } else {
+      throw new InvalidArgumentError("a backup must be a stream of bytes, such as createReadStream(file)");
+    }
   }
 }
 
@@ -347,12 +351,17 @@ export async function visitBackup(source: BackupBytes, visitor: BackupVisitor): 
     await visitor.onGroup({ ...group, snapshot: chunks.length === 0 ? null : new SnapshotBlob(chunks), entries });
   };
   for await (const part of readParts(source)) {
-    if (part.type === "snapshot") found?.chunks.push(part.bytes);
-    else if (part.type === "entries") for (const entry of part.entries) found?.entries.push(entry);
-    else {
+    if (part.type === "snapshot") {
+      found?.chunks.push(part.bytes);
+    } else if (part.type === "entries") {
+      for (const entry of part.entries) found?.entries.push(entry);
+    } else {
       await finishGroup();
-      if (part.type === "header") visitor.onCluster(part.header);
-      else found = { group: part.group, chunks: [], entries: [] };
+      if (part.type === "header") {
+        visitor.onCluster(part.header);
+      } else {
+        found = { group: part.group, chunks: [], entries: [] };
+      }
     }
   }
   await finishGroup();

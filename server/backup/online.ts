@@ -81,8 +81,9 @@ export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): A
   checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs", "format", "group", "onLoss"]);
   const { format = "kvraft", group = route.shards?.group ?? DEFAULT_GROUP } = options;
   const isForEtcd = oneOf(FORMATS)(format, "format") === "etcd";
-  if (!isForEtcd && options.group !== undefined)
+  if (!isForEtcd && options.group !== undefined) {
     throw new InvalidArgumentError('group needs the format "etcd"; any other backup covers all groups', "group");
+  }
   const download = new Download(route, options);
   const bytes = isForEtcd ? download.etcdFile(nonEmpty(group, "group")) : writeBackup(download.parts());
   return interruptible(bytes, () =>
@@ -154,11 +155,12 @@ class Download {
   async *#etcdFile(plan: Plan, name: string): AsyncGenerator<Uint8Array> {
     const stores = plan.groups.filter(({ kind }) => kind === "kv");
     const group = stores.find((each) => each.name === name);
-    if (group === undefined)
+    if (group === undefined) {
       throw noSuchStore(
         name,
         stores.map((each) => each.name),
       );
+    }
     this.#totalBytes = group.bytes;
     const [id, { format }] = await this.#capture(name, "etcd");
     if (format === undefined) throw unsupported(id, "etcd's format");
@@ -289,8 +291,9 @@ class Download {
   async *#group({ name, kind, role: planned }: PlannedGroup, store: PausedStore | null): AsyncGenerator<BackupPart> {
     const [id, { index, term, role }] = await this.#capture(name);
     // `role` is the group's part in a sharded store. A plain group has none.
-    if (role !== undefined && planned === undefined && store === null)
+    if (role !== undefined && planned === undefined && store === null) {
       throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
+    }
     if (role !== undefined) store?.onCaptured(name, role);
     yield { type: "group", group: { name, kind, index, term } };
     for await (const bytes of this.#pieces(id, name)) yield { type: "snapshot", bytes };
@@ -350,8 +353,11 @@ class Download {
         if (!TRANSIENT.includes(reply.code)) throw error;
         if (reply.code === "BUSY") busy = error;
         if (hasReason(reply.message, "lastCopy")) lastCopy = error;
-        if (reply.memoryIndex === undefined) memoryIndexes.delete(id);
-        else memoryIndexes.set(id, reply.memoryIndex);
+        if (reply.memoryIndex === undefined) {
+          memoryIndexes.delete(id);
+        } else {
+          memoryIndexes.set(id, reply.memoryIndex);
+        }
         hasNew = true;
         leader = reply.leader ?? leader;
       }
@@ -362,8 +368,9 @@ class Download {
     const fromMemory = this.#needsLeader ? undefined : await this.#openMemory<T>(memoryIndexes, args);
     if (fromMemory !== undefined) return fromMemory;
     if (lastCopy !== null) throw lastCopy;
-    if (memoryIndexes.size > 0 && !this.#needsLeader)
+    if (memoryIndexes.size > 0 && !this.#needsLeader) {
       throw new BackupError("UNAVAILABLE", `${LAST_COPY}; no node has sent its memory, so take the backup again`);
+    }
     const advice =
       "check `kvraft status`; if no node says that its files are gone, and the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
     throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requests.timeoutMs} ms; ${advice}`);

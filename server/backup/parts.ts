@@ -11,8 +11,9 @@ export const bytesOf = (entries: readonly BackupEntry[]): number =>
 export async function* partsOfGroup({ snapshot, entries, ...group }: BackupGroup): AsyncGenerator<BackupPart> {
   yield { type: "group", group };
   if (snapshot !== null) {
-    for (let at = 0; at < snapshot.length; at += PIECE_BYTES)
+    for (let at = 0; at < snapshot.length; at += PIECE_BYTES) {
       yield { type: "snapshot", bytes: await snapshot.read(at, PIECE_BYTES) };
+    }
   }
   let first = 0;
   let bytes = 0;

@@ -88,13 +88,15 @@ class ClusterReader implements Omit<ReplayedCluster, "members"> {
     const { isSharded, groups: names } = this.header;
     // If this is the backup's only group with data, it stays in memory for the second pass, and is not spooled to disk.
     const isOnly = isFirstCluster && !isSharded && names.every((each) => each === name || each === USERS_GROUP);
-    if (kind === "system") this.system ??= await replaySystem(group);
-    else if (kind === "kv") {
+    if (kind === "system") {
+      this.system ??= await replaySystem(group);
+    } else if (kind === "kv") {
       const loaded = await replayStore(group);
       const summary = unlessMalformed(name, () => summarize(loaded));
       let load: ReplayedStore["load"] = notSpooled;
-      if (again !== undefined && again.needs?.(summary.store) !== false)
+      if (again !== undefined && again.needs?.(summary.store) !== false) {
         load = isOnly ? kept(loaded) : reloaded(await again.spool.add(this.header, group), replayStore);
+      }
       this.stores.push({ name, ...summary, load });
     } else if (again !== undefined && again.needs === undefined) {
       const state = await keepCustom(group);
@@ -116,8 +118,9 @@ function reloaded<T>(spooled: Spooled, replay: (group: BackupGroup) => Promise<T
 
 function summarize({ store, clusterVersion, damagedKey }: LoadedStore): Omit<ReplayedStore, "name" | "load"> {
   const shards = new Map<number, StoreContents>();
-  for (const [shard, slot] of store.slots)
+  for (const [shard, slot] of store.slots) {
     if (slot.store && shard !== MAP_SHARD) shards.set(shard, measure(slot.store));
+  }
   const highestNumber = highestNumberIn(store);
   if (!Number.isSafeInteger(highestNumber)) throw new Error(`${highestNumber} is no revision`);
   return { store: outlineOf(store), clusterVersion, damagedKey, highestNumber, plain: measure(store), shards };

@@ -101,8 +101,11 @@ export async function checkEmpty(clusters: readonly Pick<NewCluster, "dataDir" |
     const files = await filesIn(directory, disk);
     if (files.every((file) => file === `${IDENTITY}.tmp`)) continue;
     const { format, instanceId } = await identityIn(directory, disk);
-    if (format === UNFINISHED) crashed.add(instanceId);
-    else used.set(directory, instanceId ?? null);
+    if (format === UNFINISHED) {
+      crashed.add(instanceId);
+    } else {
+      used.set(directory, instanceId ?? null);
+    }
   }
   if (used.size === 0) return;
   const names = [...used.keys()].join(", ");
@@ -154,8 +157,9 @@ async function fill(
   const { runtime, disk } = context;
   for (const cluster of clusters) {
     const marker = Buffer.from(`${JSON.stringify({ format: UNFINISHED, instanceId: cluster.instanceId })}\n`);
-    for (const directory of directoriesOf(cluster).map((path) => new Directory(path, disk)))
+    for (const directory of directoriesOf(cluster).map((path) => new Directory(path, disk))) {
       await (await directory.create(IDENTITY, [marker])).close();
+    }
   }
   for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
   const ends: LogEnds = new Map();

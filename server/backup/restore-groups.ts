@@ -70,8 +70,9 @@ function unreadable(name: string, cause: unknown): Error {
   const why = `group "${name}" of the backup cannot be read: ${message}`;
   // The checksums have passed, so a broken invariant that names no damage means a format that this release does not
   // know.
-  if (cause instanceof InvariantError && !message.includes("is damaged"))
+  if (cause instanceof InvariantError && !message.includes("is damaged")) {
     return new BackupFileError("BACKUP_TOO_NEW", why, { cause });
+  }
   return new BackupFileError("BACKUP_DAMAGED", `${why}; use another backup`, { cause });
 }
 

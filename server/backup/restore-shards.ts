@@ -41,13 +41,16 @@ export function placeClusters({ clusters, sharded }: Replayed, to: Destination):
   const example = others.map((each) => `${namesOf(each)[0]}=1=host:port,...`).join(";");
   for (const name of shardGroups.keys()) {
     if (sharded === null) refuse("this is not the backup of a sharded store; leave out shardGroups (--shard-groups)");
-    if (first.members.has(name))
+    if (first.members.has(name)) {
       refuse(`group ${name} runs in the map's cluster, which nodes (--nodes) names; remove it from shardGroups`);
-    if (!others.some(({ members }) => members.has(name)))
+    }
+    if (!others.some(({ members }) => members.has(name))) {
       refuse(`the backup has no group ${JSON.stringify(name)}; it has ${clusters.flatMap(namesOf).join(", ")}`);
+    }
   }
-  if (sharded !== null && nodes === undefined)
+  if (sharded !== null && nodes === undefined) {
     throw new ConfigError("nodes", "the backup is of a sharded store; name the nodes of the map's cluster in nodes");
+  }
   const placed = others.map((cluster): PlacedCluster => {
     const [name, second] = namesOf(cluster).filter((each) => shardGroups.has(each));
     if (second !== undefined) refuse(`groups ${name} and ${second} run in one cluster; name only one of them`);

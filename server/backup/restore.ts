@@ -209,8 +209,9 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
 }
 
 function optionThatMisfits({ keepRevisions, shardGroups }: ResolvedOptions, isEtcd: boolean): ConfigError | null {
-  if (isEtcd && shardGroups.size > 0)
+  if (isEtcd && shardGroups.size > 0) {
     return new ConfigError("shardGroups", "a file of etcd makes one cluster; leave out shardGroups (--shard-groups)");
+  }
   if (isEtcd || !keepRevisions) return null;
   const what = "this is not a file of etcd, and only those can keep their revisions";
   return new ConfigError("keepRevisions", `${what}; leave out keepRevisions (--keep-revisions)`);
@@ -374,8 +375,9 @@ interface ResolvedOptions extends Destination {
 function resolveOptions(options: RestoreOptions): ResolvedOptions {
   checkOptions("restore", options, OPTIONS);
   const { dataDir, nodes, shardGroups = {}, engine, clusterId, above, skipMissedJobs = false } = options ?? {};
-  if (Object.prototype.toString.call(shardGroups) !== "[object Object]")
+  if (Object.prototype.toString.call(shardGroups) !== "[object Object]") {
     throw mustBe("shardGroups", "an object with the nodes of each group", shardGroups);
+  }
   const { etcdGroup = DEFAULT_GROUP, maxMemoryBytes } = options ?? {};
   const keepRevisions = boolean(options?.keepRevisions ?? false, "keepRevisions");
   if (keepRevisions && (above !== undefined || skipMissedJobs)) {

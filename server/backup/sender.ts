@@ -109,8 +109,14 @@ export class BackupSender {
         try {
           // A node whose files are gone cannot bring its table of users up to date. Refuse a user at once, because its
           // call would time out before the check of its rights did.
-          if (caller && isUser(caller) && [...options.groups.values()].some(offersMemory) && !access.users.isCurrent())
+          if (
+            caller &&
+            isUser(caller) &&
+            [...options.groups.values()].some(offersMemory) &&
+            !access.users.isCurrent()
+          ) {
             throw new BusyError(`${LAST_COPY}; ${NO_USERS}`);
+          }
           await access.checkOperator(caller, WHAT);
           return { ok: true, value: await act(list, caller) };
         } catch (error) {
@@ -170,8 +176,9 @@ export class BackupSender {
     }
     const isFromMemory = mayBeBehind && offersMemory(group);
     // A follower's refusal needs neither an audit line nor a place in the queue of operator commands.
-    if (group.leader !== config.myid && !isFromMemory)
+    if (group.leader !== config.myid && !isFromMemory) {
       throw new KvraftError("NOT_LEADER", `node ${config.myid} is not the leader`);
+    }
     const freeze = isEtcd ? await this.#etcdFreezer(name as string, group) : undefined;
     const capture = (): Opened =>
       (this.#transfers.get(key) ?? this.#capture(key, name as string, group, freeze)).opened;
@@ -183,8 +190,9 @@ export class BackupSender {
   }
 
   async #etcdFreezer(name: string, { kv }: SendingGroup): Promise<Freezer> {
-    if (!(kv instanceof NodeShardServer))
+    if (!(kv instanceof NodeShardServer)) {
       throw new InvalidArgumentError(`malformed request: group "${name}" is no key/value group`);
+    }
     const write = await loadEtcdWriter();
     return () => write(name, kv.group, this.#options.timeOfDay());
   }

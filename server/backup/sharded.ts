@@ -136,11 +136,13 @@ export class PausedStore {
 
   #whyNotPaused(state: ShardMapState | null): BackupError {
     const within = `within ${this.#limits.timeoutMs} ms`;
-    if (state === null)
+    if (state === null) {
       return new BackupError("UNAVAILABLE", `the shard map has not replied ${within}; check \`kvraft status\``);
+    }
     const moving = state.placements.find(({ to }) => to !== null);
-    if (moving === undefined)
+    if (moving === undefined) {
       return new BackupError("BUSY", `another backup of this store has not ended ${within}; try again later`);
+    }
     const { shard, to, problem } = moving;
     const what = `the move of shard ${shard} to group ${to?.name} has not finished ${within}`;
     const advice = "see `kvraft shards`, or wait longer with requestTimeoutMs (--timeout)";

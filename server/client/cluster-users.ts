@@ -142,8 +142,9 @@ export class ClusterUsers {
     checkOptions("users.set", settings, USER_SETTINGS);
     const { newSecret = false, overlapMs = 0 } = settings;
     integer(0, MAX_OVERLAP_MS, "milliseconds")(overlapMs, "overlapMs");
-    if (overlapMs > 0 && !newSecret)
+    if (overlapMs > 0 && !newSecret) {
       throw new InvalidArgumentError("an overlap needs a new secret; add newSecret (--new-secret)");
+    }
     const { runtime } = this.#cluster;
     const [runner, timeoutMs] = await this.#begin("users.set", options);
     const { users, overview, status } = await runner.read(timeoutMs);
@@ -179,8 +180,9 @@ export class ClusterUsers {
    * cluster version 3 they count as those of the default user instead.
    */
   async remove(name: string, options: Limit = {}): Promise<void> {
-    if (!isUserCommand(removeUser(name)))
+    if (!isUserCommand(removeUser(name))) {
       throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
+    }
     const { statuses, clientOf } = this.#cluster;
     const [runner, timeoutMs] = await this.#begin("users.remove", options);
     const change = { name, record: null, timeoutMs, needsAll: false };

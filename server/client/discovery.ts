@@ -235,10 +235,16 @@ export class Discovery {
 
   readonly #onLinkChange = (link: Link): void => {
     this.#review();
-    if (link.end.isResponsive) this.#ask(link);
-    else if (this.#connected.has(link)) this.refresh();
-    if (link.end.isResponsive) this.#connected.add(link);
-    else this.#connected.delete(link);
+    if (link.end.isResponsive) {
+      this.#ask(link);
+    } else if (this.#connected.has(link)) {
+      this.refresh();
+    }
+    if (link.end.isResponsive) {
+      this.#connected.add(link);
+    } else {
+      this.#connected.delete(link);
+    }
     this.#update();
   };
 
@@ -329,9 +335,9 @@ export class Discovery {
     }
     for (const { id, host, port, bootId } of listed) {
       const link = this.#learned.get(id);
-      if (link !== undefined)
+      if (link !== undefined) {
         link.isTrusted ||= (bootId !== "" && link.end.bootId === bootId) || this.home.includes(link);
-      else if (port !== 0 && !this.#hasSeedFor({ id, host, port })) {
+      } else if (port !== 0 && !this.#hasSeedFor({ id, host, port })) {
         this.#learned.set(id, new Link({ id, host, port }, false, this.#options, this.#onLinkChange));
       }
     }
@@ -399,8 +405,11 @@ export class Discovery {
       this.#recheckTimer = undefined;
       this.#recheckMs = Math.min(2 * this.#recheckMs, this.home.hasSuccessor ? 4 * REFRESH_MS : MAX_RECHECK_MS);
       for (const link of this.links) {
-        if (this.#isMisdirected(link)) link.end.reconnect();
-        else this.#ask(link);
+        if (this.#isMisdirected(link)) {
+          link.end.reconnect();
+        } else {
+          this.#ask(link);
+        }
       }
     }, this.#recheckMs);
   }

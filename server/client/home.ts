@@ -75,8 +75,11 @@ export class Home {
     const hasMoved = this.#follow(met.filter((link) => link.isTrusted || survey.fallbacks.includes(link)));
     for (const fallback of survey.fallbacks) fallback.isTrusted ||= this.includes(fallback);
     const trusted = met.filter(({ isTrusted }) => isTrusted);
-    if (this.identity === null) this.#choose(trusted, survey);
-    else if (this.#instance === undefined) this.#instance = latestInstanceOf(trusted, this.identity);
+    if (this.identity === null) {
+      this.#choose(trusted, survey);
+    } else if (this.#instance === undefined) {
+      this.#instance = latestInstanceOf(trusted, this.identity);
+    }
     // Null is the instance of a cluster that was never restored, so `??=` would wrongly replace it.
     if (this.identity === null && this.#instance === undefined) this.#instance = unnamedInstanceOf(trusted);
     for (const link of met) link.objection = this.#objectionTo(link, hasMoved ? null : survey.listed);

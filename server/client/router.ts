@@ -86,8 +86,9 @@ export class Router {
     const routes = new Map<string, string>();
     const check = (reply: Reply | null): Reply | null => {
       if (reply !== null && reply[0] !== Status.notLeader) return reply;
-      if (reply === null || !discovery.members.some(({ id }) => id === reply[NotLeaderReplyAt.leader]))
+      if (reply === null || !discovery.members.some(({ id }) => id === reply[NotLeaderReplyAt.leader])) {
         discovery.refresh();
+      }
       const error = reply === null ? fatalError() : null;
       if (error !== null) throw error;
       return reply;

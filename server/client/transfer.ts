@@ -50,8 +50,9 @@ async function takesOverLate({ clock, group, request, targets }: TransferRoute, 
     const roles = replicas.map(({ role }) => role);
     if (roles.includes("leader")) return "done";
     if (roles.includes("candidate")) return undefined;
-    if (samples.every(({ status }) => status === null))
+    if (samples.every(({ status }) => status === null)) {
       return samples.some(({ error }) => hasReason(error, "silent")) ? undefined : "failed";
+    }
     if (hasRetried) return "failed";
     // Another attempt would only stall the writes again until the target has stored the entries that it lacked.
     const followers = replicas.filter(({ leader, isCaughtUp }) => leader !== null && isCaughtUp !== false);

@@ -152,9 +152,11 @@ class ReplicaWatch {
     const outcome = digest === null ? "incomparable" : verdict;
     if (!isDone || outcome === null) return null;
     let reason: string | null = null;
-    if (comparison.differsAgain) reason = `${DIFFERS_AGAIN.text}; ${DIFFERS_AGAIN.advice}`;
-    else if (outcome === "differs" && kind === "custom" && this.#group !== USERS_GROUP)
+    if (comparison.differsAgain) {
+      reason = `${DIFFERS_AGAIN.text}; ${DIFFERS_AGAIN.advice}`;
+    } else if (outcome === "differs" && kind === "custom" && this.#group !== USERS_GROUP) {
       reason = `its state differs from the majority's, so it copies theirs by itself; ${CHECK_CUSTOM}`;
+    }
     const found = { node: this.#node, group: this.#group, outcome, reason, index, digest, damagedFiles } as const;
     if (outcome !== "conflict" && outcome !== "unconfirmed") return (this.#final = found);
     return comparison.isCopy ? { ...found, isCopy: true } : found;

@@ -31,14 +31,18 @@ export function clientFlagsOf(
   if (tls?.nodeName !== undefined) named.push(`--tls-node-name ${shellWord(tls.nodeName, platform)}`);
   const files = new Map<string, string | undefined>();
   if (config.secret !== undefined || secretFile !== undefined) files.set("--secret-file", secretFile);
-  if (tls !== undefined)
+  if (tls !== undefined) {
     for (const part of ["ca", "cert", "key"] as const) files.set(`--tls-${part}-file`, tls[`${part}File`]);
+  }
   const describe = (isLocal: boolean): ClientFlags => {
     const flags = [...named];
     const missing: string[] = [];
     for (const [flag, path] of files) {
-      if (isLocal && path !== undefined) flags.push(`${flag} ${shellWord(resolve(path), platform)}`);
-      else missing.push(flag === "--secret-file" ? "KVRAFT_SECRET" : variableOf(flag));
+      if (isLocal && path !== undefined) {
+        flags.push(`${flag} ${shellWord(resolve(path), platform)}`);
+      } else {
+        missing.push(flag === "--secret-file" ? "KVRAFT_SECRET" : variableOf(flag));
+      }
     }
     const notes = [
       ...(flags.length > named.length ? ["Run it on this node's machine, as a user who may read these files."] : []),

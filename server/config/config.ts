@@ -182,8 +182,9 @@ function httpOf(
 ): ResolvedNode["http"] {
   if (port === undefined) {
     if (host !== undefined) throw mustBe("httpPort", "a port number, because httpHost is given", undefined);
-    if (exposeMetrics && etcdPort === undefined)
+    if (exposeMetrics && etcdPort === undefined) {
       throw mustBe("httpPort", "a port number, because exposeMetrics is set", undefined);
+    }
     return undefined;
   }
   const wildcard = bindHost === "::" ? "::" : "0.0.0.0";

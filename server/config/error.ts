@@ -19,8 +19,9 @@ export function configured<T>(check: () => T, source = ""): T {
   try {
     return check();
   } catch (error) {
-    if (error instanceof ConfigError)
+    if (error instanceof ConfigError) {
       throw source === "" ? error : new ConfigError(error.field, source + error.message);
+    }
     if (!(error instanceof InvalidArgumentError) || error.field === undefined) throw error;
     throw new ConfigError(error.field, source + error.message);
   }

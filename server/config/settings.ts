@@ -52,8 +52,9 @@ const MAX_NAME_LENGTH = 64;
 
 /** Validates the name of a group or cluster. Names end up in paths, RPC routes and metric labels. */
 export const nameCheck: Check<string> = (value, field) => {
-  if (typeof value === "string" && value.length <= MAX_NAME_LENGTH && /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(value))
+  if (typeof value === "string" && value.length <= MAX_NAME_LENGTH && /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(value)) {
     return value;
+  }
   const characters = `1 to ${MAX_NAME_LENGTH} letters, digits, ".", "_" and "-"`;
   throw mustBe(field, `a name of ${characters} that begins with a letter or a digit`, value);
 };

@@ -116,8 +116,9 @@ function fromFile(values: RawConfig, folder: string): RawConfig {
   const result = { ...values };
   for (const { path, setting } of sourcesOf(nodeSettings)) {
     const value = valueAt(result, path);
-    if (setting.argument === "<path>" && typeof value === "string" && value !== "")
+    if (setting.argument === "<path>" && typeof value === "string" && value !== "") {
       put(result, path, resolve(folder, expandHome(value, folder)));
+    }
   }
   return result;
 }

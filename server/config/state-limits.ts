@@ -93,8 +93,9 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   const left = Math.max(stateShare - Math.max(0, historyBytes - historyShare), stateShare / 4);
   const heapBytes = Math.floor(left);
   const byMemory = Math.floor(stateByMemory(config, heap, heapBytes));
-  if (maxStateBytes !== undefined || byMemory === Infinity)
+  if (maxStateBytes !== undefined || byMemory === Infinity) {
     return { valueBytes, stateBytes: maxStateBytes ?? heapBytes, keys, historyBytes };
+  }
   return { valueBytes, stateBytes: byMemory, keys, historyBytes, heapBytes };
 }
 

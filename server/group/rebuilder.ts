@@ -149,8 +149,9 @@ export class Rebuilder {
    */
   readonly #store: CopyStore = async (index, bytes) => {
     const durable = this.#options.storage?.durable;
-    if (durable?.take && durable.stats().snapshotBytes > (durable[Internal.paging]?.memoryBytes ?? Infinity))
+    if (durable?.take && durable.stats().snapshotBytes > (durable[Internal.paging]?.memoryBytes ?? Infinity)) {
       return durable.take(index, bytes, true);
+    }
     const parts: Uint8Array[] = [];
     for await (const part of bytes) parts.push(part);
     return new SnapshotBlob(parts);

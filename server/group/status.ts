@@ -105,10 +105,11 @@ export function shardingStatus(server: NodeShardServer): ShardingStatus {
 export function describeRecovery({ cut, lostSnapshot, setAside }: RecoveryReport): string | null {
   const parts: string[] = [];
   if (cut !== null) parts.push(`truncated ${cut.bytes} bytes of an interrupted write from ${cut.file} (${cut.reason})`);
-  if (setAside !== undefined)
+  if (setAside !== undefined) {
     parts.push(
       `renamed ${setAside.join(", ")} to damaged-leftover-*, because the snapshot and the later log hold all data`,
     );
+  }
   if (lostSnapshot) parts.push("discarded a partly received snapshot; the leader will send it again");
   return parts.length === 0 ? null : parts.join("; ");
 }

@@ -97,8 +97,11 @@ export class Resignation {
     const noTarget = new AbortController();
     let timer: TimerHandle;
     const check = (): void => {
-      if (hasTransferTarget()) timer = clock.setTimeout(check, TRANSFER_POLL_MS);
-      else noTarget.abort();
+      if (hasTransferTarget()) {
+        timer = clock.setTimeout(check, TRANSFER_POLL_MS);
+      } else {
+        noTarget.abort();
+      }
     };
     timer = clock.setTimeout(check, TRANSFER_POLL_MS);
     try {

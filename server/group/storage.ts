@@ -118,8 +118,11 @@ export class GroupStorage {
   async #open(): Promise<DurableStorage> {
     const { group, dir, disk, logger, noteClosedEnd, paging, runtime, upgrade, witness } = this.#options;
     const onHealth = (health: StorageHealth): void => {
-      if (health.state === "ok") logger.info({ group }, "the disk has space again");
-      else logger.error({ group, err: health.error }, `the disk is ${health.state}`);
+      if (health.state === "ok") {
+        logger.info({ group }, "the disk has space again");
+      } else {
+        logger.error({ group, err: health.error }, `the disk is ${health.state}`);
+      }
       if (health.state === "full") this.onFull();
     };
     const durable = await openStorage({

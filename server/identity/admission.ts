@@ -185,8 +185,9 @@ export class AdmissionFilter {
   }
 
   #unwrap(envelope: unknown, caller: Caller | undefined): unknown {
-    if (!Array.isArray(envelope))
+    if (!Array.isArray(envelope)) {
       throw new InvalidArgumentError("malformed peer message: sender and recipient are missing");
+    }
     const [from, to, args, proof] = envelope as unknown as Envelope;
     const { state, isPersistent, incarnation } = this.#identity;
     const isFounder = addedAt(state) === null;
@@ -328,8 +329,11 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
       if (reply === null && !isConnected() && clock.now() >= absentFrom) absent++;
       if (reply === null || !(await tryPersist(() => record(identity, id, reply)))) continue;
       answered++;
-      if (reply.known.incarnation !== identity.incarnation) witness = id;
-      else if (reply.known.metFresh && !reply.isRefused) fresh++;
+      if (reply.known.incarnation !== identity.incarnation) {
+        witness = id;
+      } else if (reply.known.metFresh && !reply.isRefused) {
+        fresh++;
+      }
     }
     if (signal.aborted) return;
     if (witness !== null && !replace) {

@@ -128,8 +128,9 @@ export class Identity {
       identity.damageFound = found.damaged?.length ?? 0;
       // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was
       // removed.
-      if (isRelisted || found.incarnation === undefined || found.groups === undefined)
+      if (isRelisted || found.incarnation === undefined || found.groups === undefined) {
         await identity.#save(identity.#content);
+      }
       return identity;
     }
     const logs = isPersistent ? await groupsWithLogs(directory, disk) : [];

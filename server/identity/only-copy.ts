@@ -33,8 +33,9 @@ export function adviseSalvage(error: unknown, node: NodeData, peers: "none" | "u
   const advice = `keep ${directory}, and restore a backup into a new directory. ${salvage}`;
 
   if (peers === "none") return withAdvice(error, () => `No other node has these data, so ${advice}`);
-  if (peers === "some")
+  if (peers === "some") {
     return withAdvice(error, (usual) => (isAnyLeft ? `${usual}, which begins with "${command}"` : usual));
+  }
   return withAdvice(
     error,
     (usual) => `If this is the only node, ${advice}. The rest applies only if it has peers. ${usual}`,

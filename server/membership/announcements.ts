@@ -130,8 +130,9 @@ export class Announcements {
   #inquire(key: string, question: Question): boolean {
     const nowMs = this.#parts.runtime.clock.now();
     const validMs = validityMs(this.#parts.config.electionTimeout);
-    for (const [old, { askedAtMs }] of this.#inquiries)
+    for (const [old, { askedAtMs }] of this.#inquiries) {
       if (nowMs - askedAtMs > Math.max(CLIENTS_MS, validMs)) this.#inquiries.delete(old);
+    }
     const inquiry = this.#inquiries.get(key) ?? { beganAtMs: nowMs, askedAtMs: 0, allowedAtMs: -Infinity };
     this.#inquiries.set(key, inquiry);
     inquiry.askedAtMs = nowMs;

@@ -287,10 +287,12 @@ const TOO_OLD = versionTooLow(SINCE.memberChanges, SINCE.memberChanges - 1, true
 /** Returns whether the cluster version is too low for now. @throws VersionError if a node keeps it from rising. */
 function checkVersion(samples: readonly Sample[]): boolean {
   const statuses = samples.flatMap(({ status }) => status ?? []);
-  if (statuses.length === 0 || statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "memberChanges")))
+  if (statuses.length === 0 || statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "memberChanges"))) {
     return false;
-  if (statuses.some(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "memberChanges")))
+  }
+  if (statuses.some(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "memberChanges"))) {
     throw new VersionError(TOO_OLD);
+  }
   // A node that has just started reports version 1 until it has a leader.
   return statuses.some(({ groups }) => Object.values(groups).every(({ isSettled }) => isSettled));
 }

@@ -60,10 +60,13 @@ export class GroupStarts {
     const { groups, identity } = this.#parts;
     for (const { name, raft } of groups.values()) {
       const first = this.#state.firstMembersOf(name);
-      if (typeof first === "object") raft.setFirstMembers(first);
-      else if (this.isFenced(name)) raft.setFirstMembers(firstMemberList([]));
-      else if (first === "founders" && !needsListing(identity.state))
+      if (typeof first === "object") {
+        raft.setFirstMembers(first);
+      } else if (this.isFenced(name)) {
+        raft.setFirstMembers(firstMemberList([]));
+      } else if (first === "founders" && !needsListing(identity.state)) {
         raft.setFirstMembers(firstMemberList(identity.founders));
+      }
     }
   }
 
@@ -116,8 +119,9 @@ export class GroupStarts {
   /** Has the system group record the first members of these groups. */
   async #record(names: readonly string[]): Promise<void> {
     const { clients, groups } = this.#parts;
-    if (names.length > 0)
+    if (names.length > 0) {
       await clients.clientOf(groups.get(USERS_GROUP) as Group).submit(beginGroups(names), WRITE_DEADLINE);
+    }
   }
 
   get begun(): Group[] {

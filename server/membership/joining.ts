@@ -189,8 +189,11 @@ export class Joining {
       if (hasLost) this.#logOnce("warn", REPLACING);
       return this.#roundOf(view, founders);
     }
-    if (state.name !== "waiting" && listed !== undefined && canChange) await this.#requestReplacement(view);
-    else this.#logCommand(view);
+    if (state.name !== "waiting" && listed !== undefined && canChange) {
+      await this.#requestReplacement(view);
+    } else {
+      this.#logCommand(view);
+    }
     return null;
   }
 
@@ -276,8 +279,9 @@ export class Joining {
     // This call only logs an error if no majority has its data.
     this.#hasMajority(view);
     const nowMs = clock.now();
-    if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self)))
+    if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self))) {
       return;
+    }
     this.#requestedAtMs = nowMs;
     this.#logOnce("warn", REPLACING);
     // The peers take turns, because one of them may be cut off from the leader.

@@ -49,8 +49,9 @@ export class MemoryReports {
     this.#askPeers();
     // A peer's report triggers an update, but a sole voter may have no peer. It must update too, because the default
     // limits in its log may date from former members, or from a run with another heap size.
-    for (const server of this.#led.keys())
+    for (const server of this.#led.keys()) {
       if (server.raft.status().members.length === 1 && server.limits.heapBytes !== undefined) this.#update(server);
+    }
   }
 
   #askPeers(): void {
@@ -60,13 +61,15 @@ export class MemoryReports {
   }
 
   #update(server: NodeShardServer): void {
-    if (supports(server.versions.cluster, "sharedLimits"))
+    if (supports(server.versions.cluster, "sharedLimits")) {
       this.#inBackground(server, () => server[HANDLERS].proposer.updateLimits());
+    }
   }
 
   #onStateChange(server: NodeShardServer): void {
-    if (!server.raft.getState().isLeader) this.#led.delete(server);
-    else if (!this.#led.has(server)) {
+    if (!server.raft.getState().isLeader) {
+      this.#led.delete(server);
+    } else if (!this.#led.has(server)) {
       this.#led.set(server, new Map());
       this.#askPeers();
     }

@@ -187,8 +187,9 @@ export class System {
     for (;;) {
       const stored = await client.read(() => this.desired(), READ_DEADLINE);
       const { cluster } = group.service.versions;
-      if (!supports(cluster, "memberChanges"))
+      if (!supports(cluster, "memberChanges")) {
         throw new VersionError(versionTooLow(SINCE.memberChanges, cluster, true));
+      }
       const { members } = peers.complete(stored ?? group.raft.members().committed, transport.advertised);
       const before: Target = { generation: 0, removed: [], ...stored, members };
       const present = [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);

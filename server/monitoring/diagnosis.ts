@@ -55,8 +55,9 @@ export function isWell({ findings }: Pick<Diagnosis, "findings">): boolean {
 async function diagnoseStore(mapGroup: string, home: Health, probe: StoreProbe): Promise<StorePart> {
   const state = await probe.mapOf(mapGroup).catch(expected);
   if (state instanceof NotShardedError) return { findings: [], shardGroups: [] };
-  if (state instanceof KvraftError)
+  if (state instanceof KvraftError) {
     return { findings: [{ severity: "error", text: `the shard map: ${state.message}` }], shardGroups: [] };
+  }
   const parts = await Promise.all(
     Array.from(groupsOf(state).values(), async (group) => {
       const health = await probe.healthOf(group).catch(expected);

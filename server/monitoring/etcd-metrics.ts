@@ -88,8 +88,9 @@ export class EtcdMetrics {
     for (const [gauge, read] of this.#gauges) gauge.set(Number(read({ node, etcd, group, store: group.store })));
     this.#calls.reset();
     for (const [method, counts] of Object.entries(etcd.calls)) {
-      for (const [status, count] of Object.entries(counts))
+      for (const [status, count] of Object.entries(counts)) {
         this.#calls.inc({ grpc_method: method, grpc_code: grpcCodeOf(status) }, count);
+      }
     }
   }
 }

@@ -123,8 +123,9 @@ function stoppedGroupFinding(group: string, samples: readonly Sample[]): Finding
 }
 
 function outageOf(health: Health): Finding[] {
-  if (health.samples.every(({ status }) => status === null))
+  if (health.samples.every(({ status }) => status === null)) {
     return [{ severity: "error", text: "no node answers", advice: "start the nodes, or check their addresses" }];
+  }
   if (!isWhole(health)) return [];
   const { hasMajority, hasLeader, members, stoppedGroups } = overviewOf(health);
   if (stoppedGroups !== undefined) {
@@ -145,14 +146,17 @@ function nameFindings(samples: readonly Sample[]): Finding[] {
   const findings: Finding[] = [];
   const nodesByProblem = new Map<string, Set<number>>();
   for (const { id, status } of samples) {
-    if (status?.loopbackWarning !== undefined)
+    if (status?.loopbackWarning !== undefined) {
       findings.push({ severity: "warning", text: `node ${id}: ${status.loopbackWarning}`, node: id });
-    for (const { dnsProblem } of status?.peers ?? [])
+    }
+    for (const { dnsProblem } of status?.peers ?? []) {
       if (dnsProblem !== undefined) getOrMake(nodesByProblem, dnsProblem, () => new Set<number>()).add(id);
+    }
   }
   const advice = "if that machine is running, check its DNS record and the name servers in /etc/resolv.conf";
-  for (const [problem, ids] of nodesByProblem)
+  for (const [problem, ids] of nodesByProblem) {
     findings.push({ severity: "warning", text: `node ${[...ids].join(", ")}: ${problem}`, advice });
+  }
   return findings;
 }
 
@@ -275,14 +279,17 @@ function adviceFor({ status }: Sample, problems: readonly string[], isOutage: bo
   if (has(DISK_IS_FULL)) return "enlarge its disk, remove other files from it, or delete keys";
   if (has("the disk hangs")) return "check its disk";
   const stopped = stoppedMachinesOf(status);
-  if (status !== null && notHealthy(status).length > stopped.length)
+  if (status !== null && notHealthy(status).length > stopped.length) {
     return "read its log, remove the cause, and restart it";
+  }
   if (isOutage) return null;
-  if (stopped.some((group) => !needsUpgrade(status, group)))
+  if (stopped.some((group) => !needsUpgrade(status, group))) {
     return "read its log, fix the state machine, and restart the node";
+  }
   if (stopped.length > 0) return "restart it with the newer code";
-  if (status === null)
+  if (status === null) {
     return "start it, or check its log and its network; if it is gone for good, replace it (docs/operate/members.md)";
+  }
   if (status.isRemoved) return "stop it";
   if (problems.length === 0) return "check the network between these nodes";
   return "it should recover by itself; if this lasts, read its log";
@@ -322,10 +329,11 @@ function keptFilesOf({ id, keptFiles, diskSpace }: NodeStatus): Finding[] {
 function versionNotes(status: NodeStatus): Finding[] {
   const { id, clusterVersion = 1, maxClusterVersion = 1, release = UNREPORTED_RELEASE } = status;
   const note = (text: string): Finding[] => [{ severity: "note", text, node: id }];
-  if (maxClusterVersion < clusterVersion)
+  if (maxClusterVersion < clusterVersion) {
     return note(
       `node ${id}: maxClusterVersion ${maxClusterVersion} has no effect, the cluster version is already ${clusterVersion}`,
     );
+  }
   if (maxClusterVersion >= CLUSTER_VERSION) return [];
   const why = release === RELEASE ? "its setting maxClusterVersion" : `its release ${release}`;
   return note(`node ${id} holds the cluster version at ${maxClusterVersion}, because of ${why}`);

@@ -61,8 +61,11 @@ export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNE
   const { host, port } = options;
   const server = process.getBuiltinModule("node:http").createServer((request, response) => {
     handle(options, request, response).catch((error: unknown) => {
-      if (response.headersSent) response.destroy();
-      else send(response, 500, "text/plain", `${String(error)}\n`);
+      if (response.headersSent) {
+        response.destroy();
+      } else {
+        send(response, 500, "text/plain", `${String(error)}\n`);
+      }
     });
   });
   // Timeouts and a cap on connections keep slow or numerous clients from exhausting the node's file descriptors.

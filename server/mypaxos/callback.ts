@@ -198,8 +198,9 @@ export const oldFormat: OldFormat<Command> = {
   },
   snapshot: (snapshot) => {
     const [format, sessions, state] = decode(snapshot) as [number, readonly OldRow[], Uint8Array];
-    if (format !== 1)
+    if (format !== 1) {
       throw new InvariantError(`the snapshot is damaged or of another version: format ${String(format)}`);
+    }
     return {
       sessions: sessions.map(([id, token, last, ...answers]): SessionRow => [id, tokenOf(token), last, 0, ...answers]),
       parts: [state],

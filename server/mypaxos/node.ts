@@ -73,8 +73,9 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   setGroupId(id: number, callback: PaxosCallback | PaxosStateMachine): this {
     checkGroupId(id);
     checkCallback(id, callback);
-    if (this.#starting !== undefined)
+    if (this.#starting !== undefined) {
       throw new InvalidArgumentError(`group ${id}: this node has started; call setGroupId before start()`);
+    }
     if (this.#machines.has(id)) throw new InvalidArgumentError(`group ${id} has a callback already`);
     this.#machines.set(id, new CallbackMachine(id, callback));
     return this;
@@ -86,8 +87,9 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
    */
   async start(): Promise<this> {
     if (this.#starting !== undefined) throw new InvalidArgumentError("start() was already called; create a new node");
-    if (this.#machines.size === 0)
+    if (this.#machines.size === 0) {
       throw new ConfigError("groups", "this node has no group; call setGroupId(id, callback)");
+    }
     this.#starting = this.#start();
     await this.#starting;
     return this;

@@ -47,8 +47,11 @@ export class GroupSender extends Client<Command, unknown> {
     this.#bufferedBytes += call.bytes;
     // `what` is the call's command. An array is a batch from `submitAll`, which is sent at once.
     const isBatch = Array.isArray(call.what);
-    if (isBatch || this.#buffer.length >= this.#bufferSize || this.#bufferedBytes >= MAX_BUFFER_BYTES) this.flush();
-    else this.#flushTimer ??= this.#clock.setTimeout(() => this.flush(), this.#flushIntervalMs);
+    if (isBatch || this.#buffer.length >= this.#bufferSize || this.#bufferedBytes >= MAX_BUFFER_BYTES) {
+      this.flush();
+    } else {
+      this.#flushTimer ??= this.#clock.setTimeout(() => this.flush(), this.#flushIntervalMs);
+    }
   }
 
   /** Fails every pending call. */

@@ -28,8 +28,11 @@ export class EventRelay implements GroupListener {
   /** Defers an event, so that a listener cannot throw into the engine. Events during startup wait for `release`. */
   emit<K extends keyof NodeEvents>(name: K, ...args: NodeEvents[K]): void {
     const emit = (): void => void this.#emitter.emit(name, ...args);
-    if (this.#early !== null) this.#early.push(emit);
-    else this.#clock.setTimeout(emit, 0);
+    if (this.#early !== null) {
+      this.#early.push(emit);
+    } else {
+      this.#clock.setTimeout(emit, 0);
+    }
   }
 
   /** Emits the events of the startup, now that the program can attach listeners. */

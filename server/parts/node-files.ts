@@ -114,8 +114,11 @@ export class NodeFiles {
   /** An embedded node often has no logger, and then emits a process warning. */
   #warn(message: string): void {
     const { config, logger, runtime } = this.#options;
-    if (logger === silentLogger) runtime.warn?.(message);
-    else logger.warn({ dir: config.dataDir }, message);
+    if (logger === silentLogger) {
+      runtime.warn?.(message);
+    } else {
+      logger.warn({ dir: config.dataDir }, message);
+    }
   }
 
   /** Makes the node keep space for a group's snapshots, and free the space of the data that the group deletes. */
@@ -231,8 +234,11 @@ export class NodeFiles {
     // This is the error for a needless `replaceLostData`. It is thrown only if opening the groups finds no damage
     // either.
     const nothingLost = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
-    if (isSuperseded) logger.warn({ dir: identity.directory }, OUTDATED);
-    else if (identity.isDamaged) logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);
+    if (isSuperseded) {
+      logger.warn({ dir: identity.directory }, OUTDATED);
+    } else if (identity.isDamaged) {
+      logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);
+    }
     // Wait for all groups even if one fails, so that those that did open can be closed.
     const results = await Promise.allSettled(groups.map((group) => this.#open(group)));
     for (const result of results) if (result.status === "rejected") throw result.reason as Error;

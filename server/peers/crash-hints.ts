@@ -52,7 +52,10 @@ export class CrashHints {
     if (vacancy === "refused" || hasRestarted) return this.#onHint(id, closedAt);
     if (vacancy !== "hung up" || !this.#absent.has(id)) return;
     const graceMs = closedAt + HANG_UP_GRACE_MS - this.#clock.now();
-    if (graceMs <= 0) this.#onHint(id, closedAt);
-    else this.#clock.setTimeout(() => this.check(id, end), Math.ceil(graceMs));
+    if (graceMs <= 0) {
+      this.#onHint(id, closedAt);
+    } else {
+      this.#clock.setTimeout(() => this.check(id, end), Math.ceil(graceMs));
+    }
   }
 }

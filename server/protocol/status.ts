@@ -332,8 +332,11 @@ export function notReady(status: NodeStatus): string[] {
   if (status.isRemoved) return ["the node was removed from the cluster"];
   if (status.filesGone !== undefined) return [status.filesGone];
   if (status.isClosing) reasons.push("the node is closing");
-  if (status.isDamaged) reasons.push("the node has damaged files, and waits for a majority to replace it");
-  else if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
+  if (status.isDamaged) {
+    reasons.push("the node has damaged files, and waits for a majority to replace it");
+  } else if (!status.isAdmitted) {
+    reasons.push("the node is waiting for its peers to admit it");
+  }
   reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
   // A program does not know of an unlisted system group, so that group is named only if it is the sole problem.
   const hidden = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
@@ -350,8 +353,9 @@ function problemOf(
   if (isRebuilding) return `group ${name} has diverged from the majority, and is being rebuilt`;
   if (leader === null) return `group ${name} knows no leader`;
   if (disk?.health === "full") return `group ${name}: the disk is full`;
-  if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes, disk.lastSyncMs))
+  if (disk && disk.oldestWaitMs > diskHangTimeoutMs(disk.busyBytes, disk.lastSyncMs)) {
     return `group ${name}: the disk hangs`;
+  }
   if (isCaughtUp !== false) return null;
   return `group ${name} has not caught up with ${role === "leader" ? "its own commits" : "its leader"}`;
 }

@@ -110,8 +110,11 @@ export class AddressKeeper {
     if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
     const { servers } = connection.group;
     const isLogged = await connection.sendReceipt(state, servers, WRITE_DEADLINE.timeoutMs).catch(ignoreExpected);
-    if (isLogged) this.#confirmed.set(connection, summary);
-    else if (isReachable(connection)) await connection.discovery.until(() => false, RETRY_MS);
+    if (isLogged) {
+      this.#confirmed.set(connection, summary);
+    } else if (isReachable(connection)) {
+      await connection.discovery.until(() => false, RETRY_MS);
+    }
     // The members may have changed during the call. The return of a group that is down wakes the keeper by itself.
     if (isReachable(connection)) this.#onChange();
   }
@@ -144,8 +147,9 @@ export class AddressKeeper {
     const isStored = await controller.propose({ ...config, number: config.number + 1, groups }, limits);
     this.#isStale = true;
     if (!isStored) return;
-    for (const { name, servers } of changed)
+    for (const { name, servers } of changed) {
       logger.info({ shardGroup: name, servers }, `the shard map has the new addresses of group ${name}`);
+    }
   }
 
   /** Tells a group that has left that its changes of members need not wait for the map any more. */
@@ -167,8 +171,11 @@ export class AddressKeeper {
       if (wanted.has(JSON.stringify(connection.group))) continue;
       this.#connections.delete(name);
       const hasLeft = !groups.some((group) => group.name === name);
-      if (hasLeft) void this.#release(connection, state);
-      else void connection.close();
+      if (hasLeft) {
+        void this.#release(connection, state);
+      } else {
+        void connection.close();
+      }
     }
     for (const group of groups) {
       if (this.#connections.has(group.name)) continue;
@@ -218,8 +225,11 @@ function readdressed(groups: readonly ShardGroup[], moved: readonly ShardGroup[]
     for (const other of result.values()) {
       if (other === old || (other.group ?? DEFAULT_GROUP) !== group) continue;
       const left = other.servers.filter((address) => !servers.includes(address));
-      if (left.length > 0) result.set(other.name, { ...other, servers: left });
-      else servers = servers.filter((address) => !other.servers.includes(address));
+      if (left.length > 0) {
+        result.set(other.name, { ...other, servers: left });
+      } else {
+        servers = servers.filter((address) => !other.servers.includes(address));
+      }
     }
     if (servers.length > 0) result.set(name, { ...old, servers });
   }

@@ -24,8 +24,9 @@ export async function shareRetiredKeys(
     try {
       const { overview, users } = await client.users.read(CALL_TIMEOUT_MS);
       if (overview === undefined) return true;
-      if (users.some(({ verifier }) => verifier !== null))
+      if (users.some(({ verifier }) => verifier !== null)) {
         await client.users.addRetiredKeys(keys.sealed, CALL_TIMEOUT_MS);
+      }
       return keys.isCurrent(overview.nodesKey);
     } finally {
       await client.close();

@@ -138,8 +138,11 @@ export class Abandoning {
     const savedShards = [...(saved?.contents.keys() ?? earlier?.savedShards ?? [])];
     const refills = { ...this.#intent?.refills };
     for (const { kind, placement } of fates) {
-      if (kind === "refill") refills[placement.shard] = { backupAtMs, floor };
-      else delete refills[placement.shard];
+      if (kind === "refill") {
+        refills[placement.shard] = { backupAtMs, floor };
+      } else {
+        delete refills[placement.shard];
+      }
     }
     return { lastConfig, backupAtMs, savedShards, above: this.#above, refills };
   }
@@ -186,8 +189,9 @@ export class Abandoning {
         if (!dryRun && !(await intents.write(name, this.#intent, state, this.#call))) continue;
         const refills = plan.fates.filter((fate) => fate.kind === "refill");
         first = { config: plan.config, moves: first?.moves ?? movesWithData(state, plan, samples) };
-        if (dryRun) for (const fate of refills) this.#lost.set(fate.placement.shard, lostShard(fate));
-        else if (plan.config !== state.config) {
+        if (dryRun) {
+          for (const fate of refills) this.#lost.set(fate.placement.shard, lostShard(fate));
+        } else if (plan.config !== state.config) {
           await controller.propose(plan.config, this.#call);
           continue;
         } else {

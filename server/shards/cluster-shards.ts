@@ -146,8 +146,9 @@ export class ClusterShards<Client = unknown> {
       const { config } = state;
       const known = config.groups.find((each) => each.name === name);
       wasKnown ??= known !== undefined;
-      if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each)))
+      if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each))) {
         throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
+      }
       // The map may list one of the joining group's addresses for another group. Only a dry run of the join check can
       // show that the other group no longer has that address. If the dry run fails, the map keeps the address, and
       // `configWith` reports the shared address.
@@ -185,14 +186,16 @@ export class ClusterShards<Client = unknown> {
     const { abandon = false, from, above, withoutBackup = false, ...others } = options;
     if (typeof abandon !== "boolean") throw mustBe("abandon", "true or false", abandon);
     if (typeof withoutBackup !== "boolean") throw mustBe("withoutBackup", "true or false", withoutBackup);
-    if (withoutBackup && (!abandon || from !== undefined))
+    if (withoutBackup && (!abandon || from !== undefined)) {
       throw new InvalidArgumentError(
         "withoutBackup (--without-backup) needs abandon, and excludes from",
         "withoutBackup",
       );
+    }
     if (abandon) return this.#abandon(name, options);
-    if (from !== undefined || above !== undefined)
+    if (from !== undefined || above !== undefined) {
       throw new InvalidArgumentError("from and above need abandon; a group that replies takes its data along");
+    }
     return this.#leave(name, others);
   }
 
@@ -222,8 +225,9 @@ export class ClusterShards<Client = unknown> {
     } = options;
     if (above !== undefined) integer(0, MAX_FLOOR)(above, "above");
     const { runtime, status } = this.#access;
-    if (runtime === undefined || status === undefined)
+    if (runtime === undefined || status === undefined) {
       throw new InvalidArgumentError("abandon needs the shards of a client; get one from connect()");
+    }
     let abandoning: Abandoning | undefined;
     const work = async (call: CallOptions): Promise<ShardPlan> => {
       const state = await this.#state({ ...call, timeoutMs: MAP_TIMEOUT_MS }, pausesOf(runtime.clock).runningClock);
@@ -243,8 +247,9 @@ export class ClusterShards<Client = unknown> {
     };
     return within(this.#access.clock, "shards.leave", limits, work).catch((error: unknown) => {
       if (abandoning?.isFenced) throw withRepeatAdvice(error, name);
-      if (abandoning === undefined && error instanceof KvraftError && ["TIMEOUT", "UNAVAILABLE"].includes(error.code))
+      if (abandoning === undefined && error instanceof KvraftError && ["TIMEOUT", "UNAVAILABLE"].includes(error.code)) {
         error.message = `the shard map does not reply (${error.message}); ${MAP_IS_LOST}`;
+      }
       throw error;
     });
   }
@@ -418,10 +423,12 @@ export class ClusterShards<Client = unknown> {
 }
 
 function checkChangeOptions({ dryRun = false, wait = true, onProgress }: ShardChangeOptions): void {
-  for (const [field, value] of Object.entries({ dryRun, wait }))
+  for (const [field, value] of Object.entries({ dryRun, wait })) {
     if (typeof value !== "boolean") throw mustBe(field, "true or false", value);
-  if (onProgress !== undefined && typeof onProgress !== "function")
+  }
+  if (onProgress !== undefined && typeof onProgress !== "function") {
     throw mustBe("onProgress", "a function", onProgress);
+  }
 }
 
 /** Returns a text that is equal for groups that differ only in the order of their addresses. */

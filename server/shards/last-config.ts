@@ -14,7 +14,8 @@ export async function lastConfigWith(
   call: CallOptions,
 ): Promise<number> {
   if (hasGroup(newest, name)) return newest.number;
-  for (let each = newest.number - 1; each > 0; each--)
+  for (let each = newest.number - 1; each > 0; each--) {
     if (hasGroup(await controller.query(each, call), name)) return each;
+  }
   return 0;
 }

@@ -49,8 +49,9 @@ export async function checkLost(
   if (report?.mapOf === state.store.id) refuse("it replies, and holds the shard map", leave);
   if (report !== null && isGroup(report, state, group)) refuse("it replies", leave);
   if (report === null && isReached && owned.length > 0) refuse("the nodes of the shard map reach it", leave);
-  if (report === null && isMajority(own, group))
+  if (report === null && isMajority(own, group)) {
     refuse("a majority of its nodes is running", "repair it, or switch all its machines off and repeat the command");
+  }
   return report === null ? own.map(({ advertised }) => advertised) : [];
 }
 
@@ -99,8 +100,9 @@ async function isReachedByMap({ admit, group: mapGroup }: ShardsAccess<unknown>,
     return true;
   } catch (error) {
     if (!(error instanceof KvraftError)) throw error;
-    if (error.code === "NOT_PERMITTED")
+    if (error.code === "NOT_PERMITTED") {
       throw new KvraftError(error.code, `only operators may abandon a group: ${error.message}`);
+    }
     if (error instanceof UnavailableError || INCONCLUSIVE.includes(error.code)) throw error;
     return false;
   }

@@ -129,8 +129,9 @@ function lossOf(owned: readonly ShardStatus[], reports: readonly ShardReport[]):
 }
 
 function troubleOf(state: ShardMapState, name: string, error: string | null): string | null {
-  if (isHalfAbandoned(state, name))
+  if (isHalfAbandoned(state, name)) {
     return `it is being abandoned; if that command has ended, repeat "kvraft shards leave ${name} --abandon", with --from if it had that`;
+  }
   return error === null ? null : `${error}; ${ifLost(name)}`;
 }
 

@@ -39,8 +39,11 @@ function replyTo(queries: readonly Query[], reads: LocalReads, serverId: number)
     queries,
     (query) => {
       const result = reads.answer(query);
-      if (result === undefined) isRefused = true;
-      else answered++;
+      if (result === undefined) {
+        isRefused = true;
+      } else {
+        answered++;
+      }
       return copyResult(result ?? null);
     },
     () => isRefused,

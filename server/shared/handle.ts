@@ -60,10 +60,11 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
   const directory = await SharedDirectory.open(options.dataDir, options.isCommand);
   const stored = await directory.identity();
   const { engine } = options.node;
-  if (stored !== null && engine !== undefined && engine !== (stored.engine ?? "raft"))
+  if (stored !== null && engine !== undefined && engine !== (stored.engine ?? "raft")) {
     throw new WrongDirectoryError(
       `${directory.dataDir} was not written by the engine "${engine}"; leave that option out`,
     );
+  }
   const key = `${options.isCommand ? "command" : "application"} ${directory.path}`;
   const earlier = participants().get(key);
   const forget = (old?: Participant): boolean => participants().get(key) === old && participants().delete(key);

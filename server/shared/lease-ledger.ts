@@ -66,8 +66,9 @@ export class LeaseLedger implements RenewalRecord {
     this.#renewedAt = new Map();
     for (const lease of leases) {
       const noted = known.get(lease.id);
-      if (noted !== undefined && noted.idleThroughTerm === undefined) this.#renewedAt.set(lease.id, noted);
-      else if (hasHolder(lease)) {
+      if (noted !== undefined && noted.idleThroughTerm === undefined) {
+        this.#renewedAt.set(lease.id, noted);
+      } else if (hasHolder(lease)) {
         const since = noted?.idleThroughTerm === term - 1 ? noted : this.#now();
         this.#renewedAt.set(lease.id, { ...since, idleThroughTerm: term });
       }
@@ -93,8 +94,11 @@ export class LeaseLedger implements RenewalRecord {
     const now = this.#now();
     this.#renewedAt.set(id, now);
     this.#write(() => {
-      if (this.#fd === undefined || ++this.#lines > 2 * this.#renewedAt.size + SPARE_LINES) this.#rewrite();
-      else writeFileSync(this.#fd, lineOf([id, now]));
+      if (this.#fd === undefined || ++this.#lines > 2 * this.#renewedAt.size + SPARE_LINES) {
+        this.#rewrite();
+      } else {
+        writeFileSync(this.#fd, lineOf([id, now]));
+      }
     });
   }
 
@@ -117,8 +121,11 @@ export class LeaseLedger implements RenewalRecord {
   /** A file that misses a renewal would let a lease expire early, so it is given up after any error. */
   #write(write: () => void): void {
     try {
-      if (isTakenOver(dirname(this.#path))) this.#abandonFile();
-      else write();
+      if (isTakenOver(dirname(this.#path))) {
+        this.#abandonFile();
+      } else {
+        write();
+      }
     } catch {
       this.#renewedAt.clear();
       this.#closeFile();

@@ -156,8 +156,9 @@ function needsLargerHeap(server: KVServer, given: Sharing["limits"]): boolean {
   if (given["maxStateBytes"] !== DEFAULT_LIMIT) return false;
   const { limits } = server[HANDLERS].proposer;
   const status = server.status();
-  if (given["maxMemoryBytes"] !== DEFAULT_LIMIT && limits.heapBytes !== undefined)
+  if (given["maxMemoryBytes"] !== DEFAULT_LIMIT && limits.heapBytes !== undefined) {
     return status.heapBytes >= NEARLY_FULL * limits.heapBytes;
+  }
   return status.bytes >= NEARLY_FULL * maxBytesOf({ ...status, limits });
 }
 

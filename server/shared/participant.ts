@@ -196,8 +196,9 @@ export class Participant {
 
   #about(): { name: string; trouble: string | null } {
     const { dataDir } = this.sharing.directory;
-    if (this.passingError !== undefined)
+    if (this.passingError !== undefined) {
       return { name: dataDir, trouble: `this process keeps trying to open it: ${this.passingError.message}` };
+    }
     if (this.#holder === undefined) return { name: dataDir, trouble: "no process has taken it over yet" };
     const name = `process ${this.#holder.pid}, which owns ${dataDir}`;
     if (!this.#holder.isSharing) return { name, trouble: "has opened it without shared: true; end that process" };
@@ -240,9 +241,13 @@ export class Participant {
 
   #onFailedAttempt(error: Error): void {
     this.#holder = undefined;
-    if (error === this.#unfitness || isLastingError(error)) this.failure = error;
-    else if (this.#isDone) this.failure = closedWithoutOwner();
-    else this.passingError = error;
+    if (error === this.#unfitness || isLastingError(error)) {
+      this.failure = error;
+    } else if (this.#isDone) {
+      this.failure = closedWithoutOwner();
+    } else {
+      this.passingError = error;
+    }
     this.#changed();
   }
 
@@ -265,8 +270,11 @@ export class Participant {
 
     this.#unfitness ??= unfitness;
     const hasSmallHeap = !link.owner.isCommand && (runtime.heapBytes ?? 0) < link.owner.heapBytes;
-    if (link.readLocally !== undefined) this.#reluctanceMs = ABSTENTION_MS;
-    else this.#reluctanceMs = isCommand || hasSmallHeap ? RELUCTANCE_MS : 0;
+    if (link.readLocally !== undefined) {
+      this.#reluctanceMs = ABSTENTION_MS;
+    } else {
+      this.#reluctanceMs = isCommand || hasSmallHeap ? RELUCTANCE_MS : 0;
+    }
     await this.processRef.during(link.close({ timeoutMs: 0 })).catch((error: Error) => (this.#unfitness ??= error));
   }
 
@@ -299,8 +307,9 @@ export class Participant {
     const { isCommand, runtime } = this.sharing;
     if (isCommand || this.#unfitness !== undefined) return false;
     if (owner.isCommand) return true;
-    if (this.#hasOfferedHeap || this.isClosing || (runtime.heapBytes ?? 0) < LARGER_HEAP * owner.heapBytes)
+    if (this.#hasOfferedHeap || this.isClosing || (runtime.heapBytes ?? 0) < LARGER_HEAP * owner.heapBytes) {
       return false;
+    }
     const asking = node.call<OwnerStatus>(`${OWNER_SERVICE}.Status`, []);
     const status = await withDeadline(runtime.clock, "status", { signal }, asking).catch(() => null);
     this.#hasOfferedHeap = status?.needsLargerHeap === true;
@@ -327,8 +336,11 @@ export class Participant {
       if (!(error instanceof DirectoryLockedError) || isLockedElsewhere(error)) throw error;
       this.passingError = undefined;
       this.#holder = { pid: error.pid, isSharing: lock === undefined };
-      if (lock === undefined) this.#freeSinceMs = undefined;
-      else this.#unsharedSinceMs ??= this.#clock.now();
+      if (lock === undefined) {
+        this.#freeSinceMs = undefined;
+      } else {
+        this.#unsharedSinceMs ??= this.#clock.now();
+      }
       // Probes of a stopped holder would fill its backlog, after which macOS refuses connections as for a dead one.
       this.#isProbing = true;
       void untilHoldersRun(error.directory, signal).then(() => (this.#isProbing = false));
@@ -365,8 +377,11 @@ export class Participant {
       return await becomeOwner(this.sharing, lock, signal);
     } catch (error) {
       this.#holder = undefined;
-      if (error instanceof HeapTooSmallError) this.#unfitness = error;
-      else if (!(error instanceof DirectoryLockedError)) throw error;
+      if (error instanceof HeapTooSmallError) {
+        this.#unfitness = error;
+      } else if (!(error instanceof DirectoryLockedError)) {
+        throw error;
+      }
       return undefined;
     } finally {
       this.isLoading = false;

@@ -81,8 +81,11 @@ export class SpaceGate {
     this.service = makeService(SPACE_SERVICE, {
       Report: (state: unknown, caller?: Caller) => {
         const id = Number(caller?.name);
-        if (state === "freeing" || state === "full") this.#reports.set(id, { state, atMs: options.clock.now() });
-        else this.#reports.delete(id);
+        if (state === "freeing" || state === "full") {
+          this.#reports.set(id, { state, atMs: options.clock.now() });
+        } else {
+          this.#reports.delete(id);
+        }
         if (typeof state === "number") this.#rooms.set(id, { bytes: state, atMs: options.clock.now() });
         this.#release();
         return true;
@@ -148,8 +151,9 @@ export class SpaceGate {
         };
         // A write does not overtake those that wait, or a large one might wait forever. A part of an arriving shard
         // does overtake them, because those writes may be waiting for that shard's claim on the disk to end.
-        if ((!isArrival && this.#waiting.some((each) => each.group === group)) || !this.#decide(write))
+        if ((!isArrival && this.#waiting.some((each) => each.group === group)) || !this.#decide(write)) {
           this.#waiting.push(write);
+        }
         if (this.#waiting.length > 0) this.keeper.check();
       });
     };
@@ -244,8 +248,9 @@ export class SpaceGate {
       if (roomBytes < Infinity) this.#tellPeers(roomBytes);
     }
     this.#reported = state;
-    for (const reports of [this.#reports, this.#rooms])
+    for (const reports of [this.#reports, this.#rooms]) {
       for (const [id, { atMs }] of reports) if (nowMs >= atMs + REPORT_MS) reports.delete(id);
+    }
     this.#release();
   }
 

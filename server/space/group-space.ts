@@ -202,8 +202,9 @@ export class GroupSpace {
   }
 
   async #until(isDone: () => boolean, signal: AbortSignal): Promise<boolean> {
-    for (let idleMs = 0; !isDone() && idleMs < STEP_TIMEOUT_MS; idleMs += this.#storage.isBusy ? 0 : POLL_MS)
+    for (let idleMs = 0; !isDone() && idleMs < STEP_TIMEOUT_MS; idleMs += this.#storage.isBusy ? 0 : POLL_MS) {
       await this.#clock.sleep(POLL_MS, signal);
+    }
     return isDone();
   }
 

@@ -314,8 +314,9 @@ export class SpaceKeeper {
   async #follow(bytes: number): Promise<void> {
     const { reserve } = this.#options;
     this.largestWrite = Infinity;
-    if (reserve.bytes < bytes)
+    if (reserve.bytes < bytes) {
       return reserve.fill(Math.min(bytes * (1 + MARGIN_FRACTION), reserve.bytes + AMPLE_GROWTH_BYTES));
+    }
     await this.#trim(bytes);
   }
 

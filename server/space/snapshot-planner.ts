@@ -115,8 +115,9 @@ export class SnapshotPlanner {
     const liveBytes = liveBytesOf(group);
     const { lastIncludedIndex } = group.raft.status();
     await this.#take(plan, signal);
-    if (group.raft.status().lastIncludedIndex > lastIncludedIndex)
+    if (group.raft.status().lastIncludedIndex > lastIncludedIndex) {
       this.#uncountedBytes = Math.max(0, group.snapshotBytes - Math.max(liveBytes, liveBytesOf(group)));
+    }
     if (this.#ask(RULES.oversized) === null) this.#oversized = undefined;
   }
 
@@ -231,8 +232,9 @@ export class SnapshotPlanner {
       if (method === "plain") return await group.snapshot();
       // A snapshot needs a later entry than the last one, which a restore or a released history does not bring.
       const { lastIncludedIndex, lastIndex } = group.raft.status();
-      if (kv.lastApplied <= lastIncludedIndex || (coversLog && kv.lastApplied < lastIndex))
+      if (kv.lastApplied <= lastIncludedIndex || (coversLog && kv.lastApplied < lastIndex)) {
         await this.#logNoop(coversLog, signal);
+      }
       await (files?.compactEarly(signal) ?? group.snapshot());
     } finally {
       if (hurry && --this.#hurrying === 0) kv[Internal.hurrySnapshots](false);

@@ -111,8 +111,9 @@ export class Access {
     }
     const queuedAt = this.#clock.now();
     await this.#requireOperator(caller, what);
-    if (this.#waiting >= MAX_WAITING)
+    if (this.#waiting >= MAX_WAITING) {
       throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
+    }
     const end = await this.#acquire();
     const startedAt = this.#clock.now();
     const timer = this.#clock.setTimeout(end, isReplaceable ? MAX_HOLD_MS / 2 : MAX_HOLD_MS);

@@ -41,8 +41,9 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
   const flags = (["read", "write"] as const).flatMap((right) => flagFor(right, used[right], user[right]));
   const remedy = grant(user.name, flags);
   // Most keys are generated, so a grant of just this one would let the next call fail again.
-  if (root === undefined && user.name !== DEFAULT_USER)
+  if (root === undefined && user.name !== DEFAULT_USER) {
     return `; a grant is a prefix, so shorten it to cover similar keys; ${remedy}`;
+  }
   // An observer of a lock or job needs no right to write.
   if (root === undefined || touched.write.length === 0) return `; ${remedy}`;
   const what = `${root === LOCKS ? "lock" : "job"} ${quote(prefix.slice(root.length, -1))}`;
@@ -53,8 +54,9 @@ export function adviceFor(user: UserRecord, key: string, touched: Touched): stri
 export const adviceForLease = (name: string): string => grant(name, ["--write", "PREFIX"]);
 
 function grant(name: string, flags: readonly string[]): string {
-  if (name === DEFAULT_USER)
+  if (name === DEFAULT_USER) {
     return "all unnamed callers share that user, so give this program its own; see kvraft user --help";
+  }
   const words = name.startsWith("-") ? ["--grant", ...flags, "--", name] : [name, "--grant", ...flags];
   return `an operator can allow it: ${shell`kvraft user add ${words}`}`;
 }

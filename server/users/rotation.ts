@@ -173,8 +173,11 @@ export class Rotation {
     const isStored = await this.#store();
     if (!this.#isShared && this.#isClusterReady && this.#knowsItsMaps) {
       const keys = this.#signingKeys();
-      if (await this.#share(keys).catch(ignoreExpected)) this.#shared = keys.secrets;
-      else await runtime.clock.sleep(SHARE_RETRY_MS, shutdown);
+      if (await this.#share(keys).catch(ignoreExpected)) {
+        this.#shared = keys.secrets;
+      } else {
+        await runtime.clock.sleep(SHARE_RETRY_MS, shutdown);
+      }
     }
     return isStored && this.#isShared;
   }

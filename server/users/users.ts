@@ -243,8 +243,9 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
     const before = this.#users;
     const users = [...chunks].flatMap((chunk) => decode(chunk) as UserRecord[]);
     this.#users = new Map(users.map((user) => [user.name, user]));
-    for (const name of new Set([...before.keys(), ...this.#users.keys()]))
+    for (const name of new Set([...before.keys(), ...this.#users.keys()])) {
       this.#notifyIfChanged(name, before.get(name));
+    }
   }
 
   #notifyIfChanged(name: string, before: UserRecord | undefined): void {

@@ -99,8 +99,11 @@ class PrefixTable extends Table {
 
   #count(length: number, change: number): void {
     const count = (this.#countByLength.get(length) ?? 0) + change;
-    if (count === 0) this.#countByLength.delete(length);
-    else this.#countByLength.set(length, count);
+    if (count === 0) {
+      this.#countByLength.delete(length);
+    } else {
+      this.#countByLength.set(length, count);
+    }
   }
 }
 
@@ -185,8 +188,11 @@ export function unhold<H extends Holder>(links: Link | undefined, woken: H[] | u
       (woken ??= []).push(next.ticket as H);
     }
     const holder = barrier.first;
-    if (holder === undefined) barrier.table.drop(barrier.name);
-    else if (waiters?.first !== undefined) holder.ticket.onBlocking?.();
+    if (holder === undefined) {
+      barrier.table.drop(barrier.name);
+    } else if (waiters?.first !== undefined) {
+      holder.ticket.onBlocking?.();
+    }
   }
   return woken;
 }

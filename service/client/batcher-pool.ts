@@ -120,8 +120,9 @@ export class BatcherPool {
   constructor(options: BatcherPoolOptions, targetSize: number, slowWriteBatchers?: () => number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
     if (servers.length === 0) this[Internal.router] = options.makeRouter?.();
-    if (servers.length === 0 && !this[Internal.router])
+    if (servers.length === 0 && !this[Internal.router]) {
       throw new InvalidArgumentError("a client needs at least one server");
+    }
     this.#runtime = runtime;
     const clock = realClockOf(runtime.clock);
     this.#targetSize = targetSize;
@@ -210,8 +211,11 @@ export class BatcherPool {
 
   /** Returns the batcher of a long poll to the pool for reuse, after its query has ended. */
   free(batcher: LongPoller): void {
-    if (this.#idlePollers.length < MAX_IDLE_POLLERS) this.#idlePollers.push(batcher);
-    else batcher.close();
+    if (this.#idlePollers.length < MAX_IDLE_POLLERS) {
+      this.#idlePollers.push(batcher);
+    } else {
+      batcher.close();
+    }
   }
 
   /** Fails all queued and in-flight commands with the error that `errorOf` returns. */
@@ -230,8 +234,9 @@ export class BatcherPool {
       const closing = this.#commands.map((batcher) => batcher.leave());
       await Promise.all(this[Internal.router] === undefined ? closing : [...closing, this[Internal.router].close()]);
     } finally {
-      for (const batcher of [...this.#commands, ...this.#queries, ...this.#urgent, ...this.#idlePollers.splice(0)])
+      for (const batcher of [...this.#commands, ...this.#queries, ...this.#urgent, ...this.#idlePollers.splice(0)]) {
         batcher.close();
+      }
       this.#options.servers.failover.close();
       this.#options.pollRetries.close();
     }

@@ -209,8 +209,11 @@ export abstract class Batcher implements CallQueue {
 
   protected atTurnEnd(run: () => void): void {
     const { atTurnEnd } = this.options;
-    if (atTurnEnd === undefined) void MICROTASK.then(run);
-    else atTurnEnd(run);
+    if (atTurnEnd === undefined) {
+      void MICROTASK.then(run);
+    } else {
+      atTurnEnd(run);
+    }
   }
 
   /** Abandons the current request if all of its calls have been cancelled, so that the next one can start. */
@@ -263,8 +266,11 @@ export abstract class Batcher implements CallQueue {
 
   /** Starts the retry loop only after a failed attempt, because most requests succeed at once. */
   readonly #onAttempt = (isDone: boolean): void => {
-    if (isDone) this.#onDone();
-    else this.#retryLoop(this.#request as Request).then(this.#onDone, this.#onError);
+    if (isDone) {
+      this.#onDone();
+    } else {
+      this.#retryLoop(this.#request as Request).then(this.#onDone, this.#onError);
+    }
   };
 
   readonly #onError = (error: Error): void => {
@@ -278,9 +284,12 @@ export abstract class Batcher implements CallQueue {
       this.#request = undefined;
       this.#begunAt = Infinity;
       this.#late = null;
-    } else if (atTurnEnd === undefined) this.#begin();
-    // Wait for the end of the tick, so that a client that just got its result and calls again joins the next batch.
-    else atTurnEnd(this.#begin);
+    } else if (atTurnEnd === undefined) {
+      this.#begin();
+    } else {
+      // Wait for the end of the tick, so that a client that just got its result and calls again joins the next batch.
+      atTurnEnd(this.#begin);
+    }
   };
 
   /** Starts the time after which the current request is reported to `onWaiting`. */
@@ -452,22 +461,29 @@ export abstract class Batcher implements CallQueue {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();
     servers.lastReplies.onReply(target, reply);
-    if (reply?.[0] === Status.ok || reply?.[0] === Status.denied) servers.lastReplies.onResult(this.requestKind);
-    else if (this.#inFlight === copy) servers.lastReplies.onResultDue(this.requestKind, target, nowMs);
+    if (reply?.[0] === Status.ok || reply?.[0] === Status.denied) {
+      servers.lastReplies.onResult(this.requestKind);
+    } else if (this.#inFlight === copy) {
+      servers.lastReplies.onResultDue(this.requestKind, target, nowMs);
+    }
     if (
       reply?.[0] === Status.denied &&
       reply[DeniedReplyAt.denials][0]?.[DenialAt.hasMap] === true &&
       this.options.redirect(this)
-    )
+    ) {
       return;
+    }
     if (reply !== null && servers.route.target === target) {
       servers.route.learn(reply[ReplyAt.server]);
       if (reply[0] === Status.notLeader && reply[NotLeaderReplyAt.leader] === null) servers.route.noteUndecided();
     }
     const isOk = reply?.[0] === Status.ok;
     if (isOk) this.#adaptTimeout(nowMs - sentAt);
-    if (this.#inFlight === copy || (isOk && this.#inFlight?.key === key)) this.#finishAttempt(reply);
-    else if (isOk && this.#request !== undefined) this.#late = { key, reply };
+    if (this.#inFlight === copy || (isOk && this.#inFlight?.key === key)) {
+      this.#finishAttempt(reply);
+    } else if (isOk && this.#request !== undefined) {
+      this.#late = { key, reply };
+    }
     if (reply !== null) servers.failover.onReply(target, reply, nowMs);
   }
 
@@ -477,8 +493,11 @@ export abstract class Batcher implements CallQueue {
     this.#inFlight = null;
     copy?.end();
     const stopped = reply === null ? null : this.#learn(reply);
-    if (stopped === null) copy?.resolve(reply);
-    else copy?.reject(stopped);
+    if (stopped === null) {
+      copy?.resolve(reply);
+    } else {
+      copy?.reject(stopped);
+    }
   }
 
   /**
@@ -486,8 +505,9 @@ export abstract class Batcher implements CallQueue {
    */
   #learn(reply: Reply): StateMachineError | null {
     if (reply[0] === Status.notLeader) this.#hint = reply[NotLeaderReplyAt.leader];
-    if (reply[0] !== Status.stopped) this.#stopped.delete(reply[ReplyAt.server]);
-    else if (
+    if (reply[0] !== Status.stopped) {
+      this.#stopped.delete(reply[ReplyAt.server]);
+    } else if (
       voteResult(reply[StoppedReplyAt.servers], this.#stopped.set(reply[StoppedReplyAt.server], true)) === "won"
     ) {
       return new StateMachineError(`the service has stopped on most servers: ${reply[StoppedReplyAt.why]}`);

@@ -181,15 +181,21 @@ export function slotsToSend(calls: readonly Call[]): unknown[] {
 export function settle(call: Call, result: unknown): void {
   const { resolve, onEnd } = call;
   if (!end(call)) return;
-  if (onEnd === undefined) resolve(result as never, call);
-  else onEnd(call, { result, error: undefined, deliver: () => resolve(result as never, call) });
+  if (onEnd === undefined) {
+    resolve(result as never, call);
+  } else {
+    onEnd(call, { result, error: undefined, deliver: () => resolve(result as never, call) });
+  }
 }
 
 export function fail(call: Call, error: Error): void {
   const { reject, onEnd } = call;
   if (!end(call, error)) return;
-  if (onEnd === undefined) reject(error, call);
-  else onEnd(call, { result: undefined, error, deliver: () => reject(error, call) });
+  if (onEnd === undefined) {
+    reject(error, call);
+  } else {
+    onEnd(call, { result: undefined, error, deliver: () => reject(error, call) });
+  }
 }
 
 /** Cancels a pending call with the error that `errorOf` returns, and notifies its batcher. */

@@ -471,8 +471,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     }
     this.#newest++;
     const mayMove = this.#commands++ === 0 && this.#newestInDoubt === 0;
-    if (mayMove || this.#commandBatcher === undefined)
+    if (mayMove || this.#commandBatcher === undefined) {
       this.#commandBatcher = pool.forCommand(this.#commandBatcher, bytes);
+    }
     return this.#commandBatcher;
   }
 
@@ -510,8 +511,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       if (this.#longPolls.size > 0) this.#longPolls.delete(call);
       if (call.isCommand) {
         this.#commands--;
-        if (error !== undefined && call.wasSent) this.#newestInDoubt = this.#newest;
-        else if (error === undefined && call.number > this.#newestInDoubt) this.#newestInDoubt = 0;
+        if (error !== undefined && call.wasSent) {
+          this.#newestInDoubt = this.#newest;
+        } else if (error === undefined && call.number > this.#newestInDoubt) {
+          this.#newestInDoubt = 0;
+        }
       }
       this.#sendAll(this.#order.leave(call));
       this.#openBarrier();

@@ -140,8 +140,9 @@ export class CommandBatcher extends Batcher {
   protected attempt(request: Request): Promise<boolean> {
     // A request that already has its sequence numbers must stay in its session.
     if (request.firstSeq !== 0) return this.#request(request);
-    if (this.needsSession || this.#mayHaveExpired || request.calls.some(this.#versions.isTooNew))
+    if (this.needsSession || this.#mayHaveExpired || request.calls.some(this.#versions.isTooNew)) {
       return this.#openSessionFor(request);
+    }
     this.#sessionUsedAt = this.options.clock.now();
     this.#number(request);
     return this.#request(request);
@@ -186,8 +187,9 @@ export class CommandBatcher extends Batcher {
     const answered = this.#settle(calls, firstSeq, reply, isCopy);
     if (answered === null) return false;
     // The reply may hold only the first results. The servers cache the rest until the next request.
-    if (answered < calls.length)
+    if (answered < calls.length) {
       return this.#request({ calls: calls.slice(answered), firstSeq: firstSeq + answered }, hasMore);
+    }
     if (this.#shouldRelease && !hasMore && this.#isAcknowledged) await this.leave();
     return true;
   }
@@ -239,8 +241,11 @@ export class CommandBatcher extends Batcher {
     const results = reply[OkReplyAt.answers] as readonly Result[];
     this.#isAcknowledged = results.length > 0 && firstSeq + calls.length === this.#nextSeq;
     for (const [i, result] of results.entries()) {
-      if (result === null) fail(calls[i] as Call, new LostAnswerError(whyLost(reply, i)));
-      else settle(calls[i] as Call, decodeResult(result));
+      if (result === null) {
+        fail(calls[i] as Call, new LostAnswerError(whyLost(reply, i)));
+      } else {
+        settle(calls[i] as Call, decodeResult(result));
+      }
     }
     const mark = reply[OkReplyAt.open]?.[0];
     if (mark === OTHERS_WRITE[0]) this.options.window.resetRequestBytes();
@@ -364,8 +369,11 @@ export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy:
     const usual = isVersion === true ? VersionError : NotPermittedError;
     const named = typeof isVersion === "string" ? isVersion : code;
     let error: KvraftError;
-    if (named === undefined) error = new usual(why);
-    else error = named === HANDLER_FAILED ? new RemoteError(named, why) : new KvraftError(named, why);
+    if (named === undefined) {
+      error = new usual(why);
+    } else {
+      error = named === HANDLER_FAILED ? new RemoteError(named, why) : new KvraftError(named, why);
+    }
     error.maybeApplied = isCopy && code === undefined;
     fail(calls[index] as Call, error);
   }

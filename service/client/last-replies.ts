@@ -93,9 +93,10 @@ export class LastReplies {
 }
 
 function describeRefusal(reply: Reply): string {
-  if (reply[0] === Status.notLeader)
+  if (reply[0] === Status.notLeader) {
     return reply[NotLeaderReplyAt.leader] === null
       ? (reply[NotLeaderReplyAt.why] ?? "knows no leader")
       : `says that the leader is server ${reply[NotLeaderReplyAt.leader]}`;
+  }
   return reply[0] === Status.stopped ? `has stopped: ${reply[StoppedReplyAt.why]}` : "could not complete the request";
 }

@@ -140,8 +140,11 @@ export class Pipeline {
       request.early = undefined;
       const last = merged.at(-1);
       const calls = [...(last?.calls ?? []), ...request.calls];
-      if (last !== undefined && calls.length <= MAX_COMMANDS && bytesOf(calls) <= maxBytes) last.calls = calls;
-      else merged.push(request);
+      if (last !== undefined && calls.length <= MAX_COMMANDS && bytesOf(calls) <= maxBytes) {
+        last.calls = calls;
+      } else {
+        merged.push(request);
+      }
     }
     this.#later = merged;
   }

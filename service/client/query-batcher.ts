@@ -60,8 +60,11 @@ export class QueryBatcher extends Batcher {
     for (const [i, result] of results.entries()) {
       const call = request.calls[i] as Call;
       // `onAlone` makes the client resend this query in a request of its own.
-      if (open.includes(i)) call.owner.onAlone(call);
-      else settle(call, decodeResult(result));
+      if (open.includes(i)) {
+        call.owner.onAlone(call);
+      } else {
+        settle(call, decodeResult(result));
+      }
     }
     request.calls = request.calls.slice(results.length);
     return request.calls.length === 0 || this.attempt(request);
@@ -101,9 +104,13 @@ export class LongPoller extends Batcher {
   }
 
   readonly #onPollReply = (reply: Reply | null): boolean => {
-    if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeResult(reply[OkReplyAt.answers][0]));
-    else if (reply?.[0] === Status.denied) deny(this.#calls, reply[DeniedReplyAt.denials], false);
-    else return false;
+    if (reply?.[0] === Status.ok) {
+      settle(this.#calls[0] as Call, decodeResult(reply[OkReplyAt.answers][0]));
+    } else if (reply?.[0] === Status.denied) {
+      deny(this.#calls, reply[DeniedReplyAt.denials], false);
+    } else {
+      return false;
+    }
     return true;
   };
 }

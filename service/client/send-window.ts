@@ -113,8 +113,11 @@ export class SendWindow {
   /** Records the reply to a pipelined request. */
   onReply(bytes: number, rttMs: number): void {
     this.rttMs = Math.min(this.rttMs, rttMs);
-    if (rttMs > QUEUED_RTTS * this.rttMs) this.#resize(-bytes / 2);
-    else if (bytes >= PROBE_BYTES) this.#resize(bytes);
+    if (rttMs > QUEUED_RTTS * this.rttMs) {
+      this.#resize(-bytes / 2);
+    } else if (bytes >= PROBE_BYTES) {
+      this.#resize(bytes);
+    }
   }
 
   /** Records that pipelined requests must be sent again. */

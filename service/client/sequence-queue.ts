@@ -38,8 +38,11 @@ export class SequenceQueue<T extends Sequenced> {
     element.heapIndex = -1;
     element.previous = tail;
     element.next = undefined;
-    if (tail === undefined) this.#head = element;
-    else tail.next = element;
+    if (tail === undefined) {
+      this.#head = element;
+    } else {
+      tail.next = element;
+    }
     this.#tail = element;
   }
 
@@ -51,10 +54,16 @@ export class SequenceQueue<T extends Sequenced> {
       if (last !== element) this.#sift(last, heapIndex);
       return;
     }
-    if (previous === undefined) this.#head = next;
-    else previous.next = next;
-    if (next === undefined) this.#tail = previous;
-    else next.previous = previous;
+    if (previous === undefined) {
+      this.#head = next;
+    } else {
+      previous.next = next;
+    }
+    if (next === undefined) {
+      this.#tail = previous;
+    } else {
+      next.previous = previous;
+    }
     element.previous = element.next = undefined;
   }
 
@@ -65,8 +74,11 @@ export class SequenceQueue<T extends Sequenced> {
     for (let hole = start, next; ; hole = next) {
       const parent = (hole - 1) >> 1;
       const child = 2 * hole + (sequenceAt(2 * hole + 2) < sequenceAt(2 * hole + 1) ? 2 : 1);
-      if (hole > 0 && sequenceAt(parent) > element.sequence) next = parent;
-      else next = sequenceAt(child) < element.sequence ? child : hole;
+      if (hole > 0 && sequenceAt(parent) > element.sequence) {
+        next = parent;
+      } else {
+        next = sequenceAt(child) < element.sequence ? child : hole;
+      }
       const moved = next === hole ? element : (heap[next] as T);
       heap[hole] = moved;
       moved.heapIndex = hole;

@@ -188,8 +188,9 @@ export class Compaction {
 
   /** Call this once the log exists, before any entry is applied. */
   onStart(): void {
-    if (this.#options.maxRaftState > 0 && this.#log.stateSize() >= NOTICEABLE_LOG_BYTES)
+    if (this.#options.maxRaftState > 0 && this.#log.stateSize() >= NOTICEABLE_LOG_BYTES) {
       this.#replayEnd = this.#log.status().lastIndex;
+    }
   }
 
   /** Notes that the state is being restored from a snapshot of this size. */

@@ -49,8 +49,11 @@ export class ProposalBatcher<C, R> {
     const waiters = this.#waiters;
     this.#waiters = [];
     this.#bytes = 0;
-    if (waiters.length < 2) this.#proposeEach(waiters);
-    else this.#proposeTogether(waiters).catch((error: unknown) => waiters.forEach(({ reject }) => reject(error)));
+    if (waiters.length < 2) {
+      this.#proposeEach(waiters);
+    } else {
+      this.#proposeTogether(waiters).catch((error: unknown) => waiters.forEach(({ reject }) => reject(error)));
+    }
   };
 
   #proposeAlone(batch: Batch<C>): Promise<Reply> {
@@ -70,13 +73,19 @@ export class ProposalBatcher<C, R> {
         const own = results?.[i] as Results;
         // The replicas stop applying an entry once its results reach a size limit. An empty list means that they
         // stopped before this request, so it is proposed again in an entry of its own.
-        if (own?.length === 0) this.#proposeEach([waiter]);
-        else waiter.resolve(this.#proposer.replyTo(own));
+        if (own?.length === 0) {
+          this.#proposeEach([waiter]);
+        } else {
+          waiter.resolve(this.#proposer.replyTo(own));
+        }
       });
       return null;
     });
     // If the log refuses the combined entry, it may still accept most of the requests one by one.
-    if (refusal?.[0] === Status.refused) this.#proposeEach(waiters);
-    else if (refusal !== null) for (const { resolve } of waiters) resolve(refusal);
+    if (refusal?.[0] === Status.refused) {
+      this.#proposeEach(waiters);
+    } else if (refusal !== null) {
+      for (const { resolve } of waiters) resolve(refusal);
+    }
   }
 }

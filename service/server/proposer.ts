@@ -99,8 +99,9 @@ export class Proposer<C, R> {
     const before = rsm.pending.entries;
     const applied = rsm.submit(entry);
     // `submit` has appended the entry only if one more entry is pending now.
-    if (rsm.pending.entries > before)
+    if (rsm.pending.entries > before) {
       return applied.then(onResults, (error: unknown) => replyToError(this.#log, error));
+    }
     applied.catch(() => {});
     return null;
   }

@@ -185,8 +185,9 @@ export class QueryHandler<Q, A> {
       work += QUERY_WORK;
       try {
         const result = this.#leader.host.answer(query, caller, mayHold);
-        if (result instanceof Promise) result.catch(() => {});
-        else {
+        if (result instanceof Promise) {
+          result.catch(() => {});
+        } else {
           const copy = copyResult(result ?? null);
           work += workOf(result);
           return copy;

@@ -87,8 +87,9 @@ export function refuseTooNew<C>(
 /** Converts an error of the log to a reply. Rethrows any other error. */
 export function replyToError(log: ReplicatedLog, error: unknown): Reply {
   if (error instanceof NotLeaderError) return [Status.notLeader, log.id, error.leader];
-  if (error instanceof StateMachineError || error instanceof HeapTooSmallError)
+  if (error instanceof StateMachineError || error instanceof HeapTooSmallError) {
     return [Status.stopped, log.id, error.message, log.status().members];
+  }
   if (error instanceof EncodeError) return [Status.refused, log.id, error.message];
   const mayRetry = [OverloadedError, LeadershipLostError, StoppedError];
   if (mayRetry.some((kind) => error instanceof kind)) return [Status.retry, log.id];

@@ -80,8 +80,11 @@ export class Sequencer<C, R> {
   add({ session, token, firstSeq, oldestSeq = firstSeq, calls }: Write<C>): Promise<Reply> {
     return new Promise((resolve, reject) => {
       const waiter = { firstSeq, oldestSeq, calls, resolve, reject };
-      if (!this.#options.state.isOwner(session, token)) resolve(this.#sendAgain);
-      else if (!this.#join(session, waiter)) this.#park(session, waiter);
+      if (!this.#options.state.isOwner(session, token)) {
+        resolve(this.#sendAgain);
+      } else if (!this.#join(session, waiter)) {
+        this.#park(session, waiter);
+      }
     });
   }
 

@@ -43,7 +43,8 @@ export function* allChunks(
   state: Iterable<Uint8Array>,
 ): Iterable<Uint8Array> {
   yield header;
-  for (const chunk of chunks)
+  for (const chunk of chunks) {
     yield encode(chunk.map(([id, token, last, usedAtMs, results]) => [id, token, last, usedAtMs, ...results]));
+  }
   yield* state;
 }

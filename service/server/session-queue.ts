@@ -73,8 +73,9 @@ export class SessionQueue {
   }
 
   #updateTimer(): void {
-    if (this.#length > 0) this.#pollTimer ??= this.#clock.setTimeout(this.#poll, POLL_INTERVAL_MS);
-    else if (this.#pollTimer !== undefined) {
+    if (this.#length > 0) {
+      this.#pollTimer ??= this.#clock.setTimeout(this.#poll, POLL_INTERVAL_MS);
+    } else if (this.#pollTimer !== undefined) {
       this.#clock.clearTimeout(this.#pollTimer);
       this.#pollTimer = undefined;
     }

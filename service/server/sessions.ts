@@ -212,8 +212,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         return [index];
       case EntryKind.plain: {
         const steps = this.#machine[Internal.stepsOf]?.(entry[PlainEntryAt.command], context);
-        if (steps === undefined) this.#machine.apply(entry[PlainEntryAt.command], context);
-        else yield* steps;
+        if (steps === undefined) {
+          this.#machine.apply(entry[PlainEntryAt.command], context);
+        } else {
+          yield* steps;
+        }
         return [];
       }
       case EntryKind.settings: {
@@ -281,9 +284,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         }
         const command = slots[i] as C | null;
         const cached = dedup(session, firstSeq + i);
-        if (cached !== undefined) results[i] = cached;
-        else if (command === null) results[i] = null;
-        else {
+        if (cached !== undefined) {
+          results[i] = cached;
+        } else if (command === null) {
+          results[i] = null;
+        } else {
           if (mustPause() && machine[Internal.stepsOf] !== undefined) yield;
           this[Internal.newCommands]++;
           charge(COMMAND_WORK);
@@ -311,8 +316,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     session.results = results;
     if (this.#resultBytes <= this.#maxResultBytes) return;
     // Version 0 is a log of release 0.1, which evicted whole sessions instead of their results.
-    if (rules === 0) this.#evictSessions(Infinity);
-    else this.#evictResults();
+    if (rules === 0) {
+      this.#evictSessions(Infinity);
+    } else {
+      this.#evictResults();
+    }
   }
 
   /** Evicts cached results in LRU order. A client that retries such a command learns only that it was applied. */

@@ -85,8 +85,9 @@ export class Abandoner {
   }: AbandonRun): Promise<boolean> {
     const targets = groupsOf(before);
     // A claim reserves disk space for one shard at the group that will get it.
-    for (const { to, report, ...size } of claims)
+    for (const { to, report, ...size } of claims) {
       await this.#groups.claim(targets.get(to) as ShardGroup, report, { ...size, epoch: floor + 1 }, this.#request);
+    }
     if (!(await this.#records.fence(before, group, floor, fates, this.#call))) return false;
     onFenced();
     const state = await this.#readInTurn(group, floor);
@@ -116,8 +117,11 @@ export class Abandoner {
     // group goes to a third one ("divert"). The shards that only the lost group had come last, from the backup or
     // empty ("refill").
     for (const fate of fates) {
-      if (fate.kind === "complete") await this.#complete(state, fate.placement);
-      else if (fate.kind === "divert") await place(fate, await this.#freeze(state, fate.placement));
+      if (fate.kind === "complete") {
+        await this.#complete(state, fate.placement);
+      } else if (fate.kind === "divert") {
+        await place(fate, await this.#freeze(state, fate.placement));
+      }
     }
     const refills = new Map(fates.flatMap((fate) => (fate.kind === "refill" ? [[fate.placement.shard, fate]] : [])));
     await saved?.([...refills.keys()], async (shard, store) => {
@@ -155,8 +159,9 @@ export class Abandoner {
     if (now.epoch !== epoch || now.phase !== "published") return;
     const to = now.to as ShardGroup;
     const activate = [ShardKind.activate, [state.store.id, to.name], shard, epoch + 1] as const;
-    if ((await this.#groups.submit(to, activate, this.#request)) !== Outcome.done)
+    if ((await this.#groups.submit(to, activate, this.#request)) !== Outcome.done) {
       throw new MoveBlockedError(`group ${to.name} no longer has shard ${shard}`);
+    }
     await this.#map.finish(placement, "published", this.#call);
   }
 
@@ -175,8 +180,9 @@ export class Abandoner {
     const old = shards.find((each) => each.shard === shard);
     if (old !== undefined && old.epoch > epoch) return false;
     // An earlier command, or a move from the lost group, has left a copy that no client has used.
-    if (old?.state === "serving" && old.epoch < epoch)
+    if (old?.state === "serving" && old.epoch < epoch) {
       await this.#groups.submit(to, [ShardKind.freeze, member, shard, old.epoch], this.#request);
+    }
     const attempt = (old?.attempt ?? 0) + 1;
     const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
       const plain = [ShardKind.install, member, shard, epoch, attempt, source, offset, bytes, isLast] as const;

@@ -78,10 +78,11 @@ export function checkApplied(name: string, intent: Intent | undefined, { backupA
     const advice = "to get the keys, restore the backup with --trial, and copy them from there";
     check("from", (refill) => refill.backupAtMs !== backupAtMs, advice);
   }
-  if (above !== undefined)
+  if (above !== undefined) {
     check(
       "above",
       ({ floor }) => floor <= above,
       "to raise the revisions, back the store up and restore it with --above",
     );
+  }
 }

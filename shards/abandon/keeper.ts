@@ -109,8 +109,9 @@ export class AbandonKeeper {
     const frozen: number[] = [];
     const silence = async ({ shard, epoch, state }: (typeof stale)[number]): Promise<void> => {
       const copy = [member, shard, epoch] as const;
-      if (state === "serving" && (await groups.submit(group, [ShardKind.freeze, ...copy], limits)) === Outcome.done)
+      if (state === "serving" && (await groups.submit(group, [ShardKind.freeze, ...copy], limits)) === Outcome.done) {
         frozen.push(shard);
+      }
       if (!isAbandoned) await groups.submit(group, [ShardKind.drop, ...copy], limits);
     };
     await Promise.all(stale.map(silence));

@@ -61,8 +61,9 @@ export class Records {
   ): Promise<boolean> {
     const key = PLACEMENTS + shard;
     const ops: TxnOp[] = [put(key, { owner: withoutIdentity(owner), epoch, to: null }), ["delete", PROBLEMS + shard]];
-    if (old !== null && old.name !== lost.name)
+    if (old !== null && old.name !== lost.name) {
       ops.push(put(`${LEFTOVERS}${shard}/${oldEpoch}`, { shard, epoch: oldEpoch, group: withoutIdentity(old) }));
+    }
     return this.#write([unchanged(key, state), unchanged(keyOf(lost), state)], ops, options);
   }
 

@@ -38,44 +38,62 @@ export class CallFolders {
    */
   of({ isCommand, what, options: { name = "the call", route, isExact = false } }: Call): string | number {
     if (typeof route === "number") {
-      if ((what as StreamQuery)[0] === StreamKind.watch && !isExact)
+      if ((what as StreamQuery)[0] === StreamKind.watch && !isExact) {
         this.#checkPrefix(name, (what as StreamQuery)[WatchQueryAt.prefix] as string);
+      }
       return route;
     }
     this.#name = name;
     this.#folder = route === undefined ? undefined : folderOf(route);
-    if (isCommand) this.#command(what as WriteOp);
-    else this.#query(what as Query | StreamQuery, isExact);
+    if (isCommand) {
+      this.#command(what as WriteOp);
+    } else {
+      this.#query(what as Query | StreamQuery, isExact);
+    }
     return this.#folder ?? "";
   }
 
   #query(query: Query | StreamQuery, isExact: boolean): void {
-    if (typeof query === "string") this.#key(query);
-    else if (query[0] === QueryKind.entry) this.#key(query[EntryQueryAt.key]);
-    else if (query[0] === QueryKind.changes && isExact) this.#key(query[QueryAt.key]);
-    else if (query[0] === QueryKind.list || query[0] === QueryKind.changes) this.#prefix(query[QueryAt.key]);
-    else if (this.#folder === undefined)
+    if (typeof query === "string") {
+      this.#key(query);
+    } else if (query[0] === QueryKind.entry) {
+      this.#key(query[EntryQueryAt.key]);
+    } else if (query[0] === QueryKind.changes && isExact) {
+      this.#key(query[QueryAt.key]);
+    } else if (query[0] === QueryKind.list || query[0] === QueryKind.changes) {
+      this.#prefix(query[QueryAt.key]);
+    } else if (this.#folder === undefined) {
       throw new KvraftError(
         SHARDED,
         `${this.#name}: the store has become sharded since this call began; start it again`,
       );
+    }
   }
 
   #command(op: WriteOp): void {
     if (op[0] === OpKind.transaction) {
       for (const [key, field] of op[TransactionAt.conditions]) {
-        if (field === RANGE) this.#prefix(key);
-        else this.#key(key);
+        if (field === RANGE) {
+          this.#prefix(key);
+        } else {
+          this.#key(key);
+        }
       }
       for (const step of [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]]) this.#step(step);
     } else if (op[0] === OpKind.grant || op[0] === OpKind.revoke) {
-      if (this.#folder === undefined)
+      if (this.#folder === undefined) {
         throw new InvalidArgumentError(
           'a lease in a sharded store holds the keys of one folder; call lease({ folder: "…" })',
         );
-      if (op[0] === OpKind.grant) this.#leases.set(op[GrantAt.lease], this.#folder);
-      else this.#leases.delete(op[RevokeAt.lease]);
-    } else this.#step(op as TransactionOp);
+      }
+      if (op[0] === OpKind.grant) {
+        this.#leases.set(op[GrantAt.lease], this.#folder);
+      } else {
+        this.#leases.delete(op[RevokeAt.lease]);
+      }
+    } else {
+      this.#step(op as TransactionOp);
+    }
   }
 
   #step(op: TransactionOp): void {

@@ -102,8 +102,9 @@ export class Router implements CallRouter {
     }
     call.carrier = relay;
     this.#timer ??= this.#options.runtime.clock.setTimeout(this.#tick, TICK_MS);
-    if (this.#directory.view !== null) this.#place(relay);
-    else {
+    if (this.#directory.view !== null) {
+      this.#place(relay);
+    } else {
       this.#unplaced.add(relay);
       this.#directory.refresh();
     }
@@ -118,8 +119,11 @@ export class Router implements CallRouter {
   onLimit(): void {}
 
   cancel(relay: Relay): void {
-    if (relay.inner === undefined) this.#finish(relay);
-    else endEarly(relay.inner, () => RECALLED);
+    if (relay.inner === undefined) {
+      this.#finish(relay);
+    } else {
+      endEarly(relay.inner, () => RECALLED);
+    }
   }
 
   /** Says what a call is waiting for. */
@@ -174,8 +178,11 @@ export class Router implements CallRouter {
     const mayFollow = !queue.isHeld && (queue.inFlight === 0 || queue.epoch === placement?.epoch);
     if (call.isCommand && mayFollow && placement !== undefined) return this.#send(relay, placement);
     queue.isHeld = true;
-    if (call.isCommand) this.#flush(queue);
-    else this.#sendQuery(relay);
+    if (call.isCommand) {
+      this.#flush(queue);
+    } else {
+      this.#sendQuery(relay);
+    }
   }
 
   /** Returns a shard's placement, unless it has no owner or that owner has refused it. */
@@ -186,8 +193,11 @@ export class Router implements CallRouter {
 
   #sendQuery(relay: Relay): void {
     const placement = this.#usable(relay.shard);
-    if (placement === undefined) this.#wait(relay);
-    else this.#send(relay, placement);
+    if (placement === undefined) {
+      this.#wait(relay);
+    } else {
+      this.#send(relay, placement);
+    }
   }
 
   /** Sends the commands of a held queue in order, once all earlier ones have their replies. */
@@ -242,8 +252,9 @@ export class Router implements CallRouter {
       return settle(relay.call, result);
     }
     if (result !== Outcome.moved) return this.#end(relay, errorOfOutcome(result, relay.shard));
-    if (this.#directory.view?.placements[relay.shard]?.epoch === relay.epoch)
+    if (this.#directory.view?.placements[relay.shard]?.epoch === relay.epoch) {
       this.#refused.set(relay.shard, { epoch: relay.epoch, at: this.#options.runtime.clock.now() });
+    }
     this.#resend(relay);
   }
 
@@ -324,8 +335,11 @@ export class Router implements CallRouter {
       this.#recall(target, view.placements);
     }
     for (const waiter of drain(this.#waiting)) {
-      if (waiter instanceof ShardQueue) this.#flush(waiter);
-      else this.#sendQuery(waiter);
+      if (waiter instanceof ShardQueue) {
+        this.#flush(waiter);
+      } else {
+        this.#sendQuery(waiter);
+      }
     }
     for (const relay of drain(this.#unplaced)) this.#place(relay);
     return this.#waiting.size > 0;
@@ -343,9 +357,11 @@ export class Router implements CallRouter {
     // fails once its group is abandoned, or left the store `inDoubtMs` ago.
     for (const { call, inner, shard, epoch } of target.relays) {
       if (inner === undefined || placements[shard]?.epoch === epoch) continue;
-      if (!call.isCommand || !inner.wasSent) endEarly(inner, () => RECALLED);
-      else if (isOverdue || isAbandoned(epoch, placements[shard]))
+      if (!call.isCommand || !inner.wasSent) {
+        endEarly(inner, () => RECALLED);
+      } else if (isOverdue || isAbandoned(epoch, placements[shard])) {
         endEarly(inner, () => new GroupLeftError(call.options.name ?? "the call", target.link.name));
+      }
     }
     if (target.leftAt !== undefined && target.relays.size === 0) this.#closeTarget(target);
   }
@@ -353,8 +369,9 @@ export class Router implements CallRouter {
   #failWaiting(error: Error): void {
     const waiting = [...this.#waiting].flatMap((each) => (each instanceof ShardQueue ? [...each.relays] : each));
     // The last call ends first, so that none of the others is sent when the one before it leaves the queue.
-    for (const relay of [...this.#unplaced, ...waiting].reverse())
+    for (const relay of [...this.#unplaced, ...waiting].reverse()) {
       if (relay.target === undefined) this.#end(relay, error);
+    }
   }
 
   #openTarget(group: ShardGroup): Target {
@@ -419,10 +436,11 @@ function drain<T>(set: Set<T>): T[] {
 }
 
 function errorOfOutcome(outcome: string, shard: number): Error {
-  if (outcome === Outcome.noMap)
+  if (outcome === Outcome.noMap) {
     return new NotShardedError(
       'this group holds no shard map; connect to the one that does, or run "kvraft shards init"',
     );
+  }
   return new InvalidArgumentError(
     `the servers do not put this key into shard ${shard}; use the same shardOf as they do`,
   );

@@ -76,8 +76,9 @@ export class Copy {
       if (typeof part === "string" || part[0] !== (this.#source ??= part[0])) return "interrupted";
       const [, bytes, isLast, checksums] = part;
       const [before, after] = checksums ?? [];
-      if (before !== undefined && extendChecksum(before, bytes) !== after)
+      if (before !== undefined && extendChecksum(before, bytes) !== after) {
         throw this.#damaged("on its way from the owner");
+      }
       const end = this.offset + bytes.length;
       const stops = !isLast && isEnough(bytes);
       // The source encodes the next part while the target installs this one.
@@ -87,8 +88,9 @@ export class Copy {
       const result = bytes.length === 0 && !isLast ? end : await ends.install(this.offset, part);
       if (result === Outcome.superseded) return "interrupted";
       if (result === Outcome.damaged) throw this.#damaged(`on its way to group ${ends.to}`);
-      if (typeof result === "string" && result !== Outcome.done)
+      if (typeof result === "string" && result !== Outcome.done) {
         throw new MoveBlockedError(`group ${ends.to} has refused shard ${ends.shard}: ${result}`);
+      }
       // An earlier mover may have got further with the same export.
       if (result !== end) reading = undefined;
       this.offset = result === Outcome.done ? end : result;

@@ -144,8 +144,9 @@ export class Move {
     const retries = (cancellations.get(shard) ?? 0) - 1;
     if (retries > 0) await clock.sleep(Math.min(retries * RETRY_MS, MAX_RETRY_MS), options.signal);
     const disputes = this.#context.disputes.get(shard) ?? 0;
-    if (disputes > 0)
+    if (disputes > 0) {
       await clock.sleep(Math.min(DISPUTE_RETRY_MS * 2 ** (disputes - 1), MAX_DISPUTE_RETRY_MS), options.signal);
+    }
     const source = owner && (await this.#report(owner));
     const size = source && this.#find(source);
     // A target that does not reply stops the move here, while the shard still serves.
@@ -179,8 +180,9 @@ export class Move {
   async #runLive(source?: GroupReport, target?: GroupReport): Promise<void> {
     const { map } = this.#context;
     const placement = this.#placement;
-    if (isUnwanted(this.#state, placement))
+    if (isUnwanted(this.#state, placement)) {
       return this.#cancel(`the configuration no longer gives the shard to group ${this.#to.name}`);
+    }
     let bytes: number | null;
     try {
       bytes = await this.#copyLive(source, target);
@@ -225,7 +227,9 @@ export class Move {
         result = await copy.catchUp();
       }
       if (result === "caughtUp" && !(await this.#freeze())) return null;
-    } else if (result === "caughtUp" && copy.offset <= partBytes) result = "interrupted";
+    } else if (result === "caughtUp" && copy.offset <= partBytes) {
+      result = "interrupted";
+    }
     if (result === "caughtUp") result = await copy.finish();
     if (result === "installed") return copy.offset;
     // To start the copy over on a frozen shard would make the pause as long as the whole copy.
@@ -255,8 +259,9 @@ export class Move {
    */
   async #resume(): Promise<void> {
     const owner = this.#placement.owner as ShardGroup;
-    if ((await this.#submit(owner, ShardKind.resume, this.#placement.epoch)) !== Outcome.done)
+    if ((await this.#submit(owner, ShardKind.resume, this.#placement.epoch)) !== Outcome.done) {
       throw this.#missing(owner);
+    }
     await this.#context.map.finish(this.#placement, "cancelled", this.#options);
   }
 
@@ -313,10 +318,11 @@ export class Move {
     const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = countedBy(target, size);
     const { reservations } = this.#context;
     const to = this.#to.name;
-    if (target.isDiskFull)
+    if (target.isDiskFull) {
       throw new MoveBlockedError(
         `the disk of group ${to} is full; free disk space, or move the shard to another group`,
       );
+    }
     let freeBytes = target.freeBytes ?? Infinity;
     let freeHeapBytes = target.freeHeapBytes ?? Infinity;
     let freeKeys = target.freeKeys ?? Infinity;
@@ -409,10 +415,11 @@ export class Move {
     const plain = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
     const query = this.#needsVote ? ([...plain, true] as const) : plain;
     const part = await this.#at(owner, groups.query<ExportPart | Outcome>(owner, query, this.#options));
-    if (part === Outcome.unconfirmed)
+    if (part === Outcome.unconfirmed) {
       throw new Cancellation(
         `no majority of group ${owner.name} has confirmed the copy of shard ${shard}; start all its nodes`,
       );
+    }
     if (part !== Outcome.disputed) return part;
     disputes.set(shard, (disputes.get(shard) ?? 0) + 1);
     const what = `the replicas of group ${owner.name} differ, so shard ${shard} stays there until they are repaired`;

@@ -197,13 +197,15 @@ export class Mover {
     // The first configuration is current from the start, before its shards have been created.
     const hasArrived = until !== undefined && state.current >= until && (isSettled || state.config.number > until);
     const wanted = new Map(hasArrived ? [] : this.#moves(state));
-    if (isSettled && state.current < state.config.number)
+    if (isSettled && state.current < state.config.number) {
       wanted.set(
         `current ${state.config.number}`,
         async ({ stop }) => void (await map.markCurrent(state, { signal: stop.signal })),
       );
-    for (const leftover of state.leftovers)
+    }
+    for (const leftover of state.leftovers) {
       wanted.set(JSON.stringify(leftover), (job) => this.#drop(state, leftover, job));
+    }
     for (const [key, job] of this.#jobs) {
       if (wanted.has(key)) continue;
       job.stop.abort();
@@ -219,8 +221,9 @@ export class Mover {
       if ((targetOf(state, placement) ?? placement.owner)?.name !== to) reservations.delete(shard);
     }
     for (const counts of [cancellations, disputes]) {
-      for (const shard of counts.keys())
+      for (const shard of counts.keys()) {
         if (targetOf(state, state.placements[shard] as Placement) === null) counts.delete(shard);
+      }
     }
     for (const [key, work] of wanted) {
       const backoff = (): Backoff =>

@@ -83,8 +83,11 @@ export class Confirmations {
     const frozen = replica.freeze(() => digest.hashing(store.snapshotWith(isLeader ? Infinity : 0)));
     const stopListening = onAbort(frozen.signal, () => this.delete(store));
     onAbort(stop.signal, stopListening);
-    if (isLeader) exports.start(store, frozen, this.#newVote(digest, stop.signal));
-    else this.#drain(frozen.view, stop.signal).catch(() => stop.abort());
+    if (isLeader) {
+      exports.start(store, frozen, this.#newVote(digest, stop.signal));
+    } else {
+      this.#drain(frozen.view, stop.signal).catch(() => stop.abort());
+    }
   }
 
   onWrite(store: KvStore, op: WriteOp): void {
@@ -117,12 +120,14 @@ export class Confirmations {
   async answer(args: unknown): Promise<DigestReply> {
     const { replica, runtime } = this.#options;
     const [token, stage, index] = Array.isArray(args) ? (args as unknown[]) : [];
-    if ((stage !== "base" && stage !== "final") || !isCount(index))
+    if ((stage !== "base" && stage !== "final") || !isCount(index)) {
       throw new InvalidArgumentError("malformed request: expected a token, a stage and a log index");
+    }
     const reply = await poll(runtime.clock, DIGEST_WAIT, (): DigestReply | undefined => {
       const running = [...this.#running.values()].find(({ digest }) => digest.token === token);
-      if (running === undefined)
+      if (running === undefined) {
         return replica.lastApplied < index && !replica.isRebuilding ? undefined : [null, false];
+      }
       const digest = running.digest.at(stage);
       return digest === undefined ? undefined : [digest, false];
     });

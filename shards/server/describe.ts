@@ -62,8 +62,9 @@ export function describeMapWrite(write: WriteOp, group: GroupStore): string {
     return `store shard configuration ${config.number}: ${differences(configOf(stored?.[0]), config).join("; ")}`;
   }
   const abandoned = [...puts.keys()].find((key) => key.startsWith(ABANDONED));
-  if (abandoned !== undefined)
+  if (abandoned !== undefined) {
     return `abandon shard group ${JSON.stringify(abandoned.slice(ABANDONED.length).split("/")[0])}`;
+  }
   if (puts.has(PAUSE_KEY) && keys.length === 1) return "pause the moves of shards";
   const more = keys.length > MAX_NAMED_KEYS ? ` and ${keys.length - MAX_NAMED_KEYS} more keys` : "";
   return `write ${visibleJson(keys.slice(0, MAX_NAMED_KEYS))}${more} in the shard map`;
@@ -89,8 +90,9 @@ function differences(before: ShardConfig | null, { groups, shards }: ShardConfig
   }
   for (const { name } of groups) {
     const gained = shards.flatMap((owner, shard) => (owner === name && before?.shards[shard] !== name ? shard : []));
-    if (gained.length > 0)
+    if (gained.length > 0) {
       texts.push(`group ${name} gets ${gained.length === 1 ? "shard" : "shards"} ${gained.join()}`);
+    }
   }
   return texts.length === 0 ? ["no shard moves"] : texts;
 }

@@ -30,8 +30,11 @@ export class DiskClaims {
     for (const [shard, { epoch, bytes }] of this.#claims) {
       const slot = this.#slotOf(shard);
       const isOver = slot !== undefined && (slot.epoch > epoch || (slot.epoch === epoch && slot.state !== "arriving"));
-      if (isOver) this.#claims.delete(shard);
-      else total += this.#growthOf(shard, bytes);
+      if (isOver) {
+        this.#claims.delete(shard);
+      } else {
+        total += this.#growthOf(shard, bytes);
+      }
     }
     return total;
   }

@@ -56,10 +56,15 @@ export class RestoredGroup extends RestoredState {
   #section: "plain" | "table" | RestoredState | Arrival = "plain";
 
   override add(chunk: Uint8Array): void {
-    if (chunk.length === 0) this.#section = this.#section === "plain" ? "table" : (this.#unread.shift() ?? damaged());
-    else if (this.#section === "plain") super.add(chunk);
-    else if (this.#section === "table") this.#readTable(decode(chunk) as Table);
-    else this.#section.add(chunk);
+    if (chunk.length === 0) {
+      this.#section = this.#section === "plain" ? "table" : (this.#unread.shift() ?? damaged());
+    } else if (this.#section === "plain") {
+      super.add(chunk);
+    } else if (this.#section === "table") {
+      this.#readTable(decode(chunk) as Table);
+    } else {
+      this.#section.add(chunk);
+    }
   }
 
   override finish(): boolean {

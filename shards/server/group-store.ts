@@ -241,8 +241,9 @@ export class GroupStore extends KvStore {
     // A mover of release 0.2.0 would point the clients to a shard that it has not activated.
     if (slot?.epoch === epoch && slot.state === "installed" && !isLive) return Outcome.conflict;
     // A late copy must not lay old content over newer writes, or revive a shard that has left.
-    if (slot !== undefined && (slot.epoch > epoch || (slot.epoch === epoch && slot.state !== "arriving")))
+    if (slot !== undefined && (slot.epoch > epoch || (slot.epoch === epoch && slot.state !== "arriving"))) {
       return Outcome.done;
+    }
     // Neither may an install replace the only copy: one that is serving, or the source of this very move.
     if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
     let arrival = slot?.epoch === epoch ? slot.arrival : undefined;
@@ -269,8 +270,11 @@ export class GroupStore extends KvStore {
     // Release 0.2.0 discards the clock by which a shard's TTLs expire, and 0.3.0 discards its deadlines. If the cluster
     // version (`rules`) allows those releases, every replica does the same, so that all stay equal.
     const { ttlClock } = restored.keyspace.leases;
-    if (!supports(context.rules, "ttlDowntime")) ttlClock.set(0, 0);
-    else if (!supports(context.rules, "ttlDeadlines")) ttlClock.set(ttlClock.ms, ttlClock.wallMs);
+    if (!supports(context.rules, "ttlDowntime")) {
+      ttlClock.set(0, 0);
+    } else if (!supports(context.rules, "ttlDeadlines")) {
+      ttlClock.set(ttlClock.ms, ttlClock.wallMs);
+    }
     this.#set(shard, { epoch, state: isLive ? "installed" : "serving", store: this.#storeOf(restored) });
     this.usage.trimHistory(context.limits.historyBytes ?? 0);
     return Outcome.done;

@@ -163,8 +163,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   /** Follows a change of the slots: it closes the hosts of shards that no longer serve, and opens those of new ones. */
   onSlots(changed?: Slot, old?: Slot): void {
     const { slots, isSharded } = this.#group;
-    if (changed?.state === "frozen") this.#confirmations?.onFrozen(changed.store as KvStore);
-    else if (old?.store !== undefined) {
+    if (changed?.state === "frozen") {
+      this.#confirmations?.onFrozen(changed.store as KvStore);
+    } else if (old?.store !== undefined) {
       this.#exports.delete(old.store);
       this.#confirmations?.delete(old.store);
     }
@@ -177,8 +178,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       this.#retired.set(shard, host.streams);
     }
     for (const [shard, { epoch, state, store }] of slots) {
-      if (state === "serving" && !this.hosted.has(shard))
+      if (state === "serving" && !this.hosted.has(shard)) {
         this.hosted.set(shard, { host: this.#newHost(shard, epoch, store as KvStore), epoch, reads: 0 });
+      }
     }
     if (isSharded) this.#plain.releaseWatches();
   }
@@ -221,8 +223,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
     if (wait !== null || this.#plain.log.wallClocks === undefined) return wait;
     // Ask every shard's host, even after one has returned a promise, so that their waits run at the same time.
-    for (const op of ops)
+    for (const op of ops) {
       if (op?.[0] === ShardKind.routed) wait = this.#hostedAt(op)?.host.admit([op[RoutedAt.inner]]) ?? wait;
+    }
     return wait;
   }
 
@@ -260,8 +263,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {
-    if (!this.#group.isSharded)
+    if (!this.#group.isSharded) {
       return this.#plain.prepare((queries.some(isShardCall) ? queries.filter(isPlain) : queries) as readonly Query[]);
+    }
     // A new leader may learn only from the read barrier that the group is sharded. The retry screens the queries again.
     if (queries.some(isPlain)) return Promise.resolve();
     const waits: Promise<unknown>[] = [];
@@ -297,8 +301,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   answer(query: AnyQuery, caller: Caller | undefined, mayHold?: boolean): unknown {
     // A client cannot move a watch stream to a shard, so the query for changes with which each watch begins must wait.
     // The client repeats it, so nothing is left waiting here once the client has gone.
-    if (this.#isAwaitingShards && query[0] === QueryKind.changes)
+    if (this.#isAwaitingShards && query[0] === QueryKind.changes) {
       return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS).then(() => ASK_AGAIN);
+    }
     if (!isShardCall(query)) return this.#plain.answer(query, caller, mayHold);
     if (query[0] === ShardKind.claim) {
       const [, shard, epoch, bytes] = query;
@@ -312,8 +317,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     if (key !== undefined && !this.#group.isInShard(key, query[RoutedAt.shard])) return Outcome.misplaced;
     if (key !== undefined || query[RoutedAt.inner][0] === QueryKind.list) hosted.reads++;
     const [, , , inner] = query;
-    if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[ListQueryAt.prefix]))
+    if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[ListQueryAt.prefix])) {
       return hosted.host.listPage(inner, SCAN_BYTES / (this.#group.enrollment?.count ?? 1));
+    }
     return hosted.host.answer(query[RoutedAt.inner], caller, mayHold);
   }
 

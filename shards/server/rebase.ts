@@ -48,8 +48,9 @@ export function outlineOf({ enrollment, mapOf, slots }: GroupStore): SavedGroup 
  */
 export function highestNumberIn(group: GroupStore): number {
   let highest = highestNumberOf(group);
-  for (const { epoch, store } of group.slots.values())
+  for (const { epoch, store } of group.slots.values()) {
     highest = Math.max(highest, epoch, store === undefined ? 0 : highestNumberOf(store));
+  }
   return highest;
 }
 
@@ -89,8 +90,9 @@ export class SavedStore {
       const [id, name = ""] = group.enrollment?.member ?? [];
       // A group that has left keeps its name, which another group may have taken since.
       const namesake = this.members.get(name);
-      if (id === state.store.id && (namesake === undefined || servingIn(namesake) <= servingIn(group)))
+      if (id === state.store.id && (namesake === undefined || servingIn(namesake) <= servingIn(group))) {
         this.members.set(name, group);
+      }
     }
     for (const { shard, owner, epoch } of state.placements) {
       let newest: Copy | undefined;
@@ -101,8 +103,11 @@ export class SavedStore {
         if (slot?.state === "gone" && slot.epoch >= epoch) needed = Math.max(needed, slot.epoch + 1);
         if (slot?.store !== undefined && slot.epoch > (newest?.epoch ?? 0)) newest = { owner: name, epoch: slot.epoch };
       }
-      if ((newest?.epoch ?? 0) < needed) this.missing.push(shard);
-      else if (newest !== undefined) this.copies.set(shard, newest);
+      if ((newest?.epoch ?? 0) < needed) {
+        this.missing.push(shard);
+      } else if (newest !== undefined) {
+        this.copies.set(shard, newest);
+      }
     }
   }
 

@@ -71,8 +71,9 @@ export class Recaller {
   /** Answers a diverged replica. */
   async answer(args: unknown): Promise<[isLogged: boolean]> {
     const [index, revisions] = Array.isArray(args) ? (args as unknown[]) : [];
-    if (!isCount(index) || !isRevisions(revisions))
+    if (!isCount(index) || !isRevisions(revisions)) {
       throw new InvalidArgumentError("malformed request: expected a log index and revisions");
+    }
     return [await this.#log(index, revisions)];
   }
 

@@ -90,8 +90,9 @@ export class ShardServer extends KVServerBase {
   /** In a group with shards, the figures are sums over them. */
   override status(): KVServerStatus {
     const status = { uncountedBytes: 0, expiryLagMs: 0, ...super.status() };
-    for (const { host } of this.#host.hosted.values())
+    for (const { host } of this.#host.hosted.values()) {
       status.expiryLagMs = Math.max(status.expiryLagMs, host.expiryLagMs);
+    }
     for (const [shard, { store }] of this.group.slots) {
       if (store === undefined || shard === MAP_SHARD) continue;
       status.keys += store.size;
@@ -134,9 +135,11 @@ export class ShardServer extends KVServerBase {
   #onSlots(changed?: Slot, old?: Slot): void {
     this.#host.onSlots(changed, old);
     // A drop or an install may be worth a snapshot. An install at epoch 1 is not, because a new shard is empty.
-    if (changed?.state === "gone") this.#snapshotSoon(old?.store?.bytes ?? old?.arrival?.received ?? 0);
-    else if (changed?.store !== undefined && changed.store !== old?.store && changed.epoch > 1)
+    if (changed?.state === "gone") {
+      this.#snapshotSoon(old?.store?.bytes ?? old?.arrival?.received ?? 0);
+    } else if (changed?.store !== undefined && changed.store !== old?.store && changed.epoch > 1) {
       this.#snapshotSoon(changed.store.bytes);
+    }
     this.onShards?.();
   }
 

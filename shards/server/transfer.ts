@@ -72,8 +72,9 @@ export class Export {
     const { length } = encodeBriefly(op);
     let last = this.#unencoded.length === 0 ? undefined : this.#unencoded.at(this.#unencoded.length - 1);
     const [, , lastRules, lastHistoryBytes] = last?.changes ?? [];
-    if (last === undefined || last.bytes >= CHANGES_BYTES || lastRules !== rules || lastHistoryBytes !== historyBytes)
+    if (last === undefined || last.bytes >= CHANGES_BYTES || lastRules !== rules || lastHistoryBytes !== historyBytes) {
       this.#unencoded.push((last = { changes: [0, 0, rules, historyBytes, []], bytes: 0 }));
+    }
     const [, , , , ops] = last.changes;
     ops.push(op);
     last.changes = [store.revision, store.size, rules, historyBytes, ops];
@@ -220,8 +221,9 @@ export class Arrival {
       if (mustPause()) yield;
       yield* replica[Internal.applyInSteps](op, context);
     }
-    if (replica.revision !== revision || replica.size !== keys)
+    if (replica.revision !== revision || replica.size !== keys) {
       throw new InvariantError("the changes do not lead to the owner's state");
+    }
     this.#restored.revision = revision;
   }
 

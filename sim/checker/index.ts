@@ -154,8 +154,9 @@ function toChecked(operation: Operation): CheckedOperation {
 }
 
 function requirePositive(name: string, value: number | undefined): void {
-  if (value !== undefined && !(value > 0))
+  if (value !== undefined && !(value > 0)) {
     throw new InvalidArgumentError(`${name} must be greater than 0, not ${value}`);
+  }
 }
 
 const isInformative = ({ hasError }: Operation): boolean => !hasError;

@@ -31,8 +31,11 @@ export function findReaders(problem: Problem): Readers {
     if (kind[i] === DIFFERS) refusals.push(call[i] as number);
     if (kind[i] !== READ) continue;
     const calls = readsOf.get(expected[i] as number);
-    if (calls) calls.push(call[i] as number);
-    else readsOf.set(expected[i] as number, [call[i] as number]);
+    if (calls) {
+      calls.push(call[i] as number);
+    } else {
+      readsOf.set(expected[i] as number, [call[i] as number]);
+    }
   }
   for (let i = 0; i < size; i++) {
     if (kind[i] !== WRITE) continue;

@@ -105,8 +105,11 @@ export class Replay {
   #admit(timed: Timed, revision: number): void {
     const slot = getOrMake(this.#slots, revision, () => ({ maybe: [], readers: [] }));
     const role = roleOf(timed.operation);
-    if (role === "writer") slot.writer = timed;
-    else (role === "maybe" ? slot.maybe : slot.readers).push(timed);
+    if (role === "writer") {
+      slot.writer = timed;
+    } else {
+      (role === "maybe" ? slot.maybe : slot.readers).push(timed);
+    }
     this.#last = revision;
   }
 
@@ -183,8 +186,9 @@ export class Replay {
       const misfit = this.#misfitOf(maker, revision);
       if (misfit !== undefined) ranked.push({ maker, misfit });
     }
-    if (this.#others.some(({ floor }) => floor < revision))
+    if (this.#others.some(({ floor }) => floor < revision)) {
       ranked.push({ maker: { kind: "other" }, misfit: this.#othersMisfit });
+    }
     // Ties go to the latest call: an operation that has long been pending probably took effect long ago, or never will.
     return ranked.sort((a, b) => b.misfit - a.misfit || ageOf(b.maker) - ageOf(a.maker)).map(({ maker }) => maker);
   }

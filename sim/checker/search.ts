@@ -111,8 +111,11 @@ export class Search {
       const { state, covered } = at;
       this.#place(this.#choices.pop() as number, this.#choiceStates.pop() as number);
       if (at.isComplete()) return "linearizable";
-      if (this.#isHopeful() && at.remember()) this.#open(length, state, covered);
-      else at.undo(length, state, covered);
+      if (this.#isHopeful() && at.remember()) {
+        this.#open(length, state, covered);
+      } else {
+        at.undo(length, state, covered);
+      }
     }
     return "not-linearizable";
   }
@@ -320,12 +323,18 @@ export class Search {
 
       const state = apply(this.#problem, i, at.state);
       if (state < 0) continue;
-      if (!this.#isLazy(i) || this.#isWorthwhile(i, state, i === first && isCovered)) this.#choose(i, state);
-      else if (i === first) unseen = state;
+      if (!this.#isLazy(i) || this.#isWorthwhile(i, state, i === first && isCovered)) {
+        this.#choose(i, state);
+      } else if (i === first) {
+        unseen = state;
+      }
     }
     this.#sortByReturn(floor);
-    if (isCovered) this.#choose(~first, at.state);
-    else if (unseen >= 0) this.#choose(first, unseen);
+    if (isCovered) {
+      this.#choose(~first, at.state);
+    } else if (unseen >= 0) {
+      this.#choose(first, unseen);
+    }
   }
 
   #sortByReturn(floor: number): void {

@@ -198,8 +198,12 @@ function valueAfter(step: Step, versioned: boolean): InitialValue | undefined {
   if (step.kind === READ_VERSION) return { value: step.expected, version: step.version };
   if (step.kind === PUT_IF) return { value: step.value, version: step.next };
   let value: string | null;
-  if (step.kind === READ) value = step.expected;
-  else if (step.kind === WRITE || step.kind === SWAP || step.kind === REMOVE) value = step.value;
-  else return undefined;
+  if (step.kind === READ) {
+    value = step.expected;
+  } else if (step.kind === WRITE || step.kind === SWAP || step.kind === REMOVE) {
+    value = step.value;
+  } else {
+    return undefined;
+  }
   return versioned && value !== null ? undefined : { value, version: 0 };
 }

@@ -55,8 +55,9 @@ export class StoreModel {
   /** Returns the keys that were changed after the first `changes` changes, with their previous values. */
   changedSince(changes: number): (readonly [key: string, before: string | null])[] {
     const changed = new Map<string, string | null>();
-    for (const [key, before] of this.#past.slice(changes))
+    for (const [key, before] of this.#past.slice(changes)) {
       if (!changed.has(key)) changed.set(key, before?.value ?? null);
+    }
     return [...changed];
   }
 
@@ -69,8 +70,11 @@ export class StoreModel {
   undo(changes: number): void {
     while (this.#past.length > changes) {
       const [key, before, deletedVersion] = this.#past.pop() as Past;
-      if (before === undefined) this.#held.delete(key);
-      else this.#held.set(key, before);
+      if (before === undefined) {
+        this.#held.delete(key);
+      } else {
+        this.#held.set(key, before);
+      }
       this.#deletedVersion = deletedVersion;
     }
   }
@@ -173,8 +177,9 @@ export class StoreModel {
 
 /** Returns the versions that keys had before the operation, as far as the operation reveals them. */
 function versionsFound({ f, key, input, output }: Operation): readonly (readonly [key: string, version: number])[] {
-  if (f === "list")
+  if (f === "list") {
     return ((output as HistoryList | undefined)?.entries ?? []).map(([one, , version]) => [one, version]);
+  }
   if (f === "read") return [[key, (output as { version: number } | null | undefined)?.version ?? 0]];
   if (f !== "putif") return [];
   const told = output as { ok: boolean; version: number } | undefined;

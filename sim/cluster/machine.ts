@@ -119,8 +119,11 @@ export abstract class Machine {
     this.#gate = this.#makeGate();
     const admit = this.#gate ?? ((act: () => void): void => act());
     const due = (act: () => void): void => {
-      if (this.isPaused) this.#due.push(act);
-      else admit(act);
+      if (this.isPaused) {
+        this.#due.push(act);
+      } else {
+        admit(act);
+      }
     };
     this.clock = new MachineClock(runtime.clock, due, this.processor);
     this.host = network.host(name ?? serverName(number));
@@ -153,8 +156,11 @@ export abstract class Machine {
 
   /** Runs `act` as code of this machine, which decides what virtual globals do. */
   #enter(act: () => void): void {
-    if (this.#scopes === null || this.#scope === null) act();
-    else this.#scopes.enter(this.#scope, act);
+    if (this.#scopes === null || this.#scope === null) {
+      act();
+    } else {
+      this.#scopes.enter(this.#scope, act);
+    }
   }
 
   /** @deprecated Use `boot`. */
@@ -239,8 +245,11 @@ export abstract class Machine {
     this.#reporters = new Set();
     this.#pauses = 0;
     this.#wake();
-    if (power) this.disk.losePower();
-    else this.disk.killProcess();
+    if (power) {
+      this.disk.losePower();
+    } else {
+      this.disk.killProcess();
+    }
   }
 
   /**

@@ -20,8 +20,11 @@ class Content {
   }
 
   apply(change: Change): void {
-    if (change.kind === "truncate") this.truncate(change.size);
-    else this.write(change.bytes, change.position);
+    if (change.kind === "truncate") {
+      this.truncate(change.size);
+    } else {
+      this.write(change.bytes, change.position);
+    }
   }
 
   write(bytes: Uint8Array, position: number): void {

@@ -16,8 +16,11 @@ const TORN = 0.85;
 export function loseContent(inode: Inode, blockBytes: number, random: Random): void {
   for (const change of inode.pending) {
     const asOne = change.kind === "truncate" || change.bytes.length <= blockBytes || random.next() < 0.5;
-    if (asOne) loseChange(inode, change, random);
-    else for (const block of blocksOf(change, blockBytes)) loseChange(inode, block, random);
+    if (asOne) {
+      loseChange(inode, change, random);
+    } else {
+      for (const block of blocksOf(change, blockBytes)) loseChange(inode, block, random);
+    }
   }
   inode.restart();
 }
@@ -33,6 +36,9 @@ function loseChange(inode: Inode, change: Change, random: Random): void {
   if (roll < DROPPED) return;
   if (roll < WHOLE || change.kind === "truncate") return inode.durable.apply(change);
   const { position, bytes } = change;
-  if (roll < TORN) inode.durable.write(bytes.subarray(0, random.int(0, bytes.length)), position);
-  else inode.durable.grow(position + bytes.length);
+  if (roll < TORN) {
+    inode.durable.write(bytes.subarray(0, random.int(0, bytes.length)), position);
+  } else {
+    inode.durable.grow(position + bytes.length);
+  }
 }

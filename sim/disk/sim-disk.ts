@@ -405,11 +405,17 @@ export class SimDisk {
         this.#gate(() => resolve(result));
       };
       const wait = (): void => {
-        if (ms > 0) this.#runtime.clock.setTimeout(complete, ms);
-        else complete();
+        if (ms > 0) {
+          this.#runtime.clock.setTimeout(complete, ms);
+        } else {
+          complete();
+        }
       };
-      if (bytesOf === undefined) wait();
-      else this.#pipe.send(bytesOf(result), wait);
+      if (bytesOf === undefined) {
+        wait();
+      } else {
+        this.#pipe.send(bytesOf(result), wait);
+      }
     });
   }
 

@@ -110,10 +110,11 @@ function fenceFiles(): void {
   fence(fs.promises, "open", (call) => (open(call) as Promise<object>).then(fenceHandles));
   // A stream would queue the data, and write it later.
   const queue = refusing(FILE_IO, returnsSelf);
-  for (const name of ["write", "end"])
+  for (const name of ["write", "end"]) {
     fence<{ fd?: number }>(fs.WriteStream.prototype, name, (call) =>
       isOutput(call.self.fd) ? call.proceed() : queue(call),
     );
+  }
 }
 
 function isOutput(descriptor: unknown): boolean {
@@ -142,8 +143,9 @@ function fenceHandles(handle: object): object {
   if (hasFencedHandles) return handle;
   hasFencedHandles = true;
   const methods = Object.getPrototypeOf(handle) as object;
-  for (const name of ["appendFile", "chmod", "chown", "truncate", "utimes", "write", "writeFile", "writev"])
+  for (const name of ["appendFile", "chmod", "chown", "truncate", "utimes", "write", "writeFile", "writev"]) {
     fence(methods, name, refusing(FILE_IO, neverSettles));
+  }
   return handle;
 }
 
@@ -164,8 +166,9 @@ function fenceSockets(): void {
   });
   for (const name of ["write", "end"]) fence(net.Socket.prototype, name, write);
   fence(net.Server.prototype, "listen", refuse);
-  for (const name of ["bind", "connect", "send"])
+  for (const name of ["bind", "connect", "send"]) {
     fence(process.getBuiltinModule("node:dgram").Socket.prototype, name, refuse);
+  }
 }
 
 function fenceNames(): void {
@@ -210,8 +213,9 @@ const withVirtualDate = ifSimulated<ServerResponse>(callingRun, ({ self, args, p
   if (!self.sendDate || self.headersSent || self.hasHeader("date")) return proceed();
   const date = new Date(scopes.current.timeOfDay()).toUTCString();
   const listAt = args.findIndex(Array.isArray);
-  if (listAt < 0 || self.getHeaderNames().length > 0) self.setHeader("Date", date);
-  else {
+  if (listAt < 0 || self.getHeaderNames().length > 0) {
+    self.setHeader("Date", date);
+  } else {
     // After any `setHeader`, Node 20 keeps only the last value of a name that the list repeats, such as Set-Cookie.
     const given = args[listAt] as unknown[];
     const list = Array.isArray(given[0]) ? given.flat() : given;

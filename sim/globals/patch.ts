@@ -36,7 +36,10 @@ export class Patch {
   }
 
   uninstall(): void {
-    if (this.#descriptor) Reflect.defineProperty(this.#holder, this.#key, this.#descriptor);
-    else Reflect.deleteProperty(this.#holder, this.#key);
+    if (this.#descriptor) {
+      Reflect.defineProperty(this.#holder, this.#key, this.#descriptor);
+    } else {
+      Reflect.deleteProperty(this.#holder, this.#key);
+    }
   }
 }

@@ -65,8 +65,11 @@ function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: A
   // A test's stub gets its calls. If it passes one on to Node's function, that is stopped at the event "exit", or at
   // `_kill`.
   yield ["exit", ifSimulated(callingRun, isStub("exit") ? (call) => forward("exit", call) : exit)];
-  if (isStub("kill")) yield ["_kill", ifSimulated(callingRun, rawKill)];
-  else yield ["kill", ifSimulated(callingRun, kill)];
+  if (isStub("kill")) {
+    yield ["_kill", ifSimulated(callingRun, rawKill)];
+  } else {
+    yield ["kill", ifSimulated(callingRun, kill)];
+  }
   for (const name of [...ADDING, ...READING]) {
     yield [name, forSignals(name, (call, scopes) => onOwn(name, call, scopes))];
   }
@@ -156,7 +159,10 @@ function kill({ args: [pid, passed = "SIGTERM"], proceed }: WrappedCall, scopes:
   const [name, number] = found;
   const { emit, listenerCount } = EventEmitter.prototype;
   const target = [ownListeners(scopes), process].find((each) => listenerCount.call(each, name) > 0);
-  if (target !== undefined) scopes.current.clock.setTimeout(() => emit.call(target, name, name, number), 0);
-  else if (!HARMLESS_SIGNALS.has(name)) scopes.exit(SIGNAL_EXIT_BASE + number);
+  if (target !== undefined) {
+    scopes.current.clock.setTimeout(() => emit.call(target, name, name, number), 0);
+  } else if (!HARMLESS_SIGNALS.has(name)) {
+    scopes.exit(SIGNAL_EXIT_BASE + number);
+  }
   return true;
 }

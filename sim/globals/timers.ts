@@ -58,8 +58,11 @@ export class VirtualTimer {
 
   readonly #fire = (): void => {
     this.#hasFired = true;
-    if (this.#kind === "Interval") this.refresh();
-    else this.#scopes.numberedTimers.delete(this.#number);
+    if (this.#kind === "Interval") {
+      this.refresh();
+    } else {
+      this.#scopes.numberedTimers.delete(this.#number);
+    }
     this.#report();
     this.#context.runInAsyncScope(this.#callback, this, ...this.#args);
   };

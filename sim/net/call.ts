@@ -114,13 +114,19 @@ export class LinkCall implements Handled {
     from.computer?.code(message.bytes.length);
     const busyMs = from.computer?.busyMs ?? 0;
     const send = (): void => link.carry(message.leg + this.method, HEADER_BYTES + message.bytes.length, inFlight);
-    if (busyMs > 0) this.network.clock.setTimeout(send, busyMs);
-    else send();
+    if (busyMs > 0) {
+      this.network.clock.setTimeout(send, busyMs);
+    } else {
+      send();
+    }
   }
 
   private arrive(message: NetMessage): void {
-    if (message.leg === "request") this.arriveThere(message);
-    else this.arriveBack(message);
+    if (message.leg === "request") {
+      this.arriveThere(message);
+    } else {
+      this.arriveBack(message);
+    }
   }
 
   private drop(message: NetMessage, why: NetLoss, delivery: Delivery): void {
@@ -203,9 +209,13 @@ export class LinkCall implements Handled {
 
   private arriveBack(message: NetMessage): void {
     const { from } = this;
-    if (this.isSettled || from.boot !== this.boot) this.network.observer.dropped?.(message, "gone");
-    else if (from.gate === null) this.take(message);
-    else this.reach(() => this.take(message));
+    if (this.isSettled || from.boot !== this.boot) {
+      this.network.observer.dropped?.(message, "gone");
+    } else if (from.gate === null) {
+      this.take(message);
+    } else {
+      this.reach(() => this.take(message));
+    }
   }
 
   private take(message: NetMessage): void {

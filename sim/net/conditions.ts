@@ -94,8 +94,11 @@ export function deliveryOf(conditions: LinkConditions, place: number, luck: numb
   const { loss, slow, late } = conditions;
   let delayMs = within(conditions.delayMs, place);
   if (luck < loss) return { isLost: true, delayMs, duplicateMs: 0, noticeMs: within(conditions.noticeMs, place) };
-  if (luck < loss + late) delayMs += within(conditions.lateMs, extent);
-  else if (luck < loss + late + slow) delayMs += within(conditions.slowMs, extent);
+  if (luck < loss + late) {
+    delayMs += within(conditions.lateMs, extent);
+  } else if (luck < loss + late + slow) {
+    delayMs += within(conditions.slowMs, extent);
+  }
   const isTwice = luck >= 1 - conditions.duplicate;
   const duplicateMs = isTwice ? Math.max(0.001, within(conditions.duplicateMs, extent)) : 0;
   return { isLost: false, delayMs, duplicateMs, noticeMs: 0 };

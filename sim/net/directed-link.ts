@@ -33,8 +33,11 @@ export class DirectedLink {
     pipe.bytesPerMs = Math.min(bytesPerMs, mostBytesPerMs);
     computer?.code(bytes);
     const busyMs = computer?.busyMs ?? 0;
-    if (busyMs > 0) network.clock.setTimeout(() => pipe.send(bytes, sent), busyMs);
-    else pipe.send(bytes, sent);
+    if (busyMs > 0) {
+      network.clock.setTimeout(() => pipe.send(bytes, sent), busyMs);
+    } else {
+      pipe.send(bytes, sent);
+    }
   }
 
   /** Calls `onSent` once delivery is certain, and then `arrive` on the receiving machine. */

@@ -94,8 +94,11 @@ export class Link {
       this.pipe.send(bytes, () => {
         inFlight();
         const next = this.#lines.get(line)?.shift();
-        if (next === undefined) this.#lines.delete(line);
-        else next();
+        if (next === undefined) {
+          this.#lines.delete(line);
+        } else {
+          next();
+        }
       });
     const waiting = this.#lines.get(line);
     if (waiting !== undefined) return void waiting.push(send);

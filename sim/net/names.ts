@@ -82,8 +82,11 @@ export class SimResolver implements Resolver {
   }
 
   async lookup(name: string): Promise<readonly string[]> {
-    if (this.#busyThreads < this.threads) this.#busyThreads++;
-    else await new Promise<void>((resolve) => this.#queue.push(resolve));
+    if (this.#busyThreads < this.threads) {
+      this.#busyThreads++;
+    } else {
+      await new Promise<void>((resolve) => this.#queue.push(resolve));
+    }
 
     const { delayMs, code } = this.#server.outcomeOf(name);
     // The address is read first, so a slow answer may be outdated when it arrives.
@@ -91,8 +94,11 @@ export class SimResolver implements Resolver {
     await new Promise<void>((resolve) => this.#host.network.clock.setTimeout(() => this.#tell(resolve), delayMs));
 
     const next = this.#queue.shift();
-    if (next === undefined) this.#busyThreads--;
-    else next();
+    if (next === undefined) {
+      this.#busyThreads--;
+    } else {
+      next();
+    }
     if (code !== undefined) throw Object.assign(new Error(`getaddrinfo ${code} ${name}`), { code });
     return [address];
   }

@@ -59,8 +59,11 @@ export class TcpProxy {
 
   /** Closes a connection because the program is down. */
   close(socket: Incoming): void {
-    if (this.#closing === "reset") socket.reset();
-    else socket.destroy();
+    if (this.#closing === "reset") {
+      socket.reset();
+    } else {
+      socket.destroy();
+    }
   }
 
   /** Called when the program crashes. If `power` is true, the proxy dies with it, and callers are not notified. */

@@ -75,8 +75,11 @@ class TcpStack implements Sockets, Stack {
     // An address that no host has never answers.
     if (this.#isOver || owner === undefined) return socket;
     const resolver = this[Internal.resolver];
-    if (resolver !== undefined && addresses === undefined) socket.callAfter(resolver.lookup(host));
-    else socket.call();
+    if (resolver !== undefined && addresses === undefined) {
+      socket.callAfter(resolver.lookup(host));
+    } else {
+      socket.call();
+    }
     return socket;
   }
 
@@ -253,8 +256,11 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   #onConnected(called: TcpSocket): void {
     if (this.#isDead) return this.#refuse(called);
     this.#other = called;
-    if (this.#isClosed) this.#pump();
-    else this.#stack.tell(() => this.emit("connect"));
+    if (this.#isClosed) {
+      this.#pump();
+    } else {
+      this.#stack.tell(() => this.emit("connect"));
+    }
   }
 
   // ---- sending ------------------------------------------------------------------------------------------------------
@@ -317,8 +323,11 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     this.#hasSentEnd = true;
     const other = this.#other as TcpSocket;
     this.#way.carry(() => other.#receive(END));
-    if (this.#isClosed) this.#stack.sockets.delete(this);
-    else if (this.#hasReadEnd) this.destroy();
+    if (this.#isClosed) {
+      this.#stack.sockets.delete(this);
+    } else if (this.#hasReadEnd) {
+      this.destroy();
+    }
   }
 
   #drain(): void {
@@ -334,8 +343,11 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     while (taken < bytes && this.#queue.length > 0) {
       const first = this.#queue[0] as Uint8Array;
       const part = first.subarray(0, bytes - taken);
-      if (part.length === first.length) this.#queue.shift();
-      else this.#queue[0] = first.subarray(part.length);
+      if (part.length === first.length) {
+        this.#queue.shift();
+      } else {
+        this.#queue[0] = first.subarray(part.length);
+      }
       parts.push(part);
       taken += part.length;
     }
@@ -368,14 +380,19 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     } else if (this.chunking === undefined || segment === END) {
       this.#arrived.push(segment);
       this.#announce();
-    } else this.#join(segment, this.chunking);
+    } else {
+      this.#join(segment, this.chunking);
+    }
   }
 
   /** Appends a segment to the unread data, and may delay the read until the next segment has arrived too. */
   #join(segment: Buffer, random: Random): void {
     const unread = this.#arrived.at(-1);
-    if (unread === undefined || unread.length + segment.length > SEGMENT_BYTES) this.#arrived.push(segment);
-    else this.#arrived.splice(-1, 1, Buffer.concat([unread, segment]));
+    if (unread === undefined || unread.length + segment.length > SEGMENT_BYTES) {
+      this.#arrived.push(segment);
+    } else {
+      this.#arrived.splice(-1, 1, Buffer.concat([unread, segment]));
+    }
     if (this.#incoming === 0 || random.next() >= JOIN_CHANCE) this.#announce();
   }
 
@@ -415,8 +432,11 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     };
     // If the sender is not blocked, the update's timing is unobservable. Applying it now saves an event for most
     // messages.
-    if (sender.#queuedBytes === 0 && !this.#way.link.isCut) confirmed();
-    else this.#way.carry(confirmed);
+    if (sender.#queuedBytes === 0 && !this.#way.link.isCut) {
+      confirmed();
+    } else {
+      this.#way.carry(confirmed);
+    }
   }
 
   // ---- closing ------------------------------------------------------------------------------------------------------

@@ -63,8 +63,9 @@ export class StoreReplica {
           ? old === null
           : old?.[ReadResultAt.version] === now[ReadResultAt.version] &&
             old[ReadResultAt.value] === now[ReadResultAt.value]
-      )
+      ) {
         continue;
+      }
       changes.push(this.#change(key, old, now));
     }
     return changes;
@@ -124,8 +125,9 @@ export class StoreReplica {
         yield* this.#keysWith(op[DeleteRangeAt.prefix]);
         return;
       case OpKind.transaction:
-        for (const step of [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]])
+        for (const step of [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]]) {
           if (step[0] !== OpKind.get) yield* this.#keysOf(step);
+        }
         return;
       default:
         yield* touchedByWrite(op).write;
@@ -134,9 +136,13 @@ export class StoreReplica {
 
   *#keysOfSteps(steps: readonly EtcdStep[]): Iterable<string> {
     for (const step of steps) {
-      if (step[0] === StepKind.txn) yield* this.#keysOfSteps([...step[TxnStepAt.success], ...step[TxnStepAt.failure]]);
-      else if (step[0] === StepKind.delete && step[DeleteStepAt.rangeEnd] !== "") yield* this.#keysWith("");
-      else if (step[0] !== StepKind.range) yield fromByteString(step[StepAt.key]);
+      if (step[0] === StepKind.txn) {
+        yield* this.#keysOfSteps([...step[TxnStepAt.success], ...step[TxnStepAt.failure]]);
+      } else if (step[0] === StepKind.delete && step[DeleteStepAt.rangeEnd] !== "") {
+        yield* this.#keysWith("");
+      } else if (step[0] !== StepKind.range) {
+        yield fromByteString(step[StepAt.key]);
+      }
     }
   }
 

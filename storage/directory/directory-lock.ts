@@ -62,8 +62,11 @@ export async function lockDirectory(directory: string, onWait?: OnWait): Promise
     };
     try {
       inheritOwner(`${path}/${name}.new`);
-      if (isPipe) await fs.writeFile(`${path}/${name}`, "");
-      else await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
+      if (isPipe) {
+        await fs.writeFile(`${path}/${name}`, "");
+      } else {
+        await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
+      }
       record.start();
       const others = (await fs.readdir(path)).filter((other) => !other.startsWith(name));
       if (await probe(directory, prefix, others)) await removeSilentLocks(path, accepts, onWait);
@@ -104,8 +107,9 @@ export function socketAddressesIn(directory: string): Promise<Addresses> {
  * link.
  */
 async function shortPathTo(directory: string): Promise<Addresses> {
-  if (Buffer.byteLength(directory) < MAX_PREFIX_BYTES)
+  if (Buffer.byteLength(directory) < MAX_PREFIX_BYTES) {
     return { prefix: `${directory}/`, close: () => Promise.resolve() };
+  }
   if (process.platform === "linux") {
     const handle = await fs.open(directory, "r");
     return { prefix: `/proc/self/fd/${handle.fd}/`, close: () => handle.close() };
@@ -191,10 +195,14 @@ function isAlive(path: string): Promise<boolean> {
     });
     socket.once("error", (error: NodeJS.ErrnoException) => {
       const { code = "" } = error;
-      if (code === "ECONNREFUSED" || code === "ENOENT") resolve(false);
-      // EAGAIN means that the listen backlog is full, and ECONNRESET that a contender was listening a moment ago.
-      else if (code === "EAGAIN" || code === "ECONNRESET" || (isPipe && PIPE_EXISTS.has(code))) resolve(true);
-      else reject(error);
+      if (code === "ECONNREFUSED" || code === "ENOENT") {
+        resolve(false);
+      } else if (code === "EAGAIN" || code === "ECONNRESET" || (isPipe && PIPE_EXISTS.has(code))) {
+        // EAGAIN means that the listen backlog is full, and ECONNRESET that a contender was listening a moment ago.
+        resolve(true);
+      } else {
+        reject(error);
+      }
     });
   });
 }

@@ -132,8 +132,11 @@ export class FileWatch {
       // A lock that could not be taken again needs no second check.
       const remedy = [...this.#locks].find(({ file }) => file === missing)?.remedy;
       const error = new FilesGoneError(missing, remedy);
-      if (remedy !== undefined && error.message !== this.error?.message) this.error = error;
-      else if (this.#wasMissing) this.error ??= error;
+      if (remedy !== undefined && error.message !== this.error?.message) {
+        this.error = error;
+      } else if (this.#wasMissing) {
+        this.error ??= error;
+      }
     }
     this.#wasMissing = typeof missing === "string";
   }

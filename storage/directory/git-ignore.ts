@@ -85,8 +85,9 @@ export function hideClusterFromGit(dataDir: string, groupDirectories: readonly s
   const holdsStore = (directory: string): boolean => isExposed(directory) && storesIn(directory).some(isExposed);
   const text = update(dataDir, OF_CLUSTER, [dataDir, ...groupDirectories].some(holdsStore), emitWarning);
   if (text === undefined || text === OF_RELEASE_0_5) return;
-  for (const directory of groupDirectories)
+  for (const directory of groupDirectories) {
     update(directory, hidesData(text) ? OF_CLUSTER : MINIMAL_IGNORE_TEXT, holdsStore(directory), emitWarning);
+  }
 }
 
 /** Creates a directory's ignore file, or replaces an outdated one of kvraft's. Returns its text afterwards. */
@@ -97,10 +98,13 @@ function update(
   warn: (message: string) => void,
 ): string | undefined {
   const found = read(directory);
-  if (found === undefined) create(directory, mayBeTracked ? MINIMAL_IGNORE_TEXT : wanted);
-  else if (found === OF_RELEASE_0_5) {
+  if (found === undefined) {
+    create(directory, mayBeTracked ? MINIMAL_IGNORE_TEXT : wanted);
+  } else if (found === OF_RELEASE_0_5) {
     if (replace(directory, wanted)) warnOfVisible(directory, visibleIn(directory, wanted), warn);
-  } else if (hidesData(found) && wanted !== found && wanted !== OF_STORE) replace(directory, wanted);
+  } else if (hidesData(found) && wanted !== found && wanted !== OF_STORE) {
+    replace(directory, wanted);
+  }
   return read(directory);
 }
 

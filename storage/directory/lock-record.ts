@@ -166,8 +166,11 @@ export class LockRecord {
     const beganAt = this.#now();
     const names = await namesIn(this.#directory);
     const isQuiet = names.includes(this.#lock) && names.includes(this.#record) && this.#questionsIn(names).length === 0;
-    if (!isQuiet) this.#answer();
-    else if (beganAt.monotonicMs > this.#lookedAt.monotonicMs) this.#lookedAt = beganAt;
+    if (!isQuiet) {
+      this.#answer();
+    } else if (beganAt.monotonicMs > this.#lookedAt.monotonicMs) {
+      this.#lookedAt = beganAt;
+    }
   }
 
   /**
@@ -180,8 +183,11 @@ export class LockRecord {
     try {
       for (const question of this.#questionsIn(readdirSync(this.#directory))) this.#reply(question);
       const names = readdirSync(this.#directory);
-      if (!names.includes(this.#lock)) this.#onLockGone();
-      else if (!names.includes(this.#record)) this.#onRecordGone();
+      if (!names.includes(this.#lock)) {
+        this.#onLockGone();
+      } else if (!names.includes(this.#record)) {
+        this.#onRecordGone();
+      }
     } catch (error) {
       // file-watch.ts reports a directory that is gone. After another error, such as EMFILE, the next write looks
       // again.
@@ -192,8 +198,11 @@ export class LockRecord {
 
   /** Unlike a listing, this needs no file descriptor. */
   #lookWithoutListing(): void {
-    if (isMissing(join(this.#directory, this.#lock))) this.#onLockGone();
-    else if (isMissing(join(this.#directory, this.#record))) this.#onRecordGone();
+    if (isMissing(join(this.#directory, this.#lock))) {
+      this.#onLockGone();
+    } else if (isMissing(join(this.#directory, this.#record))) {
+      this.#onRecordGone();
+    }
   }
 
   #wasPausedForLong(): boolean {
@@ -310,8 +319,9 @@ export async function removeSilentLocks(
   const checkUnanswered = async (): Promise<void> => {
     const answered = await findWith(questions, ["yes"]);
     // A record precedes its socket, so an owner that was only starting may be within reach by now.
-    for (const question of questions)
+    for (const question of questions) {
       if (await accepts(question)) throw new DirectoryLockedError(directory, question.pid);
+    }
     if (answered !== undefined) throw lockedElsewhere(directory, answered);
   };
   try {

@@ -60,13 +60,17 @@ export class LogReader {
   note(written: Extent, writes: readonly StorageWrite[]): void {
     let extent = this.#newest;
     const isAdjacent = extent?.sequence === written.sequence && extent.end === written.start;
-    if (extent !== null && isAdjacent && extent.end - extent.start < EXTENT_BYTES) extent.end = written.end;
-    else extent = this.#newest = written;
+    if (extent !== null && isAdjacent && extent.end - extent.start < EXTENT_BYTES) {
+      extent.end = written.end;
+    } else {
+      extent = this.#newest = written;
+    }
     // A snapshot from another server (`isForeign`) replaces the entries that it covers.
     for (const { snapshot, isForeign } of writes) if (isForeign && snapshot !== null) this.forget(snapshot.index);
     for (const { firstIndex, rows } of writes) {
-      for (let i = Math.max(0, this.#extents.base + 1 - firstIndex); i < rows.length; i++)
+      for (let i = Math.max(0, this.#extents.base + 1 - firstIndex); i < rows.length; i++) {
         if (rows[i] !== undefined) this.#extents.set(firstIndex + i, extent);
+      }
     }
   }
 
@@ -128,8 +132,9 @@ export class LogReader {
     for (let at = 0; at < end - start;) {
       const frame = decodeFrame(bytes, at, salt, this.#checksum, start);
       if (typeof frame === "string") throw new CorruptLogError(path, start + at, frame);
-      for (const { firstIndex, rows } of decodeRecord(frame.payload)?.changes ?? [])
+      for (const { firstIndex, rows } of decodeRecord(frame.payload)?.changes ?? []) {
         for (const [i, row] of rows.entries()) found.set(firstIndex + i, row as Row);
+      }
       at = frame.end;
     }
     return found;

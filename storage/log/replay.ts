@@ -61,8 +61,9 @@ export function scanSegment(
       // A segment gets its final name only after its first record is durable, so that record cannot be torn.
       if (frames.length === 0) throw new CorruptLogError(file, end, frame);
       const proof = findProofOfDamage(bytes, end, salt, check);
-      if (proof >= 0)
+      if (proof >= 0) {
         throw new CorruptLogError(file, end, `${frame}, but the record at byte ${proof} was written later`);
+      }
       tail = frame;
     } else {
       frames.push({ offset: end, payload: frame.payload });

@@ -113,9 +113,13 @@ export class DeferredStorage implements DurableStorage {
   }
 
   write(write: StorageWrite, done: (error: Error | null) => void): void {
-    if (this.#inner !== null) this.#inner.write(write, done);
-    else if (this.#isClosed) done(new StorageClosedError(this.#dir));
-    else this.#waiting.push([write, done]);
+    if (this.#inner !== null) {
+      this.#inner.write(write, done);
+    } else if (this.#isClosed) {
+      done(new StorageClosedError(this.#dir));
+    } else {
+      this.#waiting.push([write, done]);
+    }
   }
 
   async closeSuperseded(): Promise<void> {

@@ -184,13 +184,18 @@ export function formatInspection(inspection: Findings): string {
       indices && terms && `entries ${formatRange(indices)} of ${of}s ${formatRange(terms)} (${entries} written)`;
     const content = bad ? `  BAD: ${bad.message}` : `, ${records} records, ${log ?? "no entries"}`;
     lines.push(`${file}  ${bytes} bytes${content}`);
-    if (isLeftover) lines.push("  not needed, will be set aside");
-    else if (torn && problem === null)
+    if (isLeftover) {
+      lines.push("  not needed, will be set aside");
+    } else if (torn && problem === null) {
       lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
+    }
   }
   for (const name of temporary) lines.push(`${name}  unfinished, will be removed`);
-  if (wasOld) lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");
-  else if (state !== null) lines.push("data format 2, written by release 0.1.0 (format 2) or a later one");
+  if (wasOld) {
+    lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");
+  } else if (state !== null) {
+    lines.push("data format 2, written by release 0.1.0 (format 2) or a later one");
+  }
   if (state !== null) {
     const { head, firstIndex, lastIndex } = state;
     const log =

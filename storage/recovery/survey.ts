@@ -190,8 +190,9 @@ class SegmentReplay {
 
   async finish(): Promise<FoundLog> {
     if (this.#error !== null) throw this.#error;
-    if (this.#segments.length === 0)
+    if (this.#segments.length === 0) {
       throw new CorruptLogError(this.#directory.path, 0, "there is a snapshot, but no log segment");
+    }
     const awaited = this.#log.finish();
     const { head, lastIndex, rows } = this.#log.contents;
     const replayed = { head, snapshot: this.#snapshot, rows };

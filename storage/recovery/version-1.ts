@@ -42,9 +42,11 @@ class OldLog {
       this.resetIndex = a;
       return this.#begin(a + 1);
     }
-    if (tag === Tag.base && this.head === null) this.#begin(c + 1);
-    else if (tag === Tag.base && c !== this.lastIndex)
+    if (tag === Tag.base && this.head === null) {
+      this.#begin(c + 1);
+    } else if (tag === Tag.base && c !== this.lastIndex) {
       throw new Error(`it continues after ${c}, not ${this.lastIndex}`);
+    }
     this.head = [a, b as number | null];
   }
 
@@ -78,8 +80,9 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
   }
   const { head, rows, firstIndex, resetIndex } = log;
   const index = snapshot?.index ?? 0;
-  if (index < Math.max(resetIndex, firstIndex - 1))
+  if (index < Math.max(resetIndex, firstIndex - 1)) {
     throw new CorruptLogError(directory.path, 0, "the log begins after a snapshot that is missing");
+  }
   const covered = index - firstIndex + 1;
   // If the log holds the snapshot's last entry, keep the entries after it. Otherwise discard the whole log.
   const isContinued = covered === 0 || rows[covered - 1]?.[0] === snapshot?.about[0];

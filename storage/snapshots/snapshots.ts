@@ -127,9 +127,12 @@ export class Snapshots {
   /** Reports the damage that a read of a saved snapshot finds. */
   #watch(file: DataFile, index: number): void {
     file.onDamage = (damage) => {
-      if (index === this.newest?.index) this.#directory.noteDamage(snapshotName(index), damage);
-      // Closing a superseded snapshot makes its transfer begin again with the newest one.
-      else file.close().catch(() => {});
+      if (index === this.newest?.index) {
+        this.#directory.noteDamage(snapshotName(index), damage);
+      } else {
+        // Closing a superseded snapshot makes its transfer begin again with the newest one.
+        file.close().catch(() => {});
+      }
     };
   }
 
@@ -149,8 +152,11 @@ export class Snapshots {
       data.pin();
     }
     // A snapshot from another server was installed meanwhile, so this one will never be saved.
-    if (index <= (this.newest?.index ?? 0)) await taken.abandon();
-    else this.#taken.push(taken);
+    if (index <= (this.newest?.index ?? 0)) {
+      await taken.abandon();
+    } else {
+      this.#taken.push(taken);
+    }
     return data;
   }
 
@@ -219,8 +225,11 @@ export class Snapshots {
     this.#files = [file.file];
     for (const old of before) {
       // Keep a recently read snapshot open, so that a follower that is catching up can finish its transfer.
-      if (old.wasRead || old.isPinned) this.#files.unshift(old);
-      else await old.close();
+      if (old.wasRead || old.isPinned) {
+        this.#files.unshift(old);
+      } else {
+        await old.close();
+      }
       old.wasRead = false;
     }
   }
@@ -322,8 +331,9 @@ export async function checkSnapshot(
     checksums.add(chunk);
     await onChunk(chunk);
   }
-  if (checksums.total !== expected)
+  if (checksums.total !== expected) {
     throw new CorruptLogError(path, HEADER_BYTES, "the checksum of its data does not match");
+  }
   return { about, checksums };
 }
 

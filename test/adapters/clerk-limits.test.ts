@@ -133,8 +133,9 @@ test.each(Object.entries(WRAPPERS))("%s may change keys and values, and gets who
       return { ...found, key, value: atob(found.value) };
     },
     async *scan(prefix, options) {
-      for await (const found of scan.call(kv, `tenant/${prefix}`, options))
+      for await (const found of scan.call(kv, `tenant/${prefix}`, options)) {
         yield { ...found, key: found.key.slice("tenant/".length) };
+      }
     },
   });
   const driver = kvraftDriver(wrapper, { prefix: "items/", ttl: 60 });

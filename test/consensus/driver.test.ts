@@ -170,8 +170,9 @@ describe("snapshots", () => {
   function snapshotting(cluster: DriverCluster, i: number): void {
     const node = cluster.nodes[i]!;
     node.onMessage = (message) => {
-      if (message.type === "command" && message.index % 10 === 0)
+      if (message.type === "command" && message.index % 10 === 0) {
         node.raft.snapshot(message.index, bytes(message.index));
+      }
     };
   }
 

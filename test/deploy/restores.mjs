@@ -47,9 +47,13 @@ export async function restores(heading, { nodes, start, machines, scratch }) {
   const commands = restart.trim().split(/ &&\s+/);
   assert.ok(CHECKS.includes(commands.pop()), "the procedure ends with a check");
   for (const command of commands) {
-    if (STOPS.includes(command)) await Promise.all(nodes.map((node) => node.stop()));
-    else if (STARTS.includes(command)) for (const index of nodes.keys()) await start(index, { [variable]: value });
-    else assert.ok(WAITS.includes(command), `the model lacks: ${command}`);
+    if (STOPS.includes(command)) {
+      await Promise.all(nodes.map((node) => node.stop()));
+    } else if (STARTS.includes(command)) {
+      for (const index of nodes.keys()) await start(index, { [variable]: value });
+    } else {
+      assert.ok(WAITS.includes(command), `the model lacks: ${command}`);
+    }
   }
   for (const node of nodes) await node.passes("/readyz");
   for (const node of nodes) assert.match(await kvraft(node, "get", "restored"), /from the backup/);

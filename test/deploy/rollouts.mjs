@@ -46,16 +46,22 @@ export async function upgrades(pods, start) {
     const [, command] = /^exec service\/kvraft-client -- (.*)$/.exec(line) ?? [];
     if (command !== undefined) return exec(command);
     // Without a timeout, this command would wait forever for a bad image.
-    if (/^rollout status statefulset\/kvraft --timeout=\w+$/.test(line))
+    if (/^rollout status statefulset\/kvraft --timeout=\w+$/.test(line)) {
       return outdated.size + containers.down.size === 0;
+    }
     const [, patch] = /^patch statefulset\/kvraft --type merge -p (.*)$/.exec(line) ?? [];
     if (line === "apply -f kvraft.yaml") {
       applied = file;
       outdated = new Set([...pods.keys()].filter((ordinal) => containers.images[ordinal] !== file.image));
-    } else if (line === "rollout restart statefulset/kvraft") outdated = new Set(pods.keys());
-    else if (patch !== undefined) strategy = JSON.parse(patch).spec.updateStrategy.type;
-    else if (line.startsWith("delete pod ")) await replace(line.match(/\d/g).map(Number));
-    else assert.fail(`the model lacks: kubectl ${line}`);
+    } else if (line === "rollout restart statefulset/kvraft") {
+      outdated = new Set(pods.keys());
+    } else if (patch !== undefined) {
+      strategy = JSON.parse(patch).spec.updateStrategy.type;
+    } else if (line.startsWith("delete pod ")) {
+      await replace(line.match(/\d/g).map(Number));
+    } else {
+      assert.fail(`the model lacks: kubectl ${line}`);
+    }
     if (strategy === "RollingUpdate") await rollOut();
     return true;
   };

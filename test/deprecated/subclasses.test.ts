@@ -36,11 +36,12 @@ test("an override of KvStore.restore can read a large snapshot from another node
     const start = (id: number) => net.start(id, { stateMachines: { own: new Copying() }, logMemoryBytes: 10_000 });
     await Promise.all([1, 2].map(start));
     // The snapshot must be larger than one read from its file.
-    for (const key of "abc")
+    for (const key of "abc") {
       await net
         .node(1)
         .rsm("own")
         .submit([OpKind.put, key, new Uint8Array(1 << 20)]);
+    }
     for (const id of [1, 2]) {
       await net.node(id).snapshot("own");
       await net.until(() => !net.node(id).status().groups["own"]!.disk!.isSavingSnapshot);

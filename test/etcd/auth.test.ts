@@ -279,8 +279,9 @@ describe("a token", () => {
           token,
           (old, i) => token.slice(0, i) + (old === "c" ? "u" : "c") + token.slice(i + 1),
         );
-        for (const other of [...changed, token.slice(0, -1), `${token}é`, `n${token.slice(1, 43)}`])
+        for (const other of [...changed, token.slice(0, -1), `${token}é`, `n${token.slice(1, 43)}`]) {
           expect(() => as(other)).toThrow(INVALID);
+        }
       }
     }),
   );
@@ -354,8 +355,9 @@ test(
     ];
     for (const [key, end = ""] of allowed) rights.check("read", key!, end);
     const denied = [["a"], [""], ["a", "a0"], ["a/", "a0\0"], ["a/", "a1"], ["a/", "\0"], ["\0", "\0"], ["é"]];
-    for (const [key, end = ""] of [...denied, [bytesOf("\ufffd")]])
+    for (const [key, end = ""] of [...denied, [bytesOf("\ufffd")]]) {
       expect(() => rights.check("read", key!, end), `${key} ${end}`).toThrow(DENIED);
+    }
     expect(() => rights.check("write", "a/1", "")).toThrow(DENIED);
     expect(lines[2]).toBe('denied: read "a" to "a0" {"audit":true,"role":"client","user":"web","address":"127.0.0.1"}');
     (await user("all", ["x", ""])).check("write", "\0", "\0");

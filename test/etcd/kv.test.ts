@@ -128,8 +128,9 @@ describe("the KV service", () => {
       const hidden = (inner: TxnRequest): TxnRequest => txn([put("w")], [txn([], [inner])]);
       const steps = [range("w"), range("r", { rangeEnd: "\0" }), put("r"), put("w1", "", { prevKv: true })];
       const denied = [...steps, remove("r"), remove("w1", "x"), remove("w1", "", true)].map((step) => txn([step]));
-      for (const inner of [...denied, txn([], [], compare("w")), txn([], [], compare("r", { rangeEnd: "s" }))])
+      for (const inner of [...denied, txn([], [], compare("w")), txn([], [], compare("r", { rangeEnd: "s" }))]) {
         await expect(kv.txn(hidden(inner), ann)).rejects.toThrow(DENIED);
+      }
       await expect(kv.range(range("w"), ann)).rejects.toThrow(DENIED);
       await expect(kv.put(put("w", "", { prevKv: true }), ann)).rejects.toThrow(DENIED);
       await expect(kv.deleteRange(remove("r"), ann)).rejects.toThrow(DENIED);
@@ -177,8 +178,9 @@ describe("the KV service", () => {
       const kv = kvService(replica(0));
       const keys = Array.from({ length: 300 }, (_, i) => `k${1000 + i}`);
       const putAll = async (value: string): Promise<void> => {
-        for (let i = 0; i < keys.length; i += 100)
+        for (let i = 0; i < keys.length; i += 100) {
           await kv.txn(txn(keys.slice(i, i + 100).map((key) => put(key, value))), call);
+        }
       };
       await putAll("old");
       const reserveResponse = vi.fn<CallMemory["reserveResponse"]>();

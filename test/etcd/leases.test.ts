@@ -122,8 +122,9 @@ describe("the Lease service", () => {
     for (const [id, owner] of [
       [1, rights.user],
       [2, "another"],
-    ] as const)
+    ] as const) {
       store.apply([OpKind.etcdGrant, id, 5000, owner], { rules: 2, limits: NO_LIMITS });
+    }
     const stubs = { store, server: { isBacklogged: true }, header: () => ({}), query: () => 5000 };
     const out = new RecordedStream<LeaseResponse>();
     const waiting = restrictedCall({ checkLease: () => new Promise(() => {}) });

@@ -68,8 +68,9 @@ describe("a node's replica", () => {
       raft.start = (entry, ...rest) => {
         const started = start(entry, ...rest);
         const [, op] = entry as [number, unknown];
-        if (Array.isArray(op) && op[0] === OpKind.expire && store.leases.get(7) === old)
+        if (Array.isArray(op) && op[0] === OpKind.expire && store.leases.get(7) === old) {
           start([EntryKind.plain, grant]);
+        }
         return started;
       };
       await runtime.clock.sleep(3500);

@@ -70,8 +70,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
 
   test.each(["paused", "slow"])("MoveLeader waits for a %s target", (fault) =>
     withPorts(async ({ cluster, clock, others: [target], slowDown, move }) => {
-      if (fault === "slow") slowDown(cluster.ids);
-      else {
+      if (fault === "slow") {
+        slowDown(cluster.ids);
+      } else {
         cluster.machine(target).pause();
         clock.setTimeout(() => cluster.machine(target).resume(), 3000);
       }

@@ -67,8 +67,9 @@ export function makeHistory(random: Random, workload: Workload): HistoryEvent[] 
     if (f === "put") return value();
     if (f === "append") return value() ?? "";
     if (f === "cas") return [value(), value()];
-    if (f === "putif")
+    if (f === "putif") {
       return { value: value() ?? "", version: Math.max(0, (states.get(key)?.version ?? 0) - random.int(0, 1)) };
+    }
     return undefined;
   };
   const start = (client: number): void => {
@@ -97,8 +98,11 @@ export function makeHistory(random: Random, workload: Workload): HistoryEvent[] 
     after(random.next() * 10, () => {
       const output = happen();
       after(random.next() * 10, () => {
-        if (f === "cas" && output === false) recorder.fail(token);
-        else recorder.ok(token, f === "cas" || f === "put" || f === "append" ? argument : output);
+        if (f === "cas" && output === false) {
+          recorder.fail(token);
+        } else {
+          recorder.ok(token, f === "cas" || f === "put" || f === "append" ? argument : output);
+        }
         goOn();
       });
     });

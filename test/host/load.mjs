@@ -76,8 +76,11 @@ export class Load {
       const result = kind === "get" ? (await clerk.get(key, CALL)) || null : await clerk[kind](key, value, CALL);
       this.#history.ok(token, result);
     } catch (error) {
-      if (error.maybeApplied === true) this.#history.info(token);
-      else this.#history.fail(token);
+      if (error.maybeApplied === true) {
+        this.#history.info(token);
+      } else {
+        this.#history.fail(token);
+      }
       throw error;
     }
   }

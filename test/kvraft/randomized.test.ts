@@ -107,12 +107,19 @@ class Client {
 
   async #step(): Promise<void> {
     const kind = this.#random.next();
-    if (kind < 0.4) await this.#appendOwn();
-    else if (kind < 0.5) await this.checkOwn();
-    else if (kind < 0.6) await this.#burst();
-    else if (kind < 0.75) await this.#appendShared();
-    else if (kind < 0.9) await this.#readShared();
-    else await this.#appendLimited();
+    if (kind < 0.4) {
+      await this.#appendOwn();
+    } else if (kind < 0.5) {
+      await this.checkOwn();
+    } else if (kind < 0.6) {
+      await this.#burst();
+    } else if (kind < 0.75) {
+      await this.#appendShared();
+    } else if (kind < 0.9) {
+      await this.#readShared();
+    } else {
+      await this.#appendLimited();
+    }
   }
 
   /** Many calls at once take effect in their order. */

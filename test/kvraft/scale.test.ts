@@ -165,11 +165,15 @@ test.each(seedsOf(3))(
     for (let round = 1; round <= byDepth(330, 900); round++) {
       const waiting = watch(store, "a/");
       const before = model.revision;
-      for (const op of randomWrites(random, 2100))
+      for (const op of randomWrites(random, 2100)) {
         expect(store.apply(op, BY), JSON.stringify(op)).toEqual(model.apply(op, BY));
+      }
       const next = model.next("a/", before);
-      if (next === undefined) store.watchers.releaseAll(0);
-      else expect(sorted(await waiting)[0]).toEqual(revisionIn(next, "a/"));
+      if (next === undefined) {
+        store.watchers.releaseAll(0);
+      } else {
+        expect(sorted(await waiting)[0]).toEqual(revisionIn(next, "a/"));
+      }
       const query = randomQuery(random, model.revision, true) as Exclude<Query, string>;
       const answer = store.query(query);
       if (query[0] === QueryKind.changes && !(answer instanceof Promise)) {
@@ -204,8 +208,9 @@ test.each([1, 20])(
   (gap) => {
     const stepsOfPage = (count: number): number => {
       const store = new KvStore();
-      for (let i = 0; i < count; i++)
+      for (let i = 0; i < count; i++) {
         store.apply([OpKind.put, i % gap === 0 ? `a/${i % 100}` : "b", "v".repeat(1000)], BY);
+      }
       void watch(store, "a/", 1);
       return store.history.steps;
     };

@@ -32,8 +32,9 @@ async function expectNoReason(clerk, clock): Promise<void> {
     await tx.get("a/1");
     await clock.sleep(5000);
   };
-  for (const call of [() => clerk.lock("a/held", limits), () => clerk.transaction(slowBody, limits)])
+  for (const call of [() => clerk.lock("a/held", limits), () => clerk.transaction(slowBody, limits)]) {
     expect(await errorOf(call())).toMatchObject({ message: expect.stringMatching(/4000 ms$/), lastReplies: [] });
+  }
 }
 
 test("it names the servers if they are down", () =>

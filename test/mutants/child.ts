@@ -54,8 +54,11 @@ export function inChild(copy: string, job: Job): Promise<Answer> {
     child.on("message", (told: Told) => {
       cancelTimeout();
       cancelTimeout = setRunTimeout(kill, STUCK_MS, child.pid);
-      if ("run" in told) last = told;
-      else answer = told;
+      if ("run" in told) {
+        last = told;
+      } else {
+        answer = told;
+      }
     });
     child.on("close", () => {
       cancelTimeout();

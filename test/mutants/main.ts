@@ -38,8 +38,11 @@ const part = choosePart();
 const chosen = values.labs
   ? withLabsOnly(choose())
   : choose().filter((mutant) => values.list || isBugOnThisNode(mutant));
-if (values.list) list();
-else process.exitCode = (await run()) ? 0 : 1;
+if (values.list) {
+  list();
+} else {
+  process.exitCode = (await run()) ? 0 : 1;
+}
 
 function readArguments(): ReturnType<typeof parse> {
   try {

@@ -40,13 +40,15 @@ describe("the list of mutants", () => {
   });
 
   test("names stored plans that exist", () => {
-    for (const name of mutants.flatMap(({ plan }) => plan ?? []))
+    for (const name of mutants.flatMap(({ plan }) => plan ?? [])) {
       expect(existsSync(planFile(root, name)), name).toBe(true);
+    }
   });
 
   test("names test files that exist", () => {
-    for (const file of mutants.flatMap(({ scripts }) => scripts ?? []))
+    for (const file of mutants.flatMap(({ scripts }) => scripts ?? [])) {
       expect(existsSync(join(root, file)), file).toBe(true);
+    }
   });
 });
 

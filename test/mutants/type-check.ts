@@ -29,8 +29,9 @@ export function findBroken(mutants: readonly Mutant[], root: string, scratch: st
     for (const [file, text] of texts) writeFileSync(join(copy, file), text);
     const error = firstError(root, copy, [...texts.keys()]);
     for (const file of texts.keys()) writeFileSync(join(copy, file), read(file));
-    if (error !== undefined && applied.length === 1) broken.set(applied[0]!, error);
-    else if (error !== undefined) {
+    if (error !== undefined && applied.length === 1) {
+      broken.set(applied[0]!, error);
+    } else if (error !== undefined) {
       check(applied.slice(0, applied.length >> 1));
       check(applied.slice(applied.length >> 1));
     }

@@ -82,8 +82,9 @@ test(
         for (const { count, first, type } of steps) {
           if (type === "higher") ballot += 100_000;
           const { log, commitIndex } = core.state;
-          if (type === "compact") core.compact(0, commitIndex, new SnapshotBlob([new Uint8Array(2)]));
-          else {
+          if (type === "compact") {
+            core.compact(0, commitIndex, new SnapshotBlob([new Uint8Array(2)]));
+          } else {
             const at = log.lastIncludedIndex + first;
             // All leaders propose the same in an instance, so that anything may be chosen.
             const entries = Array.from({ length: count }, (_, i) => value(1, `${at + i}`));

@@ -50,8 +50,11 @@ describe("a proposer", () => {
       expect(runtime.clock.now() - begin).toBeLessThan(50);
 
       for (const others of ["stopped", "hanging"]) {
-        if (others === "stopped") cluster.stop(1);
-        else cluster.hang(1);
+        if (others === "stopped") {
+          cluster.stop(1);
+        } else {
+          cluster.hang(1);
+        }
         const calls = cluster.calls;
         const limits = { timeoutMs: 10_000 };
         const late = proposerOf(runtime, cluster, 1, 5).runPaxos("b", limits);
@@ -320,8 +323,9 @@ describe("an acceptor in the network", () => {
         };
         for (let version = 0; version < 20; version++) {
           await ask(METHODS.prepare, 5, version);
-          if (version % 2 === 0)
+          if (version % 2 === 0) {
             await ask(METHODS.accept, 5, version, { text: `v${version}`, bytes: Uint8Array.of(1) });
+          }
           if (version % 3 === 0) await ask(METHODS.prepare, 8, version);
         }
         await end.call(METHODS.trim, { key: "k", below: 4 });

@@ -182,8 +182,9 @@ test("a joining server asks the leader at the address in its heartbeat, and asks
   const addresses: unknown[] = [];
   const cluster = ChangingCluster.founded(1, 2, {
     watch(n, sight) {
-      if (n === 1 && sight.type === "effect" && sight.effect.type === "send")
+      if (n === 1 && sight.type === "effect" && sight.effect.type === "send") {
         addresses.push(sight.effect.member?.address);
+      }
     },
   });
   cluster.commit(0, "a");

@@ -32,8 +32,9 @@ test("a ChunkedArray behaves like a Map from index to value", () => {
         }
         const there = array.slice(0, Infinity);
         expect(new Map([...there.entries()].flatMap(([i, v]) => (v ? [[array.base + 1 + i, v]] : [])))).toEqual(model);
-        for (const index of [0, array.base, array.last + 1, array.last + 2 ** 32])
+        for (const index of [0, array.base, array.last + 1, array.last + 2 ** 32]) {
           expect(array.at(index)).toBeUndefined();
+        }
       }
     }),
     100,

@@ -41,8 +41,11 @@ const knownBytes = encode(known);
 /** Asserts that arbitrary bytes are rejected with a DecodeError or decode to plain data, and leave no state behind. */
 function expectRefusedOrPlain(bytes: Uint8Array): void {
   const value = outcome(() => decode(bytes));
-  if (value instanceof Error) expect(value, String(value)).toMatchObject({ name: "DecodeError", code: "DECODE" });
-  else expect(decode(encode(value))).toStrictEqual(value);
+  if (value instanceof Error) {
+    expect(value, String(value)).toMatchObject({ name: "DecodeError", code: "DECODE" });
+  } else {
+    expect(decode(encode(value))).toStrictEqual(value);
+  }
   expect(decode(knownBytes)).toStrictEqual(known);
 }
 

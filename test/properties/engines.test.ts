@@ -72,15 +72,20 @@ describe.each(SUBJECTS)("$name", (subject) => {
           const first = server.status().commitIndex;
           const seen = { leading: 0, committing: 0, refusing: 0 };
           for (const next of all) {
-            if (next === "propose") server.start(1);
-            else if (next === "read") server.readBarrier({ timeoutMs: 10 }).catch(() => {});
-            else if (next === "compact") server.snapshot(server.status().appliedIndex, Uint8Array.of(8));
-            else if (next === "transfer") server.transferLeadership(undefined, { timeoutMs: 10 }).catch(() => {});
-            else {
+            if (next === "propose") {
+              server.start(1);
+            } else if (next === "read") {
+              server.readBarrier({ timeoutMs: 10 }).catch(() => {});
+            } else if (next === "compact") {
+              server.snapshot(server.status().appliedIndex, Uint8Array.of(8));
+            } else if (next === "transfer") {
+              server.transferLeadership(undefined, { timeoutMs: 10 }).catch(() => {});
+            } else {
               const { type } = next;
               const reply = deliver(server, type, wire.encode(next));
-              if (!(reply instanceof Error)) expect(Array.isArray(reply)).toBe(true);
-              else {
+              if (!(reply instanceof Error)) {
+                expect(Array.isArray(reply)).toBe(true);
+              } else {
                 expect(reply).toBeInstanceOf(KvraftError);
                 seen.refusing = 1;
               }

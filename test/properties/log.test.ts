@@ -65,8 +65,11 @@ function compare(log: RaftLog, model: Model): void {
     const term = index === base ? baseTerm : terms[index - base - 1];
     if (log.termAt(index) !== term) expect(log.termAt(index), `termAt(${index})`).toBe(term);
     const entry = outcome(() => log.entryAt(index));
-    if (index > base && term !== undefined) expect(entry).toEqual(entryOf(index, term));
-    else if (!(entry instanceof InvariantError)) expect(entry, `entryAt(${index})`).toBeInstanceOf(InvariantError);
+    if (index > base && term !== undefined) {
+      expect(entry).toEqual(entryOf(index, term));
+    } else if (!(entry instanceof InvariantError)) {
+      expect(entry, `entryAt(${index})`).toBeInstanceOf(InvariantError);
+    }
   }
 }
 
@@ -89,8 +92,11 @@ test(
         for (const by of changes) {
           const { act, next } = changed(log, now, by);
           const error = outcome(act);
-          if (next === null) expect(error, JSON.stringify(by)).toBeInstanceOf(InvariantError);
-          else expect(error, JSON.stringify(by)).toBeUndefined();
+          if (next === null) {
+            expect(error, JSON.stringify(by)).toBeInstanceOf(InvariantError);
+          } else {
+            expect(error, JSON.stringify(by)).toBeUndefined();
+          }
           now = next ?? now;
           compare(log, now);
         }

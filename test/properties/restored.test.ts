@@ -160,8 +160,9 @@ test.each([
         const restored = copying!.finish();
         restored.onRules(rules);
         expect([restored.revision, restored.history.oldest]).toEqual([applied.revision, applied.history.oldest]);
-        for (let at = Math.max(first, applied.history.oldest - 1); at <= applied.revision; at++)
+        for (let at = Math.max(first, applied.history.oldest - 1); at <= applied.revision; at++) {
           expect(JSON.stringify(answersAt(restored, at)), `at ${at}`).toBe(JSON.stringify(answersAt(applied, at)));
+        }
         expect(etcdExport(restored)).toEqual(etcdExport(applied));
         expect(leasesOf(restored)).toEqual(leasesOf(applied));
       },

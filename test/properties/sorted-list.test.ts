@@ -108,13 +108,18 @@ test("the tree holds what a sorted array holds, and its views never change", () 
     fc.property(steps, fc.nat(KEYS), fc.nat(KEYS), (all, from, to) => {
       const pair = new Pair();
       for (const { kind, start, count, stride, value, lease } of all) {
-        if (kind === "cut") pair.cut(keyOf(start), keyOf(Math.min(start + count, KEYS)));
-        else if (kind !== "write" && kind !== "delete") pair[kind]();
-        else for (let i = 0; i < count; i++) pair[kind](keyOf(start + i * stride), value, lease);
+        if (kind === "cut") {
+          pair.cut(keyOf(start), keyOf(Math.min(start + count, KEYS)));
+        } else if (kind !== "write" && kind !== "delete") {
+          pair[kind]();
+        } else {
+          for (let i = 0; i < count; i++) pair[kind](keyOf(start + i * stride), value, lease);
+        }
         expect(pair.list.size).toBe(pair.model.length);
       }
-      for (const [items, model] of [[pair.list, pair.model] as const, ...pair.views])
+      for (const [items, model] of [[pair.list, pair.model] as const, ...pair.views]) {
         expectSame(items, model, keyOf(from), keyOf(to));
+      }
     }),
     byDepth(30, 100),
   );

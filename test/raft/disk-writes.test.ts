@@ -38,8 +38,9 @@ test("replacement entries are durable only when their own write completes", () =
     [4, 6],
     [7, 9],
     [5, 5],
-  ] as const)
+  ] as const) {
     store(from, to);
+  }
   const seen = [1, 2, 3, 4].map((write) => {
     writes.markDurable(write);
     return writes.index;

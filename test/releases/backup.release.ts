@@ -39,8 +39,9 @@ async function backUp(build: Build, cluster: MixedCluster, format: number): Prom
 /** Returns all keys and values. A restore changes the versions, so they are left out. */
 async function contentsIn(clerk: Clerk): Promise<unknown[]> {
   const contents: unknown[] = [];
-  for await (const { key, value, created, modified } of clerk.scan("", LIMIT))
+  for await (const { key, value, created, modified } of clerk.scan("", LIMIT)) {
     contents.push([key, value, created, modified]);
+  }
   return contents;
 }
 
@@ -76,8 +77,11 @@ test.each(SINCE_0_2)(
     // The old command can still take a backup. It can restore that only if the cluster version has stayed.
     const file = await backUp(released, source, 1);
     const target = await MixedCluster.create({}, 1);
-    if (isBehind(release)) expectTooNew(await restoreInto(target, released, file));
-    else await expectRestored(released, file);
+    if (isBehind(release)) {
+      expectTooNew(await restoreInto(target, released, file));
+    } else {
+      await expectRestored(released, file);
+    }
     expect(await restoreInto(target, current, file)).toMatchObject({ exit: 0 });
   },
 );
@@ -111,8 +115,11 @@ test.each(SINCE_0_2)(
     await source.west.restartWith(1, current);
     await awaitClusterVersion(source.west.clientOf(current));
     const file = await backUp(current, source.east, 2);
-    if (isBehind(release)) expectTooNew(await (await ShardedStore.create("raft")).restore(released, file));
-    else await expectRestored(released, file);
+    if (isBehind(release)) {
+      expectTooNew(await (await ShardedStore.create("raft")).restore(released, file));
+    } else {
+      await expectRestored(released, file);
+    }
     await expectRestored(current, file);
   },
 );

@@ -123,8 +123,9 @@ class Declarations {
     const exported = new Map<string, ts.Symbol>();
     for (const symbol of module === undefined ? [] : this.#checker.getExportsOfModule(module)) {
       const target = this.#resolve(symbol);
-      if (target === undefined || [symbol, target].some(({ declarations }) => declarations?.every(isInternal)))
+      if (target === undefined || [symbol, target].some(({ declarations }) => declarations?.every(isInternal))) {
         continue;
+      }
       exported.set(symbol.name, target);
     }
     return exported;

@@ -61,8 +61,9 @@ test("the safe order of the upgrade page keeps every transaction, and a repaired
   const dataDir = scratch();
   const { node, run } = await runOldRelease(dataDir);
   const [section] = /## From 0\.5\.0.*?\*\*Operators/s.exec(readText("docs/operate/older-upgrades.md"));
-  for (const [, command, file] of section.matchAll(/npx kvraft (\w+) ?(.*)/g))
+  for (const [, command, file] of section.matchAll(/npx kvraft (\w+) ?(.*)/g)) {
     await run(command, ...(file === "" ? [] : [join(scratch(), file)]));
+  }
   await node.close();
 
   const repair = async (kv) => {

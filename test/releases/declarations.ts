@@ -115,8 +115,11 @@ class Comparison {
     ] as const;
     for (const [meaning, direction, typeOf] of meanings) {
       if (!(was.flags & meaning)) continue;
-      if (is === undefined || !(is.flags & meaning)) this.#report(`${path} of ${specifier} is gone`);
-      else this.#queue.push({ was: typeOf(was), is: typeOf(is), path, direction, depth: 0 });
+      if (is === undefined || !(is.flags & meaning)) {
+        this.#report(`${path} of ${specifier} is gone`);
+      } else {
+        this.#queue.push({ was: typeOf(was), is: typeOf(is), path, direction, depth: 0 });
+      }
     }
   }
 
@@ -148,8 +151,9 @@ class Comparison {
     if (this.#isBuiltInGeneric(was) && was.symbol === is.symbol) {
       const olds = checker.getTypeArguments(was);
       const news = checker.getTypeArguments(is as ts.TypeReference);
-      for (const [i, inner] of olds.entries())
+      for (const [i, inner] of olds.entries()) {
         if (news[i] !== undefined) this.#enqueue(pair, inner, news[i], isPromise(was) ? path : `${path}[]`);
+      }
       return;
     }
     const oldValues = was.getStringIndexType();
@@ -162,16 +166,19 @@ class Comparison {
   #compareKinds({ was, is, path, direction }: Pair): void {
     const olds = variantsOf(was).map(kindOf);
     const news = variantsOf(is).map(kindOf);
-    if (direction === "input")
+    if (direction === "input") {
       for (const kind of olds) if (!news.includes(kind)) this.#report(`${path} no longer accepts ${kind}`);
-    if (direction === "output" && !(was.flags & TypeFlags.Void))
+    }
+    if (direction === "output" && !(was.flags & TypeFlags.Void)) {
       for (const kind of news) if (!olds.includes(kind)) this.#report(`${path} can now be ${kind}`);
+    }
   }
 
   #compareLiterals({ was, is, path }: Pair): void {
     for (const variant of variantsOf(was)) {
-      if (variant.isLiteral() && !this.#checker.isTypeAssignableTo(variant, is))
+      if (variant.isLiteral() && !this.#checker.isTypeAssignableTo(variant, is)) {
         this.#report(`${path} no longer has the value ${JSON.stringify(variant.value)}`);
+      }
     }
   }
 
@@ -181,14 +188,17 @@ class Comparison {
     const news = this.#membersOf(is);
     for (const [name, members] of olds) {
       const successors = news.get(name);
-      if (successors === undefined) this.#report(`${path}.${name} is gone`);
-      // Members that several variants of a union share cannot be paired.
-      else if (members.length === 1 && successors.length === 1)
+      if (successors === undefined) {
+        this.#report(`${path}.${name} is gone`);
+      } else if (members.length === 1 && successors.length === 1) {
+        // Members that several variants of a union share cannot be paired.
         this.#enqueue(pair, this.#typeOf(members[0]!), this.#typeOf(successors[0]!), `${path}.${name}`);
+      }
     }
     if (direction !== "input" || was.isUnion() || is.isUnion() || olds.size === 0) return;
-    for (const [name, [member]] of this.#membersOf(is, this.#build))
+    for (const [name, [member]] of this.#membersOf(is, this.#build)) {
       if (isRequired(member) && !isRequired(olds.get(name)?.[0])) this.#report(`${path}.${name} is now required`);
+    }
   }
 
   #compareSignatures(pair: Pair, kind: ts.SignatureKind): void {
@@ -206,20 +216,26 @@ class Comparison {
       const is = news[i]!;
       // A constructor whose comment says "Use `connect`" is not public.
       if (kind === SignatureKind.Construct && /\bUse `\w+`/.test(was.declaration?.getFullText() ?? "")) continue;
-      if (direction === "output" && this.#requiredCount(is) > this.#requiredCount(was))
+      if (direction === "output" && this.#requiredCount(is) > this.#requiredCount(was)) {
         this.#report(`${path} requires more arguments`);
+      }
       for (const [j, parameter] of was.parameters.entries()) {
         const parameterPath = `${path}(${parameter.name.replace(/^__\d+$/, "options")})`;
         const successor = is.parameters[j];
-        if (successor === undefined) this.#report(`${parameterPath} is gone`);
-        else this.#enqueue(pair, this.#typeOf(parameter), this.#typeOf(successor), parameterPath, OPPOSITE[direction]);
+        if (successor === undefined) {
+          this.#report(`${parameterPath} is gone`);
+        } else {
+          this.#enqueue(pair, this.#typeOf(parameter), this.#typeOf(successor), parameterPath, OPPOSITE[direction]);
+        }
       }
       if (kind === SignatureKind.Construct) continue;
       const oldResult = was.getReturnType();
       const newResult = is.getReturnType();
-      if (direction !== "input" && isPromise(oldResult) !== isPromise(newResult))
+      if (direction !== "input" && isPromise(oldResult) !== isPromise(newResult)) {
         this.#report(`${path}() ${isPromise(newResult) ? "now returns" : "no longer returns"} a promise`);
-      else this.#enqueue(pair, oldResult, newResult, `${path}()`);
+      } else {
+        this.#enqueue(pair, oldResult, newResult, `${path}()`);
+      }
     }
   }
 

@@ -24,8 +24,11 @@ test.each(["no ignore file", "the user's ignore file"])(
       execFileSync("git", ["-c", "user.name=test", "-c", "user.email=test@example.com", ...args], { cwd: project });
     const previous = Build.of(RELEASE_0_5);
     await (await open(previous, dataDir)).close();
-    if (kind === "no ignore file") rmSync(join(dataDir, ".gitignore"));
-    else writeFileSync(join(dataDir, ".gitignore"), "*.bak\n");
+    if (kind === "no ignore file") {
+      rmSync(join(dataDir, ".gitignore"));
+    } else {
+      writeFileSync(join(dataDir, ".gitignore"), "*.bak\n");
+    }
     git("init", "--quiet");
     git("add", "--all");
 

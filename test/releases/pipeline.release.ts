@@ -18,8 +18,9 @@ test("a node of 0.5.0 applies pipelined writes, and takes over from a leader tha
 
   const puts: Promise<unknown>[] = [];
   const burst = (): void => {
-    for (let i = 0; i < 50; i++)
+    for (let i = 0; i < 50; i++) {
       puts.push(client.clerk.put(`page/${String(puts.length).padStart(6, "0")}`, "v".repeat(4096), LIMIT));
+    }
   };
   burst();
   await Promise.all(puts);

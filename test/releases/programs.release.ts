@@ -60,8 +60,9 @@ async function fromManual(page: string, number: number): Promise<Project> {
       .replace("7100 + id", `${JSON.stringify(ports)}[id - 1]`)
       .replaceAll(/\b3333[345]\b/g, (port) => String(ports[Number(port) - 33333]));
   const project = new Project(onFreePorts([...blocks][number - 1]![1]!));
-  for (const file of first.files("docs/paxos-groups", /\.json$/))
+  for (const file of first.files("docs/paxos-groups", /\.json$/)) {
     writeFileSync(join(project.directory, basename(file)), onFreePorts(readFileSync(file, "utf8")));
+  }
   return project;
 }
 
@@ -98,8 +99,9 @@ describe("programs of the first release", () => {
 
 describe("programs on which 0.4.0 and 0.5.0 differ", () => {
   test("hand-written stubs of process.exit and process.kill get their calls", async () => {
-    for (const build of [Build.of(RELEASE_0_4), current])
+    for (const build of [Build.of(RELEASE_0_4), current]) {
       expect(await fixture("process-stubs").run(build)).toBe("exit true passed\nkill true passed");
+    }
   });
 
   test("stubs that call Node's functions end only the simulated machine", async () => {

@@ -81,8 +81,9 @@ async function readFolder(cluster: MixedCluster): Promise<State> {
   const { clerk } = client;
   const { revision, entries } = await clerk.list(FOLDER, LIMIT);
   const state: State = {};
-  for (const event of await history(clerk, FOLDER, MAX_COMPACTED + 1, revision))
+  for (const event of await history(clerk, FOLDER, MAX_COMPACTED + 1, revision)) {
     state[`revision ${event.revision}`] = event.changes;
+  }
   // The time left differs with each reading.
   for (const { key } of entries) state[key] = { ...(await clerk.entry(key, LIMIT)), remainingMs: undefined };
   return { ...state, "the last revision": revision, "the list": entries };
@@ -131,8 +132,9 @@ async function expectReplay({ release, clusters, state, read }: Written, build =
     const replayed = await read();
     for (const [name, value] of Object.entries(state)) {
       // Equal values pass, and Node finds that out much faster than vitest.
-      if (!isDeepStrictEqual(replayed[name], value))
+      if (!isDeepStrictEqual(replayed[name], value)) {
         expect(replayed[name], `${name} differs after a replay on ${execPath}`).toEqual(value);
+      }
     }
     await Promise.all(clusters.map((cluster) => cluster.crash()));
   }

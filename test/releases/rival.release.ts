@@ -12,6 +12,7 @@ test.each(toMixWith(COMPATIBLE_RELEASES))("the benchmark runs beside $name", asy
   const bench = new Child("npm", args, { cwd: ROOT, hasGroup: true });
   expect(await bench.ended, bench.tail).toBe(0);
   expect(bench.stdout).toContain(`kvraft / ${name}: medians`);
-  for (const what of ["put", "get", "event", "handover"])
+  for (const what of ["put", "get", "event", "handover"]) {
     expect(bench.stdout).toMatch(new RegExp(`\\| ${what} +\\|[^|]+\\| [\\d,]+ / \\d`));
+  }
 });

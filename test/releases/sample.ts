@@ -202,8 +202,9 @@ export async function expectSample(clerk: Clerk, sample: Sample, expected: Recor
   const view = await readSample(clerk, sample);
   for (const [name, value] of Object.entries(expected)) {
     // Equal values match, and Node finds that out much faster than vitest.
-    if (!isDeepStrictEqual(view[name], value))
+    if (!isDeepStrictEqual(view[name], value)) {
       expect({ value: view[name] }, `${name} has changed`).toMatchObject({ value });
+    }
   }
 }
 

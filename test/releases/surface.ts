@@ -29,12 +29,14 @@ function* exportsOf(build: Build): Iterable<string> {
     const exported = Object.entries(build.load(specifier));
     for (const [name, value] of exported) {
       yield `export: ${typeof value} ${name} of ${specifier}`;
-      if (typeof value === "object" && value !== null && !Array.isArray(value))
+      if (typeof value === "object" && value !== null && !Array.isArray(value)) {
         yield* Object.keys(value).map((key) => `member: ${name}.${key}`);
+      }
       if (typeof value !== "function") continue;
       for (const [baseName, base] of exported) {
-        if (typeof base === "function" && base.prototype !== undefined && value.prototype instanceof base)
+        if (typeof base === "function" && base.prototype !== undefined && value.prototype instanceof base) {
           yield `base class: ${name} extends ${baseName}`;
+        }
       }
     }
   }
@@ -43,8 +45,9 @@ function* exportsOf(build: Build): Iterable<string> {
 /** An error code counts if the manual has it in a table and the code has it as a string. */
 function* documentedNamesOf(build: Build, manual: string): Iterable<string> {
   const code = textOf(build.files("dist", /\.js$/));
-  for (const name of captures(manual, /^\| `([A-Z][A-Z_]+)` /gm))
+  for (const name of captures(manual, /^\| `([A-Z][A-Z_]+)` /gm)) {
     if (code.includes(`"${name}"`)) yield `error code: ${name}`;
+  }
   for (const name of captures(manual, /\b(KVRAFT_[A-Z_]*[A-Z])\b/g)) yield `variable: ${name}`;
 }
 
@@ -54,11 +57,13 @@ async function commandsOf(build: Build, words: readonly string[]): Promise<strin
   const command = ["kvraft", ...words].join(" ");
   const aliases = /^Usage: \S+ ([\w|-]+)/m.exec(help)?.[1]?.split("|") ?? [];
   const lines = aliases.map((alias) => `command: kvraft ${alias}`);
-  for (const [, names, value] of help.matchAll(/^ {2}((?:-\w, )?--[\w-]+)( [<[])?/gm))
+  for (const [, names, value] of help.matchAll(/^ {2}((?:-\w, )?--[\w-]+)( [<[])?/gm)) {
     lines.push(...names!.split(", ").map((flag) => `flag: ${command} ${flag}${value === undefined ? "" : " <value>"}`));
+  }
   const listed = words.length === 0 ? help : "";
-  for (const name of captures(listed, /^ {2}([a-z][\w-]*)/gm))
+  for (const name of captures(listed, /^ {2}([a-z][\w-]*)/gm)) {
     if (name !== "help") lines.push(...(await commandsOf(build, [...words, name])));
+  }
   return lines;
 }
 
@@ -147,6 +152,7 @@ function* fieldsOf(value: unknown, path: string): Iterable<string> {
 
 function* metricsOf(text: string): Iterable<string> {
   for (const [, name, kind] of text.matchAll(/^# TYPE (\S+) (\S+)/gm)) yield `metric: ${name} (${kind})`;
-  for (const [, name, labels] of text.matchAll(/^(\w+)\{(.*)\}/gm))
+  for (const [, name, labels] of text.matchAll(/^(\w+)\{(.*)\}/gm)) {
     for (const label of captures(labels!, /(\w+)="/g)) yield `metric label: ${name}{${label}}`;
+  }
 }

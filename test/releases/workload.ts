@@ -79,8 +79,9 @@ export class Workload {
     const expected = this.#acknowledged.map((key) => `put ${key}`);
     await this.#until("the watcher catches up", () => this.#watched.length >= expected.length);
     expectSame("the watcher sees each write once, in order", this.#watched.slice(0, expected.length), expected);
-    if ((await this.#client.clerk.tryLock(LOCK, LIMIT)) !== null || this.#lock.signal.aborted)
+    if ((await this.#client.clerk.tryLock(LOCK, LIMIT)) !== null || this.#lock.signal.aborted) {
       throw new Error("the lock was lost");
+    }
   }
 
   async #until(what: string, condition: () => boolean): Promise<void> {
@@ -99,8 +100,9 @@ export class Workload {
 
   async #watch(clerk: Clerk, from: number): Promise<void> {
     for await (const { changes } of clerk.watch(PREFIX, { from, signal: this.#end.signal })) {
-      for (const change of changes)
+      for (const change of changes) {
         this.#watched.push(change.type === "put" ? `put ${change.entry.key}` : `delete ${change.key}`);
+      }
     }
   }
 

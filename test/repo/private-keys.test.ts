@@ -64,8 +64,9 @@ function namesOf(type: ts.Symbol, kind: "internal" | "documented"): string[] {
 /** Returns the name in `this.name` or `const { name } = this`, unless it is only assigned. */
 function nameReadOnThis(node: ts.Node): string | undefined {
   const { parent } = node;
-  if (ts.isBindingElement(node) && parent.parent.initializer?.kind === ts.SyntaxKind.ThisKeyword)
+  if (ts.isBindingElement(node) && parent.parent.initializer?.kind === ts.SyntaxKind.ThisKeyword) {
     return (node.propertyName ?? node.name).getText();
+  }
   if (!ts.isPropertyAccessExpression(node) || node.expression.kind !== ts.SyntaxKind.ThisKeyword) return undefined;
   const isAssigned = ts.isBinaryExpression(parent) && parent.left === node && parent.operatorToken.getText() === "=";
   return isAssigned ? undefined : node.name.text;
@@ -80,8 +81,9 @@ test("no interface that a user can implement has an internal member with a strin
   const found = new Set<string>();
   for (const type of types.filter(({ name }) => !SETTINGS.test(name.text))) {
     walk(type, (node) => {
-      if (ts.isTypeElement(node) && node.name && !ts.isComputedPropertyName(node.name) && isInternal(node))
+      if (ts.isTypeElement(node) && node.name && !ts.isComputedPropertyName(node.name) && isInternal(node)) {
         found.add(type.name.text);
+      }
     });
   }
   expect([...found].sort()).toEqual(MADE_BY_KVRAFT.toSorted());

@@ -40,8 +40,9 @@ export function reachableClasses(): string[] {
 function* partsOf(type: ts.Type): Iterable<ts.Type> {
   if (type.isUnionOrIntersection()) yield* type.types;
   if (!(type.flags & ts.TypeFlags.Object)) return;
-  if ((type as ts.ObjectType).objectFlags & ts.ObjectFlags.Reference)
+  if ((type as ts.ObjectType).objectFlags & ts.ObjectFlags.Reference) {
     yield* checker.getTypeArguments(type as ts.TypeReference);
+  }
   for (const index of checker.getIndexInfosOfType(type)) yield index.type;
   for (const signature of [...type.getCallSignatures(), ...type.getConstructSignatures().filter(isOffered)]) {
     yield signature.getReturnType();

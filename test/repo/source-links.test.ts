@@ -21,8 +21,9 @@ function project() {
     mkdirSync(dirname(join(cwd, path)), { recursive: true });
     writeFileSync(join(cwd, path), text);
   };
-  for (const path of ["README.md", "raft/README.md", "raft/a.ts", "examples/minimal/b.ts", "examples/c.ts"])
+  for (const path of ["README.md", "raft/README.md", "raft/a.ts", "examples/minimal/b.ts", "examples/c.ts"]) {
     write(path, "");
+  }
   write("package.json", JSON.stringify({ files: ["docs", "examples", "!examples/minimal"] }));
   write("docs/page.md", PAGE);
   const pageAfter = (command, warning = command === "remove" ? /^Packing .*"npm run postpack"/ : /^$/) => {

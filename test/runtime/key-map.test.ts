@@ -13,8 +13,11 @@ test("a KeyMap behaves as a Map, with short and long keys", () => {
   const model = new Map<string, number>();
   for (let i = 0; i < 1000; i++) {
     const key = (random.next() < 0.5 ? long : String)(random.int(0, 15));
-    if (random.next() < 0.6) for (const each of [map, model]) each.set(key, i);
-    else expect(map.delete(key)).toBe(model.delete(key));
+    if (random.next() < 0.6) {
+      for (const each of [map, model]) each.set(key, i);
+    } else {
+      expect(map.delete(key)).toBe(model.delete(key));
+    }
     expect([map.size, map.has(key), map.get(key)]).toEqual([model.size, model.has(key), model.get(key)]);
   }
   expect([[...map], [...map.keys()], [...map.values()]]).toEqual([[...model], [...model.keys()], [...model.values()]]);
@@ -28,8 +31,11 @@ test("a KeyMap behaves as a Map while it grows to thousands of keys and shrinks 
     for (let i = 0; i < 10_000; i++) {
       const n = random.int(0, 2000);
       const key = n % 500 === 0 ? long(n) : String(n).padStart(n % 500 === 1 ? 300 : 0);
-      if (random.next() < setFraction) for (const each of [map, model]) each.set(key, i);
-      else for (const each of [map, model]) each.delete(key);
+      if (random.next() < setFraction) {
+        for (const each of [map, model]) each.set(key, i);
+      } else {
+        for (const each of [map, model]) each.delete(key);
+      }
     }
     expect([...map]).toEqual([...model]);
     expect([...model.keys()].map((key) => map.get(key))).toEqual([...model.values()]);

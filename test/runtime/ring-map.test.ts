@@ -41,8 +41,11 @@ test("LruMap has the order of a Map whose values are deleted and reinserted on u
       expect(own.delete(number)).toBe(map.delete(number));
     } else {
       const value = known ?? new Value(number);
-      if (known === undefined) own.add(number, value);
-      else own.touch(value);
+      if (known === undefined) {
+        own.add(number, value);
+      } else {
+        own.touch(value);
+      }
       map.delete(number);
       map.set(number, value);
     }

@@ -27,8 +27,9 @@ describe("shares", () => {
       ["heavy", 2],
       ["heavy", 1],
       ["light", 6],
-    ] as const)
+    ] as const) {
       shares.wait(holder, amount, () => admitted.push(`${holder} ${amount}`));
+    }
     expect([shares.isCrowdingOut("heavy"), shares.isCrowdingOut("light")]).toEqual([true, false]);
     shares.change("heavy", -5);
     expect([admitted, shares.tryTake("heavy", 1)]).toEqual([[], false]);

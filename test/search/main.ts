@@ -57,8 +57,11 @@ async function takeTurn(): Promise<void> {
   finds.push(...result.finds);
 
   console.log(`${result.title}: ${result.runs} ${account.kind.unit}, ${result.finds.length} failed`);
-  if (result.finds.length === 0) rmSync(turnFolder, { recursive: true });
-  else writeFileSync(join(folder, "replay.txt"), `${replayLines()}\n`);
+  if (result.finds.length === 0) {
+    rmSync(turnFolder, { recursive: true });
+  } else {
+    writeFileSync(join(folder, "replay.txt"), `${replayLines()}\n`);
+  }
 }
 
 function replayLines(): string {

@@ -68,8 +68,9 @@ test("a wrong file loses no secret", async () => {
   const { nodes, inFolder, type, web } = await startScene();
   const renew = (file: string) => type(`kvraft user add web --new-secret --save-secret ${file}`);
   const before = await web();
-  for (const file of ["nodes.secret", "missing/web.secret"])
+  for (const file of ["nodes.secret", "missing/web.secret"]) {
     expect(await renew(file)).toMatchObject({ code: 2, err: expect.stringContaining("name another file") });
+  }
   expect(await web()).toEqual(before);
 
   // A dangling link fails only when it is written, as a full disk does.
@@ -154,8 +155,9 @@ test("the command in a denial adds what the call needs, and nothing else", async
     read: ["app/", "config/", "flags/", "-n", "locks/app/x/"],
     write: ["app/", odd, "-n", "locks/app/x/"],
   });
-  for (const key of ["a,b", "a\nb", "a".repeat(2000)])
+  for (const key of ["a,b", "a\nb", "a".repeat(2000)]) {
     expect(await messageOf(kv.put(key, ""))).toMatch(/--grant --write PREFIX$/);
+  }
   expect(await messageOf(kv.list(""))).toMatch(/stay within the user's prefixes$/);
 });
 

@@ -88,10 +88,12 @@ describe("an intermediate authority of the etcd port admits no other authority o
     const files = new PemFiles({ ...etcdTls, ca: own.certificate });
     const { as, linesWith } = await start({ secret: SECRET, etcdTls: files.setting });
     const withChain = own.issue("web");
-    for (const cert of [withChain.cert, withChain.cert.replace(own.certificate, "")])
+    for (const cert of [withChain.cert, withChain.cert.replace(own.certificate, "")]) {
       await put(as({ ...withChain, cert }), "k");
-    for (const other of [sibling, clients])
+    }
+    for (const other of [sibling, clients]) {
       await expect(put(as(other.issue("web")), "k")).rejects.toMatchObject(NO_CERTIFICATE);
+    }
 
     files.write({ ca: sibling.certificate });
     await until(WAIT_MS, "the renewal", () => linesWith("renewed certificate files").length > 0);
@@ -124,8 +126,9 @@ describe("an etcd port that allows passwords refuses a caller with neither a pas
     await web.login("web", secret);
     await put(web, "a/1");
     await expect(put(web, "b")).rejects.toMatchObject(DENIED);
-    for (const each of [{}, new Authority("foreign").issue("web")])
+    for (const each of [{}, new Authority("foreign").issue("web")]) {
       await expect(put(as(each), "a/1")).rejects.toMatchObject(NO_LOGIN);
+    }
     expect(linesWith("neither a token nor a certificate")).toHaveLength(2);
     if (authority === null) return;
     await put(as(authority.issue("web")), "a/1");
@@ -148,8 +151,9 @@ describe("with tls.nodeName, only certificates with that name count as nodes", (
     ["peer", "peer", true],
     ["1", "peer", false],
   ])("%s under %s: %s", (name, pattern, isNode) => {
-    for (const profile of [{ names: [name] }, { commonName: name, names: ["127.0.0.1", "localhost"] }])
+    for (const profile of [{ names: [name] }, { commonName: name, names: ["127.0.0.1", "localhost"] }]) {
       expect(namesAnyNode(new X509Certificate(nodes.issueFor(profile).cert), pattern)).toBe(isNode);
+    }
   });
 
   test("for callers on both ports", async () => {
@@ -174,8 +178,9 @@ describe("with tls.nodeName, only certificates with that name count as nodes", (
       await expect(dial("1", peer, id)).rejects.toThrow(`but tls.nodeName is "${nodeName}"`);
     }
     await expect(dial("kv-3.example.com", peer, "1")).rejects.toThrow('not node "1"');
-    for (const name of ["2", "kv-3.example.com"])
+    for (const name of ["2", "kv-3.example.com"]) {
       await expect(dial("kv-1.example.com", named(name), "1")).rejects.toThrow('does not name node "2"');
+    }
   });
 });
 

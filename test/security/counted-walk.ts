@@ -38,8 +38,9 @@ export async function countedWalk({ isSharded = false, names = /./ }): Promise<v
     if (work > 4 * SLICE_WORK) excesses.push(`${name}: ${work} units of work in one turn`);
     if (longestLine > 1000) excesses.push(`${name}: a log line of ${longestLine} characters`);
     longestLine = 0;
-    for (const [budget, { peak, limit }] of Object.entries({ calls, requests, responses }))
+    for (const [budget, { peak, limit }] of Object.entries({ calls, requests, responses })) {
       expect(peak, `${budget}, after ${name}`).toBeLessThanOrEqual(1.25 * limit);
+    }
   });
   expect(excesses).toEqual([]);
   // Only the etcd port reserves responses.

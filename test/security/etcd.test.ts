@@ -38,8 +38,9 @@ test("a web page cannot use an etcd port without authentication", async () => {
   const cluster = await EtcdNodes.start(1);
   const client = closed(new EtcdClient({ port: cluster.port(1) }));
   // The second request is that of a page whose name has been rebound to loopback.
-  for (const headers of [{ origin: "https://example.com" }, { host: "example.com" }])
+  for (const headers of [{ origin: "https://example.com" }, { host: "example.com" }]) {
     expect(await client.http("/v3/kv/put", '{"key":"YQ=="}', headers)).toMatchObject({ status: 403 });
+  }
   expect((await client.call("range", { key: "a" })).kvs).toEqual([]);
 });
 
@@ -55,8 +56,9 @@ test("a failed etcd login does not reveal which users exist, and no log holds a 
   for (const [name, password] of logins) await expect(client().login(name, password)).rejects.toMatchObject(FAILED);
   await expect(web.call("range", { key: "a/1" })).rejects.toMatchObject(INVALID);
   expect(lines.filter((line) => line.startsWith("denied: log in"))).toHaveLength(logins.length);
-  for (const hidden of [SECRET.peer, SECRET.client, secret.split(":")[1], root.token, web.token])
+  for (const hidden of [SECRET.peer, SECRET.client, secret.split(":")[1], root.token, web.token]) {
     expect(lines.join("\n")).not.toContain(hidden);
+  }
 });
 
 describe("an open etcd stream delivers nothing after its permission has ended", () => {
@@ -104,8 +106,9 @@ test("reading the lease id of a lock gives no power over that lock", async () =>
   const end = connectTo({ runtime, host, port, clusterId: "kvraft", as: "client", secret });
   onTestFinished(() => end.close());
   const native = new Client({ name: "KVServer", servers: [groupEnd(end, "kv")], runtime });
-  for (const op of [[OpKind.put, "a/1", "", id] as const, [OpKind.revoke, id] as const])
+  for (const op of [[OpKind.put, "a/1", "", id] as const, [OpKind.revoke, id] as const]) {
     await expect(native.submit(op, LIMIT)).rejects.toMatchObject({ code: "NOT_PERMITTED" });
+  }
   expect(lock.signal.aborted).toBe(false);
 });
 
@@ -143,8 +146,9 @@ describe("by default, the etcd port accepts the same certificates as the native 
       await web.call("range", { key: "a/1" });
       await expect(web.call("range", { key: "b" })).rejects.toMatchObject(DENIED);
       await expect(as(tlsOf("other"), protocol).call("status")).rejects.toMatchObject(DENIED);
-      for (const tls of [{ ca: authority.certificate }, tlsOf("1", new Authority("another"))])
+      for (const tls of [{ ca: authority.certificate }, tlsOf("1", new Authority("another"))]) {
         await expect(as(tls, protocol).call("status")).rejects.toMatchObject(NO_CERTIFICATE);
+      }
     }
   });
 });
@@ -154,14 +158,17 @@ test("the etcd port serves no call without authentication", { tags: "slow" }, as
   for (const protocol of PROTOCOLS) {
     const client = closed(new EtcdClient({ port: cluster.port(1), protocol }));
     for (const name of Object.keys(METHODS) as MethodName[]) {
-      if (!["authenticate", "healthCheck", "healthWatch"].includes(name))
+      if (!["authenticate", "healthCheck", "healthWatch"].includes(name)) {
         await expect(client.call(name), name).rejects.toMatchObject(NO_LOGIN);
+      }
     }
-    for (const token of ["x", `${root.token}x`, SECRET.peer])
+    for (const token of ["x", `${root.token}x`, SECRET.peer]) {
       await expect(client.call("range", { key: "a" }, { token })).rejects.toMatchObject(INVALID);
+    }
   }
-  for (const path of ["/version", "/health", "/livez", "/readyz"])
+  for (const path of ["/version", "/health", "/livez", "/readyz"]) {
     expect(await root.http(path)).toMatchObject({ status: 200 });
+  }
 });
 
 describe("permissions hold for every call of etcd's API", { tags: "slow" }, () => {

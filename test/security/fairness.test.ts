@@ -32,8 +32,11 @@ async function burden(cluster: NodeCluster, heavy: Heavy): Promise<() => number>
   await Promise.all(Array.from({ length: 10 }, (_, i) => clerks[i]!.put(`heavy${i}`, value)));
   const work = async (clerk: Clerk, i: number): Promise<void> => {
     for (;;) {
-      if (act === "put") await clerk.put(`heavy${i % 10}`, value);
-      else await clerk.get(`heavy${i % 10}`);
+      if (act === "put") {
+        await clerk.put(`heavy${i % 10}`, value);
+      } else {
+        await clerk.get(`heavy${i % 10}`);
+      }
       done++;
     }
   };

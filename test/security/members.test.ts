@@ -7,8 +7,9 @@ import { withNodes } from "../harness/sim/node-story.js";
 test("only operators can change the members, and the log records each attempt", () => {
   const lines: string[] = [];
   const note = (details: object, message: string): void => {
-    if ("audit" in details && "user" in details && details.user !== "" && !message.startsWith("log in"))
+    if ("audit" in details && "user" in details && details.user !== "" && !message.startsWith("log in")) {
       lines.push(`${String(details.user)}: ${message}`);
+    }
   };
   const logger = { debug: note, info: note, warn: note, error: note };
   return withNodes(

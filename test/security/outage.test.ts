@@ -144,8 +144,9 @@ describe("an etcd call waits while its node confirms the users, and a stream sta
 
   test("no method serves a user that was removed meanwhile", () =>
     withNodes(async (cluster) => {
-      for (const [name, message] of await walk(cluster, (owner) => owner.users.remove("web")))
+      for (const [name, message] of await walk(cluster, (owner) => owner.users.remove("web"))) {
         expect(message, name).toMatch(/invalid auth token|permission denied/);
+      }
     }));
 
   test("a call that is cancelled or times out has no effect, while watches and lock waiters outlast any wait", () =>

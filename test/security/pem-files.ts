@@ -20,8 +20,9 @@ export class PemFiles {
   }
 
   write(parts: Partial<Issued>): void {
-    for (const [part, text] of Object.entries(parts))
+    for (const [part, text] of Object.entries(parts)) {
       writeFileSync(this.setting[`${part as keyof Issued}File`], text, { mode: 0o600 });
+    }
   }
 }
 

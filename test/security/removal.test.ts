@@ -45,8 +45,9 @@ describe("a removed user's certificate gets nothing on either port, until the us
 
     await owner.clerk.put("payroll", "6000");
     expect(await watch.next()).toMatchObject(CANCELED);
-    for (const client of [early, native()])
+    for (const client of [early, native()]) {
       await expect(client.clerk.get("payroll", LIMIT)).rejects.toThrow('names user "web", which was removed');
+    }
     await expect(etcd.call("status")).rejects.toMatchObject(secret ? INVALID : DENIED);
     if (secret) await expect(logIn()).rejects.toThrow("authentication failed");
     expect(await native(authority.issue("other")).clerk.get("payroll", LIMIT)).toBe("6000");

@@ -79,8 +79,9 @@ describe("a node never authorizes a caller against an outdated list of users", (
       await restartAll(cluster);
       const alice = cluster.connect({ secret });
       await alice.ready();
-      for (const id of cluster.ids)
+      for (const id of cluster.ids) {
         await expect(alice.snapshot(id)).rejects.toThrow(/requires the operator role|not caught up/);
+      }
     }));
 });
 

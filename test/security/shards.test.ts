@@ -42,8 +42,9 @@ test(
       [ShardKind.activate, member, 0, 2],
       [ShardKind.resume, member, 0, 2],
       [ShardKind.drop, member, 0, 2],
-    ] as const)
+    ] as const) {
       await expect(groups.submit(west, command, {})).rejects.toMatchObject(DENIED);
+    }
     await expect(groups.query(west, [ShardKind.export, 0, 2, 0, 100], {})).rejects.toMatchObject(DENIED);
     await expect(groups.query(west, [ShardKind.claim, 0, 2, 100], {})).rejects.toMatchObject(DENIED);
     expect(nodes.log).toContain("3: denied: manage shards");

@@ -246,8 +246,9 @@ test("a client cannot act as a node", { tags: "slow" }, async () => {
 test("the log records what operators did and what was denied", { tags: "slow" }, async () => {
   const lines: string[] = [];
   const note = (details: object, message: string): void => {
-    if ("audit" in details && !message.startsWith("log in"))
+    if ("audit" in details && !message.startsWith("log in")) {
       lines.push(`${(details as { user?: string }).user}: ${message}`);
+    }
   };
   const logger = { debug: note, info: note, warn: note, error: note };
   const [nodes, owner] = await start({ logger });

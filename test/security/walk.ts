@@ -107,9 +107,11 @@ export class Walk {
     names: RegExp,
     around = (_name: string, act: () => Promise<void>) => act(),
   ): Promise<void> {
-    for (const { name, send } of this.#floods(bytes, names))
-      for (const copies of byDepth([many], [1, many]))
+    for (const { name, send } of this.#floods(bytes, names)) {
+      for (const copies of byDepth([many], [1, many])) {
         await around(`${copies} of ${name}`, () => this.#whileRenewing(name, send(copies)));
+      }
+    }
   }
 
   /** Sends the inputs whose names match, without waiting for any reply. */
@@ -142,8 +144,9 @@ export class Walk {
     const over = sending.finally(() => (state.isOver = true));
     do {
       const renewals = [end.call("kv/KVServer.Ask", [[renewal], false])];
-      if (!this.#options.isSharded)
+      if (!this.#options.isSharded) {
         renewals.push(etcd.call("leaseKeepAlive", { id: OTHER_LEASE }).catch((error: unknown) => error));
+      }
       expectRenewed(name, await Promise.all(renewals));
       await Promise.race([over, this.#options.runtime.clock.sleep(50)]);
     } while (!state.isOver);
@@ -179,8 +182,9 @@ export class Walk {
     await shards.init();
     await shards.join("home", `${host}:${port}`);
     const { store } = await shards.controller().state();
-    for (const prefix of [PREFIX, OTHER])
+    for (const prefix of [PREFIX, OTHER]) {
       this.#shards.set(prefix, { ...(await shards.where(prefix)), member: [store.id, "home"] });
+    }
   }
 
   /** Addresses a command or query to the shard of `prefix`, if the store is sharded. */
@@ -269,12 +273,13 @@ export class Walk {
         yield flood(route, request, (body) => speak(this.#options.node.port, [FrameKind.request, body]));
         continue;
       }
-      for (const [i, args] of nativeInputs(route.split(".").at(-1)!, bytes).entries())
+      for (const [i, args] of nativeInputs(route.split(".").at(-1)!, bytes).entries()) {
         yield flood(
           `${route}, input ${i},`,
           () => args,
           (input) => end.call(route, input),
         );
+      }
     }
     if (end === undefined) return;
     // A request holds as many copies of a command or query as its limits allow.
@@ -283,10 +288,12 @@ export class Walk {
       return times(Math.max(1, Math.floor(fitting)), () => each);
     };
     const { commands, queries } = this.#storeCalls(bytes);
-    for (const [kind, command] of commands)
+    for (const [kind, command] of commands) {
       yield flood(`the command ${kind}`, batchOf(command), (batch) => this.#request(end, batch));
-    for (const [kind, query] of queries)
+    }
+    for (const [kind, query] of queries) {
       yield flood(`the query ${kind}`, batchOf(query), (batch) => end.call("kv/KVServer.Ask", [batch, false]));
+    }
   }
 
   /** Returns the store's commands and queries by kind. */
@@ -335,9 +342,11 @@ export async function routesOf(end: TcpEnd): Promise<string[]> {
     return Array.from(message.slice(message.indexOf(";")).matchAll(/"(.+?)"/g), ([, name]) => name!);
   };
   const routes: string[] = [];
-  for (const group of await namesFor("?/?.?"))
-    for (const service of await namesFor(`${group}/?.?`))
+  for (const group of await namesFor("?/?.?")) {
+    for (const service of await namesFor(`${group}/?.?`)) {
       for (const method of await namesFor(`${group}/${service}.?`)) routes.push(`${group}/${service}.${method}`);
+    }
+  }
   expect(routes).toEqual(expect.arrayContaining(["kv/KVServer.Ask", "node/Members.Poll"]));
   return routes;
 }

@@ -40,8 +40,9 @@ describe("a node of a sharded store", () => {
     await client.shards.init({ count: 2 });
     for (const stream of [watch, keepAlive]) expect(await stream.ended).toMatchObject(REFUSAL);
     await expect(etcd.call("range", { key: "a", serializable: true })).rejects.toMatchObject(REFUSAL);
-    for (const name of ["put", "txn", "leaseGrant", "lock", "status", "watch"] as const)
+    for (const name of ["put", "txn", "leaseGrant", "lock", "status", "watch"] as const) {
       await expect(etcd.call(name)).rejects.toMatchObject(REFUSAL);
+    }
     expect((await fetch(`${cluster.url(1)}/health`)).status).toBe(503);
     expect(warnings.filter((text) => text.startsWith("the etcd port refuses all calls"))).toHaveLength(1);
 

@@ -164,8 +164,9 @@ describe.each(ENGINES.flatMap((engine) => [false, true].map((knowsSizes) => ({ .
         expect(own).toEqual(upTo(count).filter((id) => own.includes(id)));
         const codes = new Set<string>();
         for (const [id, outcome] of outcomes.entries()) {
-          if (outcome.status === "fulfilled") expect(ids[outcome.value[0]]).toBe(id);
-          else {
+          if (outcome.status === "fulfilled") {
+            expect(ids[outcome.value[0]]).toBe(id);
+          } else {
             codes.add(outcome.reason.code);
             if (!outcome.reason.maybeApplied) expect(ids).not.toContain(id);
           }

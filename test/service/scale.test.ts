@@ -83,7 +83,7 @@ describe("a leader's queries", () => {
     story(async (ticks) => {
       const handler = new QueryHandler(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
       const askAll = async (): Promise<void> => {
-        for (let left = size; left > 0;)
+        for (let left = size; left > 0;) {
           left -= (
             (
               await handler.handle({
@@ -95,6 +95,7 @@ describe("a leader's queries", () => {
               })
             )[2] as []
           ).length;
+        }
       };
       await Promise.all(Array.from({ length: requests }, askAll));
       expect(ticks.most).toBeLessThan(2 * SLICE_WORK + VALUES);

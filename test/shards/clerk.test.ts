@@ -114,8 +114,9 @@ describe("the clerk of a sharded store", () => {
       shardStory(
         async (scene) => {
           const clerk = scene.clerk();
-          for (const name of ["acme", folder(false)])
+          for (const name of ["acme", folder(false)]) {
             for (let i = 10; i < 40; i++) await clerk.put(`${name}/${i}`, "x".repeat(200));
+          }
           const options = { reverse, limit: 55 };
           const wanted = await keysOf(clerk.scan("", options));
           const { seen, error } = await failedScan(clerk, "", options, wanted.at(-2)!);
@@ -218,8 +219,9 @@ describe("the clerk of a sharded store", () => {
       await clerk.append("k", "2");
       expect(await clerk.get("k")).toBe("12");
       const plain = makeClerk(scene.groups.a!.clientEnds(), { runtime: scene.runtime });
-      for (const call of [() => plain.get("k"), () => plain.put("k", "")])
+      for (const call of [() => plain.get("k"), () => plain.put("k", "")]) {
         await expect(call()).rejects.toMatchObject({ code: "SHARDED", maybeApplied: false });
+      }
       await clerk.close();
     }),
   );
@@ -228,8 +230,9 @@ describe("the clerk of a sharded store", () => {
     "is refused if its shardOf differs from the servers'",
     shardStory(async (scene) => {
       const clerk = scene.clerk(undefined, { shardOf: (name, count) => (shardOf(name, count) + 1) % count });
-      for (const call of [() => clerk.get("k"), () => clerk.put("k", "")])
+      for (const call of [() => clerk.get("k"), () => clerk.put("k", "")]) {
         await expect(call()).rejects.toThrow("same shardOf");
+      }
     }),
   );
 
@@ -270,8 +273,9 @@ describe("the clerk of a sharded store", () => {
       const calls: Promise<void>[] = [];
       let isMoving = true;
       const moving = (async () => {
-        for (const name of ["b", "c"])
+        for (const name of ["b", "c"]) {
           await controller.changeTo(joinGroups(await controller.query(), [{ name, servers: [name] }]));
+        }
         for (const name of ["a", "b"]) await controller.changeTo(leaveGroups(await controller.query(), [name]));
         isMoving = false;
       })();

@@ -167,8 +167,9 @@ describe("the state machine of a group with shards", () => {
       routed(0, 1, routed(0, 1, put)),
       routed(0, 1, [OpKind.compact, 1]),
     ];
-    for (const what of [...bad, routed(0, 1), routed(0, 1, [9]), [ShardKind.freeze, "a", 0, 1], ["21"], [99], null])
+    for (const what of [...bad, routed(0, 1), routed(0, 1, [9]), [ShardKind.freeze, "a", 0, 1], ["21"], [99], null]) {
       expect([isShardCommand(what), isShardQuery(what)]).toEqual([false, false]);
+    }
   });
 
   test("chooses the shard by the FNV-1a hash of the folder", () => {

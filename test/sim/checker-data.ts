@@ -118,12 +118,17 @@ function mutate(random: Random, history: HistoryEvent[], values: readonly string
   const value = (): string => values[random.int(0, values.length - 1)] as string;
   const set = (next: Partial<HistoryEvent>): void => void (history[at] = { ...event, ...next });
   if (event.type !== "ok" && event.type !== "fail") return;
-  if (event.f === "cas") set({ type: event.type === "ok" ? "fail" : "ok" });
-  else if (event.f === "get")
+  if (event.f === "cas") {
+    set({ type: event.type === "ok" ? "fail" : "ok" });
+  } else if (event.f === "get") {
     set({ value: random.next() < 0.2 ? null : value() + (random.next() < 0.4 ? value() : "") });
-  else if (event.f === "read")
+  } else if (event.f === "read") {
     set({ value: random.next() < 0.2 ? null : { value: value(), version: random.int(1, 4) } });
-  else if (event.f === "delete") set({ value: random.next() < 0.5 });
-  else if (event.f === "putif") set({ value: { ok: random.next() < 0.5, version: random.int(0, 4) } });
-  else if (random.next() < 0.3) set({ type: "fail" });
+  } else if (event.f === "delete") {
+    set({ value: random.next() < 0.5 });
+  } else if (event.f === "putif") {
+    set({ value: { ok: random.next() < 0.5, version: random.int(0, 4) } });
+  } else if (random.next() < 0.3) {
+    set({ type: "fail" });
+  }
 }

@@ -93,11 +93,12 @@ test("a handler that comes an event late is in time for strict mode only", async
 test("a program that swallows the guard's error causes one warning", async () => {
   const heard = warnings();
   await simulate({ seed: SEED + 2 }, async ({ clock }) => {
-    for (let job = 0; job < 10; job++)
+    for (let job = 0; job < 10; job++) {
       await clock
         .sleep(1)
         .then(() => Date.now())
         .catch(() => {});
+    }
   });
   expect(heard).toEqual([expect.stringMatching(String.raw`^seed ${SEED + 2}: .*Date\.now\(\).*globals: "virtual"`)]);
 });

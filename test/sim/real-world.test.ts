@@ -134,8 +134,9 @@ test("synchronous calls, output, mocks and HTTP in memory work", async () => {
   await virtually(async () => {
     fs.writeFileSync(file, execFileSync(process.execPath, ["--version"]));
     expect(await fs.promises.readFile(file)).toBe("mocked");
-    for (const descriptor of [1, 2])
+    for (const descriptor of [1, 2]) {
       expect(await promisify(fs.write)(descriptor, "")).toMatchObject({ bytesWritten: 0 });
+    }
     process.stdout.write("");
     expect(await new Promise((resolve) => new FakeSocket().write("x", () => resolve("written")))).toBe("written");
     const wire = new PassThrough();

@@ -198,8 +198,11 @@ export function explainsRevisions(history: readonly HistoryEvent[]): boolean {
     const again = (): AskedStore => {
       const asked = new AskedStore();
       for (const move of done) {
-        if (typeof move === "number") asked.expire(move);
-        else asked.ask(move.invoke.f, move.invoke.key, move.invoke.value);
+        if (typeof move === "number") {
+          asked.expire(move);
+        } else {
+          asked.ask(move.invoke.f, move.invoke.key, move.invoke.value);
+        }
       }
       return asked;
     };
@@ -233,8 +236,9 @@ export function spoilRevisions(random: Random, history: readonly HistoryEvent[])
       ({ type, f, value }) => type === "ok" && f === event.f && !isSame(value, event.value),
     );
     const { value } = others[random.int(0, Math.max(0, others.length - 1))] ?? {};
-    if (value !== undefined && event.f !== "txn" && event.f !== "cas" && random.next() < 0.6)
+    if (value !== undefined && event.f !== "txn" && event.f !== "cas" && random.next() < 0.6) {
       return { ...event, value };
+    }
     return { ...event, revision: Math.max(0, (event.revision as number) + random.int(0, 1) * 2 - 1) };
   });
 }

@@ -84,8 +84,11 @@ describe("sim: time", () => {
       for (let id = 0; id < 20_000; id++) {
         const ms = random.int(0, 500);
         const timer = clock.setTimeout(() => void timers.ran.push([ms, id]), ms);
-        if (random.next() < 0.7) clock.clearTimeout(timer);
-        else timers.due.push([ms, id]);
+        if (random.next() < 0.7) {
+          clock.clearTimeout(timer);
+        } else {
+          timers.due.push([ms, id]);
+        }
       }
       await clock.sleep(501);
       return timers;

@@ -136,9 +136,13 @@ test.each(["run", "a handler", "a timer of the process"])(
             setInterval(() => ticks[boot.me]++, 1000);
             return {};
           };
-          if (place === "run") await Start();
-          else if (place === "a handler") boot.serve(makeService("Ticks", { Start }));
-          else boot.clock.setTimeout(Start, 1);
+          if (place === "run") {
+            await Start();
+          } else if (place === "a handler") {
+            boot.serve(makeService("Ticks", { Start }));
+          } else {
+            boot.clock.setTimeout(Start, 1);
+          }
         },
       });
       await Promise.all(cluster.clientEnds(0).map((end) => end.call("Ticks.Start", {})));

@@ -120,8 +120,11 @@ async function live(
   };
   await Promise.race([work(), end]);
   if (isOver) return;
-  if (random.next() < 0.3) disk.killProcess();
-  else disk.losePower();
+  if (random.next() < 0.3) {
+    disk.killProcess();
+  } else {
+    disk.losePower();
+  }
 }
 
 /** A failed sync or a full disk during recovery ends that boot. */
@@ -165,9 +168,13 @@ async function writeSome(
       );
     }
     const wait = random.next();
-    if (wait < 0.6) await Promise.all(writes);
-    else if (wait < 0.8) await writes[0];
-    else if (wait < 0.9) await Promise.resolve();
+    if (wait < 0.6) {
+      await Promise.all(writes);
+    } else if (wait < 0.8) {
+      await writes[0];
+    } else if (wait < 0.9) {
+      await Promise.resolve();
+    }
     const now = storage.stats().segments;
     if (now > 1) marks.severalSegments++;
     if (now < segments) marks.droppedSegments++;

@@ -123,8 +123,9 @@ test.each([
   const dataDir = inRepository();
   await runStore(dataDir);
   rmSync(join(dataDir, ".gitignore"));
-  for (const [file, text] of Object.entries({ ...files, "node-1/notes.txt": "" }))
+  for (const [file, text] of Object.entries({ ...files, "node-1/notes.txt": "" })) {
     writeFileSync(join(dataDir, file), text);
+  }
   const warnings = await runStore(dataDir);
   expect(warnings).toEqual([expect.stringContaining("notes.txt")]);
   expect(warnings[0]!.includes("node.json")).toBe(showsData);

@@ -75,8 +75,11 @@ test("any range of a snapshot is read right, or refused if one of its blocks is 
       const start = runtime.random.int(0, whole.length - 1);
       const length = runtime.random.int(1, 70_000);
       const read = data.read(start, length);
-      if (start < 131_072 && start + length > 65_536) await expect(read).rejects.toMatchObject({ code: "CORRUPT_LOG" });
-      else expect(Buffer.compare(await read, whole.subarray(start, start + length))).toBe(0);
+      if (start < 131_072 && start + length > 65_536) {
+        await expect(read).rejects.toMatchObject({ code: "CORRUPT_LOG" });
+      } else {
+        expect(Buffer.compare(await read, whole.subarray(start, start + length))).toBe(0);
+      }
     }
   }));
 

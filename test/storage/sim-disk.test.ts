@@ -132,10 +132,15 @@ describe("the simulated disk", () => {
           const text = await textOf(machine, "/d/f");
           expect(text.slice(0, 6)).toBe("synced");
           const rest = text.slice(6);
-          if (rest === "") counts.dropped++;
-          else if (rest === "x".repeat(1000)) counts.whole++;
-          else if (rest === "\0".repeat(1000)) counts.zeros++;
-          else if (/^x+$/.test(rest)) counts.torn++;
+          if (rest === "") {
+            counts.dropped++;
+          } else if (rest === "x".repeat(1000)) {
+            counts.whole++;
+          } else if (rest === "\0".repeat(1000)) {
+            counts.zeros++;
+          } else if (/^x+$/.test(rest)) {
+            counts.torn++;
+          }
         });
       }
       expect(counts.dropped / 1000).toBeCloseTo(0.3, 1);

@@ -16,10 +16,13 @@ vi.mock("node:fs", async (load) => {
   const real = await load<typeof import("node:fs")>();
   const write = (fd: number, bytes: Uint8Array, ...rest: unknown[]): void => {
     const go = (): void => (real.write as (...all: unknown[]) => void)(fd, bytes, ...rest);
-    if (bytes.some((byte) => byte !== 0)) go();
-    else if (disk.fails)
+    if (bytes.some((byte) => byte !== 0)) {
+      go();
+    } else if (disk.fails) {
       (rest.at(-1) as (error: Error) => void)(Object.assign(new Error("i/o error"), { code: "EIO" }));
-    else setTimeout(go, 3);
+    } else {
+      setTimeout(go, 3);
+    }
   };
   return { ...real, write: write as unknown as Write };
 });

@@ -46,8 +46,9 @@ test.each(["closed", "running"])("the commands work on a %s store", async (state
     [`import ${files}/export`],
     ["get a", "12"],
   ];
-  for (const [line, out = ""] of steps)
+  for (const [line, out = ""] of steps) {
     expect(await on(dataDir, line), line).toMatchObject({ code: 0, out: expect.stringContaining(out) });
+  }
 });
 
 test.each(["get a", "list", "watch", "usage", "export", "locks", "lock a", "del a", "backup never"])(
@@ -77,8 +78,9 @@ test("a cluster's directory, a node's own, and that of a store that does not sha
   expect((await on(nodes.dataDir, "put a 1")).err).toMatch(/belongs to a cluster.*--nodes/);
   const dataDir = scratch();
   await share(dataDir, { shared: false });
-  for (const inside of ["node-1", "node-1/kv"])
+  for (const inside of ["node-1", "node-1/kv"]) {
     expect((await on(join(dataDir, inside), "put a 1")).err).toContain(`name ${dataDir} instead`);
+  }
   expect((await on(dataDir, "get a")).err).toContain("pass shared: true");
 });
 

@@ -87,8 +87,11 @@ class Crowd {
         waiting.splice(waiting.indexOf(use.name), 1);
         this.left--;
       }
-      if (use.what === "leave" && this.left < this.#pauseBelow) this.#paused.push(() => answer(child, id, isAllowed));
-      else answer(child, id, isAllowed);
+      if (use.what === "leave" && this.left < this.#pauseBelow) {
+        this.#paused.push(() => answer(child, id, isAllowed));
+      } else {
+        answer(child, id, isAllowed);
+      }
     };
     child.on("message", listener);
   }

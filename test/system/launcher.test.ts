@@ -17,8 +17,9 @@ const ROOT = fileURLToPath(new URL("../../", import.meta.url));
  */
 async function install(preload: string) {
   const folder = scratch();
-  for (const file of ["package.json", "kvraft.cjs", "dist/bundle/esm"])
+  for (const file of ["package.json", "kvraft.cjs", "dist/bundle/esm"]) {
     cpSync(join(ROOT, file), join(folder, file), { recursive: true });
+  }
   writeFileSync(join(folder, "preload.cjs"), preload);
   const { addresses } = await TestNodes.start(1);
   const env = { ...process.env, KVRAFT_NODES: addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join() };

@@ -125,8 +125,9 @@ test("without a majority it exits with 3 and says why, not as if the lock were h
   const later = [[], ["--wait", "0"], ["--wait", "100"]].map((wait) =>
     kvraft(["lock", "y", ...wait, "--timeout", "300ms", "--", "true"], current.environment),
   );
-  for (const { code, err } of await Promise.all([waiting, ...later]))
+  for (const { code, err } of await Promise.all([waiting, ...later])) {
     expect([code, err]).toEqual([3, expect.stringMatching(/\. \w.*\[(TIMEOUT|UNAVAILABLE)\]/)]);
+  }
 });
 
 test("a lost lock kills a command that ignores SIGTERM", async () => {

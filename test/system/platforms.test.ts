@@ -17,8 +17,11 @@ function run(command: readonly string[], signal = new AbortController().signal):
 
 test("a script in a folder with spaces runs under a lock; on Windows it is a .cmd file", async () => {
   const script = join(scratch(), "nightly job");
-  if (isWindows) writeFileSync(`${script}.cmd`, "@exit /b %KVRAFT_TOKEN%\r\n");
-  else writeFileSync(script, "#!/bin/sh\nexit $KVRAFT_TOKEN\n", { mode: 0o755 });
+  if (isWindows) {
+    writeFileSync(`${script}.cmd`, "@exit /b %KVRAFT_TOKEN%\r\n");
+  } else {
+    writeFileSync(script, "#!/bin/sh\nexit $KVRAFT_TOKEN\n", { mode: 0o755 });
+  }
   expect(await run([script])).toBe(7);
 });
 

@@ -187,8 +187,9 @@ test("a conflict: the operator sees the key that differs, and keeps one replica"
   await client.clerk.put("account", "right", LIMIT);
   await client.clerk.put("other", "the same");
   await until(WAIT_MS, "all nodes have the keys", async () => (await client.verify()).isIntact);
-  for (const node of running.slice(0, 2))
+  for (const node of running.slice(0, 2)) {
     corruptItem(node.groupOf("kv").kv!.store, "account", { value: `bad ${node.id}` });
+  }
   expect(await run(verify, Exit.no)).toContain("choose a replica");
   expect(await run("npx kvraft status")).toContain("group kv: the replicas differ");
 

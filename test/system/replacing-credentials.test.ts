@@ -42,8 +42,9 @@ const COMMANDS = {
 async function startScene() {
   const machines = scratch();
   for (const folder of ["bin", "own", "app", "kv1", "kv2", "kv3"]) mkdirSync(join(machines, folder));
-  for (const [name, script] of Object.entries(COMMANDS))
+  for (const [name, script] of Object.entries(COMMANDS)) {
     writeFileSync(join(machines, "bin", name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  }
   const cluster = new LocalCluster({ script: PROGRAM, nodes: await addresses(3) });
   onTestFinished(() => cluster.close());
   const env = {

@@ -47,8 +47,9 @@ test("a client notices nothing while machines move, are replaced and run a trial
   await on(1, "shards", "join", "east", at(1, 2, 3));
   await on(1, "shards", "join", "west", at(4, 5, 6));
   // The client's keys are in the group that changes most, and it knows only a machine that will run the trial.
-  for (const key of [PREFIX, LOCK])
+  for (const key of [PREFIX, LOCK]) {
     await on(1, "shards", "move", String((await on(1, "shards", "where", key))["shard"]), "east");
+  }
   const client = new SteadyClient(at(1), { secretFile });
 
   const operate = async (): Promise<void> => {

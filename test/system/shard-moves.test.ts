@@ -100,16 +100,18 @@ class FolderLoad {
   }
 
   async #lock(): Promise<void> {
-    for (; !this.#isStopping; await sleep(PAUSE_MS))
+    for (; !this.#isStopping; await sleep(PAUSE_MS)) {
       await this.#clerk.withLock(`${this.#folder}/turns`, { ttlMs: LIMIT_MS }, ({ token }) => this.tokens.push(token));
+    }
   }
 
   async #watch(): Promise<void> {
     const { signal } = this.#stop;
     try {
       for await (const { changes } of this.#clerk.watch(`${this.#folder}/log/`, { signal })) {
-        for (const change of changes)
+        for (const change of changes) {
           this.watched.push(`${change.key} ${String(change.type === "put" && change.entry.value)}`);
+        }
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -133,10 +135,11 @@ async function story(map: ProcessCluster, groups: Record<string, ProcessCluster>
   await shards("join", "east", serversOf(groups["east"]!));
   await using client = map.connect();
   const value = "x".repeat(BALLAST.bytes);
-  for (const folder of FOLDERS)
+  for (const folder of FOLDERS) {
     await Promise.all(
       Array.from({ length: BALLAST.keys }, (_, i) => client.clerk.put(`${folder}/ballast/${i}`, value)),
     );
+  }
   const loads = FOLDERS.map((folder) => new FolderLoad(client.makeClerk(), folder));
   const progress = (): Promise<unknown> => Promise.all(loads.map((load) => load.progress()));
   const placements = async () => (await client.shards.controller().state()).placements;

@@ -27,9 +27,10 @@ function faultIn(pattern: RegExp, code?: string) {
   const spy = vi.spyOn(nodeDisk, "open").mockImplementation(async (path, mode) => {
     const file = await open(path, mode);
     const write = file.write.bind(file);
-    if (pattern.test(path))
+    if (pattern.test(path)) {
       file.write = (...args) =>
         fault.code ? Promise.reject(Object.assign(new Error(fault.code), fault)) : write(...args);
+    }
     return file;
   });
   onTestFinished(() => spy.mockRestore());

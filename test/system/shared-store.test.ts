@@ -372,8 +372,9 @@ describe("trouble", () => {
       ]);
       const message = expect.stringContaining("EMFILE");
       await expect.poll(warned).toContainEqual(message);
-      for (const call of [kv.get, kv.lock])
+      for (const call of [kv.get, kv.lock]) {
         await expect(call("k", { timeoutMs: 20 })).rejects.toMatchObject({ code: "TIMEOUT", message });
+      }
       spy.mockRestore();
       expect(await waiting).toMatchObject([2, { done: false }, { done: false }, "ran"]);
     });
@@ -389,8 +390,9 @@ describe("trouble", () => {
       const owner = await sharer(dataDir, 'await kv.put("k", "v"); stay()');
       const kv = await share(dataDir);
       const folder = join(dataDir, "node-1/kv");
-      for (const name of readdirSync(folder).filter((each) => each.startsWith("wal-")))
+      for (const name of readdirSync(folder).filter((each) => each.startsWith("wal-"))) {
         writeFileSync(join(folder, name), "damage", { flag: "r+" });
+      }
       await owner.kill();
       await expect(kv.get("k")).rejects.toMatchObject({ code: "CORRUPT_LOG" });
     });

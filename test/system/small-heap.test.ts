@@ -36,8 +36,9 @@ function newPaths(): { dataDir: string; backup: string } {
 }
 
 async function fill(clerk: Clerk, writes: number, keyAt: (i: number) => string): Promise<void> {
-  for (let first = 0; first < writes; first += BATCH)
+  for (let first = 0; first < writes; first += BATCH) {
     await Promise.all(Array.from({ length: BATCH }, (_, i) => clerk.put(keyAt(first + i), "value")));
+  }
 }
 
 /** Writes 32 MB to so many keys, and returns the data directory and, if the store takes snapshots, a backup. */
@@ -108,8 +109,11 @@ test.each([
     const outcomes = new Map<number, string>();
     for (let heapMiB = byDepth(likelyMiB, MIN_HEAP_MIB); !outcomes.has(heapMiB);) {
       outcomes.set(heapMiB, readInSmallHeap(dataDir, heapMiB));
-      if (outcomes.get(heapMiB) === "value") heapMiB = Math.max(heapMiB - 1, MIN_HEAP_MIB);
-      else heapMiB = Math.min(heapMiB + 1, MAX_HEAP_MIB);
+      if (outcomes.get(heapMiB) === "value") {
+        heapMiB = Math.max(heapMiB - 1, MIN_HEAP_MIB);
+      } else {
+        heapMiB = Math.min(heapMiB + 1, MAX_HEAP_MIB);
+      }
     }
     const byHeap = [...outcomes].sort(([a], [b]) => a - b).map(([, outcome]) => outcome);
     expect([...new Set(byHeap)]).toEqual(["HEAP_TOO_SMALL", "value"]);

@@ -99,8 +99,9 @@ export class NativeProgram extends SteadyProgram {
   }
 
   async #watch(from: number): Promise<void> {
-    for await (const { changes } of this.#client.clerk.watch("app/native", { from }))
+    for await (const { changes } of this.#client.clerk.watch("app/native", { from })) {
       for (const change of changes) this.watched.push(change.type === "put" ? String(change.entry.value) : change.type);
+    }
   }
 }
 

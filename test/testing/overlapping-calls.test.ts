@@ -29,8 +29,11 @@ function sampleCall(name: string): Call {
   return async (kv, key, value) => {
     const call = (...options: object[]) =>
       kv[name](...sampleArguments(CALL_SAMPLES[name], onKey(key, value), ...options));
-    if (returns === "iterable") await (waits ? briefly(call) : drain(call()));
-    else await (await call())?.release?.();
+    if (returns === "iterable") {
+      await (waits ? briefly(call) : drain(call()));
+    } else {
+      await (await call())?.release?.();
+    }
   };
 }
 

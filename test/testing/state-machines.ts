@@ -31,8 +31,11 @@ class Totals {
   count = 0;
 
   change({ type, key, amount }: Command): number {
-    if (type === "remove") this.totals.delete(key);
-    else this.totals.set(key, this.read(key) + amount);
+    if (type === "remove") {
+      this.totals.delete(key);
+    } else {
+      this.totals.set(key, this.read(key) + amount);
+    }
     return this.read(key);
   }
   read(key: string): number {

@@ -47,8 +47,11 @@ test("a default run tells the Clerk's calls, and its summary agrees with them", 
     expect(calls.length).toBeGreaterThanOrEqual(12);
     let value = "";
     for (const [, kind, written, read] of calls) {
-      if (kind === "get") expect(read).toBe(value);
-      else value = kind === "put" ? written : value + written;
+      if (kind === "get") {
+        expect(read).toBe(value);
+      } else {
+        value = kind === "put" ? written : value + written;
+      }
     }
     const retries = calls.flatMap(([, , , , n]) => (n === undefined ? [] : Number(n)));
     expect(printed.match(/ tried S\d/g)).toHaveLength(retries.length);

@@ -29,8 +29,9 @@ async function checkCaptions(name: string, plan: ReturnType<typeof planOfLesson>
   const { record, outcome } = await recordPlan(plan);
   expect(outcome.violation).toBeNull();
   const run = new Run(record);
-  for (const [step, event] of momentsOf(readLesson(name), run).entries())
+  for (const [step, event] of momentsOf(readLesson(name), run).entries()) {
     CAPTIONS[name]![step]!(new Picture(run, event));
+  }
 }
 
 test("every lesson is tested", () => {

@@ -105,8 +105,9 @@ export class Authority {
       ? generateKeyPairSync("rsa", { modulusLength: 2048 })
       : generateKeyPairSync("ec", { namedCurve: "P-256" });
     const extensions = [sequence(BASIC_CONSTRAINTS, der(0x04, sequence()))];
-    if (names.length > 0)
+    if (names.length > 0) {
       extensions.push(sequence(SUBJECT_ALT_NAME, der(0x04, sequence(...names.map(alternativeName)))));
+    }
     if (usage !== undefined) extensions.push(sequence(EXTENDED_KEY_USAGE, der(0x04, sequence(USAGES[usage]))));
     const key = privateKey.export({ type: isRsa ? "pkcs1" : "pkcs8", format: "pem" }) as string;
     const cert = this.#sign(profile, publicKey, extensions);

@@ -29,8 +29,11 @@ class Sink extends Duplex {
 
   #take(bytes: Buffer, done: () => void): void {
     this.writes.push(bytes);
-    if (this.isHolding) this.#held = done;
-    else done();
+    if (this.isHolding) {
+      this.#held = done;
+    } else {
+      done();
+    }
   }
 
   release(): void {

@@ -111,8 +111,9 @@ class BadFrames {
 
   mutated(good: Uint8Array): Buffer {
     const bytes = Buffer.from(good);
-    for (let i = this.#random.int(1, 3); i > 0; i--)
+    for (let i = this.#random.int(1, 3); i > 0; i--) {
       bytes[this.#random.int(0, bytes.length - 1)] = this.#random.int(0, 255);
+    }
     return this.#random.next() < 0.2 ? bytes.subarray(0, this.#random.int(0, bytes.length)) : bytes;
   }
 
@@ -362,8 +363,9 @@ describe("a flood of bad frames", () => {
               const challenge = encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "n1", "none", nonce]);
               decodeChallenge(challenge);
               socket.write(frame(FrameKind.challenge, 0, challenge));
-            } else if (kind === FrameKind.proof) socket.write(frame(FrameKind.welcome, 0, welcome));
-            else if (kind === FrameKind.request) {
+            } else if (kind === FrameKind.proof) {
+              socket.write(frame(FrameKind.welcome, 0, welcome));
+            } else if (kind === FrameKind.request) {
               const answer = bad.random.int(FrameKind.reply, FrameKind.pong);
               socket.write(frame(answer, bad.random.next() < 0.5 ? id : id + 1, bad.noise(20)));
               if (bad.random.next() < 0.3) socket.write(bad.hugeLength());

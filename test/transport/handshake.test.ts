@@ -95,8 +95,11 @@ describe("with raw frames", () => {
       () => decodeChallenge(encode(["kvraft", min, "c", "n1", "none", nonce, ...upper])),
     ];
     for (const decoded of decoders) {
-      if (common === null) expect(decoded).toThrow(`speaks protocol version ${min} to ${max}, the other side 4 to`);
-      else expect(decoded().protocol).toBe(common);
+      if (common === null) {
+        expect(decoded).toThrow(`speaks protocol version ${min} to ${max}, the other side 4 to`);
+      } else {
+        expect(decoded().protocol).toBe(common);
+      }
     }
   });
 

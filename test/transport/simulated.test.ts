@@ -309,8 +309,11 @@ describe("failure of the other side", () => {
         world.cluster.machine(0).crash(power);
         const { value, ms } = await call;
         expect(value).toBeNull();
-        if (power) expect(ms).toBeGreaterThan(4000);
-        else expect(ms).toBeLessThan(60);
+        if (power) {
+          expect(ms).toBeGreaterThan(4000);
+        } else {
+          expect(ms).toBeLessThan(60);
+        }
         world.cluster.machine(0).start();
         await world.serve();
         await end.ready();

@@ -43,8 +43,11 @@ export class HttpConnections {
     }
     setInterval(() => this.#expire(), this.#server.connectionsCheckingInterval).unref();
     observeEvents(server, (event, request: http.IncomingMessage, response: http.ServerResponse) => {
-      if (REQUEST_EVENTS.has(event)) this.#onRequest(request, response);
-      else if (event === "upgrade" || event === "connect") this.#states.delete(request.socket);
+      if (REQUEST_EVENTS.has(event)) {
+        this.#onRequest(request, response);
+      } else if (event === "upgrade" || event === "connect") {
+        this.#states.delete(request.socket);
+      }
     });
   }
 

@@ -70,9 +70,13 @@ export function connect(socket: NetSocket, args: readonly unknown[], endpoint: E
   const onConnect = callbackIn(args);
   if (onConnect !== undefined) socket.once("connect", onConnect);
   const driver = new SocketDriver(socket, endpoint);
-  if (target !== undefined) driver.dial(sockets.connect({ host: target.name, port }) as SimulatedSocket);
-  else if (isIP(name) === 0) driver.fail(systemError("getaddrinfo", "ENOTFOUND", name, { hostname: name }));
-  else driver.fail(systemError("connect", "EHOSTUNREACH", `${name}:${port}`, { address: name, port }));
+  if (target !== undefined) {
+    driver.dial(sockets.connect({ host: target.name, port }) as SimulatedSocket);
+  } else if (isIP(name) === 0) {
+    driver.fail(systemError("getaddrinfo", "ENOTFOUND", name, { hostname: name }));
+  } else {
+    driver.fail(systemError("connect", "EHOSTUNREACH", `${name}:${port}`, { address: name, port }));
+  }
   return socket;
 }
 
@@ -251,8 +255,11 @@ export class SocketDriver implements Connection {
     // A socket has a parser for as long as `node:http` uses it, so not after an upgrade.
     this.#tap?.written(bytes, Boolean(Reflect.get(socket, "parser")));
     if (this.#isClient && bytes.length > 0) this.#endpoint.place.onRequestData();
-    if (this.#tcp?.write(bytes) === true) this.#drain();
-    else this.#updateKeepAlive();
+    if (this.#tcp?.write(bytes) === true) {
+      this.#drain();
+    } else {
+      this.#updateKeepAlive();
+    }
   }
 
   #drain(error?: Error): void {

@@ -129,9 +129,11 @@ function addRequest({ self, args, proceed }: WrappedCall<Agent>, endpoint: Endpo
   const [request, { host, port }] = args as [http.ClientRequest, http.RequestOptions];
   const end = endpoint.place.beginRequest("sent", `${request.method} ${host}:${port}${request.path}`);
   observeEvents(request, (event, detail: http.IncomingMessage & NodeJS.ErrnoException) => {
-    if (event === "response" || event === "upgrade") end("ok", String(detail.statusCode));
-    else if (event === "close") end("info", "closed early");
-    else if (event === "error") {
+    if (event === "response" || event === "upgrade") {
+      end("ok", String(detail.statusCode));
+    } else if (event === "close") {
+      end("info", "closed early");
+    } else if (event === "error") {
       // A request without a connection has certainly had no effect.
       const code = typeof detail.code === "string" ? detail.code : detail.name;
       end(/^(connect|getaddrinfo)$/.test(detail.syscall ?? "") ? "fail" : "info", code);
@@ -148,7 +150,10 @@ function connectTls(args: readonly unknown[]): net.Socket {
   const onSecure = callbackIn(args);
   if (onSecure !== undefined) socket.once("secureConnect", onSecure);
   const announce = (): boolean => socket.emit("secureConnect");
-  if (socket.connecting) socket.once("connect", announce);
-  else setImmediate(announce);
+  if (socket.connecting) {
+    socket.once("connect", announce);
+  } else {
+    setImmediate(announce);
+  }
   return Object.assign(socket, { encrypted: true, authorized: true, alpnProtocol: false });
 }

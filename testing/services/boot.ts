@@ -128,8 +128,11 @@ export class Boot implements ScopeProgram {
   }
 
   keepAlive(handle: object, isKept: boolean): void {
-    if (isKept) this.#handles.add(handle);
-    else if (this.#handles.delete(handle)) this.#checkLoopSoon();
+    if (isKept) {
+      this.#handles.add(handle);
+    } else if (this.#handles.delete(handle)) {
+      this.#checkLoopSoon();
+    }
   }
 
   onUncaught(error: unknown, promise?: unknown): void {

@@ -104,8 +104,11 @@ function redirected({ url: from, method, headers, body }: Hop, status: number, l
   if (url === null || !/^https?:$/.test(url.protocol)) throw failed(new Error(`cannot redirect to ${location}`));
   if (url.origin !== from.origin) for (const name of CREDENTIAL_HEADERS) headers.delete(name);
   const becomesGet = status === 303 ? method !== "HEAD" : status < 303 && method === "POST";
-  if (becomesGet) for (const name of BODY_HEADERS) headers.delete(name);
-  else if (body !== null && !Buffer.isBuffer(body)) throw failed(new Error("a streamed body cannot be sent again"));
+  if (becomesGet) {
+    for (const name of BODY_HEADERS) headers.delete(name);
+  } else if (body !== null && !Buffer.isBuffer(body)) {
+    throw failed(new Error("a streamed body cannot be sent again"));
+  }
   return { url, headers, method: becomesGet ? "GET" : method, body: becomesGet ? null : body };
 }
 
@@ -138,8 +141,11 @@ function send(
     request.on("response", (incoming) => resolve((reply = incoming)));
     request.on("error", (cause) => (reply ? reply.destroy(cause) : reject(failed(asUndici(cause)))));
     request.on("close", () => signal?.removeEventListener("abort", abort));
-    if (body === null || Buffer.isBuffer(body)) request.end(body ?? undefined);
-    else pipeline(Readable.from(checkedChunks(body, headers)), request, (error) => error && reject(failed(error)));
+    if (body === null || Buffer.isBuffer(body)) {
+      request.end(body ?? undefined);
+    } else {
+      pipeline(Readable.from(checkedChunks(body, headers)), request, (error) => error && reject(failed(error)));
+    }
   });
 }
 

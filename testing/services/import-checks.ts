@@ -48,8 +48,9 @@ export function checkImports(importer: string, syntax: ModuleSyntax, idOf: (from
   }
   for (const { from, name } of neededBindings(importer, syntax)) {
     const id = idOf(from);
-    if (name === "*" || name === "default" || id === undefined || importableNames(id)?.includes(name) !== false)
+    if (name === "*" || name === "default" || id === undefined || importableNames(id)?.includes(name) !== false) {
       continue;
+    }
     throw new SyntaxError(
       `${importer}: Node finds no export "${name}" in the module "${from}"; check the name, or use its default export`,
     );

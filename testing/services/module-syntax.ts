@@ -73,8 +73,9 @@ function takeDeclaration(node: Program["body"][number], syntax: ModuleSyntax): E
   const { start, end } = node;
   const from = "source" in node && node.source ? String(node.source.value) : undefined;
   if (from !== undefined) syntax.requests.push(from);
-  if ("attributes" in node && node.attributes.some(({ value }) => value.value === "json"))
+  if ("attributes" in node && node.attributes.some(({ value }) => value.value === "json")) {
     syntax.json.add(from as string);
+  }
   switch (node.type) {
     case "ImportDeclaration":
       for (const each of node.specifiers) {
@@ -84,13 +85,19 @@ function takeDeclaration(node: Program["body"][number], syntax: ModuleSyntax): E
       }
       return [{ start, end, text: ";" }];
     case "ExportAllDeclaration":
-      if (node.exported) syntax.reexports.set(nameOf(node.exported), { from: from as string, name: "*" });
-      else syntax.stars.push(from as string);
+      if (node.exported) {
+        syntax.reexports.set(nameOf(node.exported), { from: from as string, name: "*" });
+      } else {
+        syntax.stars.push(from as string);
+      }
       return [{ start, end, text: ";" }];
     case "ExportNamedDeclaration":
       for (const { exported, local } of node.specifiers) {
-        if (from === undefined) syntax.exports.set(nameOf(exported), nameOf(local));
-        else syntax.reexports.set(nameOf(exported), { from, name: nameOf(local) });
+        if (from === undefined) {
+          syntax.exports.set(nameOf(exported), nameOf(local));
+        } else {
+          syntax.reexports.set(nameOf(exported), { from, name: nameOf(local) });
+        }
       }
       for (const name of declaredBy(node.declaration)) syntax.exports.set(name, name);
       return [{ start, end: node.declaration?.start ?? end, text: ";" }];

@@ -18,14 +18,16 @@ export function viewOf(real: object, own: View = {}, adapt?: (name: string, orig
     const keep = (member: unknown): unknown =>
       Object.defineProperty(view, name, { value: member, enumerable, writable: true, configurable: true });
     // A getter stays lazy, because calling it may load a further module, or warn of a deprecation.
-    if (get === undefined) keep(adapted(value));
-    else
+    if (get === undefined) {
+      keep(adapted(value));
+    } else {
       Object.defineProperty(view, name, {
         get: () => adapted(get.call(real)),
         set: keep,
         enumerable,
         configurable: true,
       });
+    }
   }
   return Object.defineProperties(view, Object.getOwnPropertyDescriptors(own));
 }

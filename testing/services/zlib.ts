@@ -74,8 +74,11 @@ export class ZlibStream extends Transform {
         this.#real ??= this.#create()
           .on("data", (chunk: Buffer) => this.#output.push(chunk))
           .on("error", (error) => this.#onError(error));
-        if (this.#real.readableEnded) done(undefined);
-        else step(this.#real, done);
+        if (this.#real.readableEnded) {
+          done(undefined);
+        } else {
+          step(this.#real, done);
+        }
       });
     const deliver = (error: unknown): void => {
       const output = this.#output;
@@ -114,8 +117,9 @@ export function compressionStreams(realWork: RealWork): View {
   const webStream = (direction: number): unknown =>
     function (name: string): object {
       const format = WEB_FORMATS[name]?.[direction];
-      if (format === undefined)
+      if (format === undefined) {
         throw new TypeError(`the format must be one of ${Object.keys(WEB_FORMATS).join(", ")}, not ${name}`);
+      }
       return Duplex.toWeb(new ZlibStream(realWork, format));
     };
   return { CompressionStream: webStream(0), DecompressionStream: webStream(1) };

@@ -118,8 +118,9 @@ export async function checkStateMachine(options: CheckStateMachineOptions): Prom
 function checkedMachine(options: CheckStateMachineOptions): Machine {
   const machine = callSync("machine", options.machine) as Machine;
   if (typeof machine !== "object" || machine === null) throw mustBe("the result of machine()", "an object", machine);
-  if (machine === options.machine())
+  if (machine === options.machine()) {
     throw new Fault("machine", "returned one object twice; create a new one each time");
+  }
   const needed = ["apply", "snapshot", "restore", ...(options.query ? ["query"] : [])];
   const missing = needed.find((method) => typeof Reflect.get(machine, method) !== "function");
   if (missing !== undefined) throw new Fault(missing, "is missing; add it to the state machine");

@@ -224,8 +224,11 @@ class Trial {
     for (const [at, { method, value, context }] of this.#steps.entries()) {
       const number = ++this.#stepsTaken;
       replica.setRules(context.rules);
-      if (method === "apply") this.#compare(life, `the result of step ${number}`, replica.apply(value, context));
-      else if (life.isQueried) await this.#query(life, replica, `the outcome of step ${number}`, value);
+      if (method === "apply") {
+        this.#compare(life, `the result of step ${number}`, replica.apply(value, context));
+      } else if (life.isQueried) {
+        await this.#query(life, replica, `the outcome of step ${number}`, value);
+      }
       compareNewMachine(`a replica created after step ${number}`);
       if (life.pauses) await this.#around.sleep(2);
       if (life.between !== undefined && context.index !== this.#steps[at + 1]?.context.index) await betweenEntries();
@@ -253,8 +256,11 @@ class Trial {
       isConstant = isDeepStrictEqual(await ask(), outcome);
     }
     this.#around.date = this.#rank;
-    if (isConstant) this.#compare(life, what, outcome);
-    else this.#seen.delete(what);
+    if (isConstant) {
+      this.#compare(life, what, outcome);
+    } else {
+      this.#seen.delete(what);
+    }
   }
 
   /** Takes snapshots. The returned function checks after later commands that stable ones have not changed. */

@@ -183,8 +183,11 @@ function fish(commands: readonly CommandInfo[]): string {
   for (const { names, help, flags, values } of commands) {
     for (const name of names) lines.push(`complete -c kvraft -n __fish_use_subcommand -a ${name} -d ${fishText(help)}`);
     const head = `complete -c kvraft -n '__fish_seen_subcommand_from ${names.join(" ")}'`;
-    if (values === "file") lines.push(`${head} -F`);
-    else if (values !== "text") lines.push(`${head} -a ${fishText(values.join(" "))}`);
+    if (values === "file") {
+      lines.push(`${head} -F`);
+    } else if (values !== "text") {
+      lines.push(`${head} -a ${fishText(values.join(" "))}`);
+    }
     for (const flag of flags) {
       lines.push(`${head} -l ${flag.name.slice(2)}${offer(flag.values)} -d ${fishText(flag.help)}`);
     }

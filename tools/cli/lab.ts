@@ -78,9 +78,11 @@ export function labCommand(program: Command, outside: Outside): void {
       throw new InvalidArgumentError(`too many arguments: ${targets.at(-1)}; see kvraft lab --help`);
     }
     const [target] = targets;
-    if (what === undefined) out(`${listTests(given.json)}\n`);
-    else if (what === "points") out(pointsText(given.parts));
-    else if (what === "init") {
+    if (what === undefined) {
+      out(`${listTests(given.json)}\n`);
+    } else if (what === "points") {
+      out(pointsText(given.parts));
+    } else if (what === "init") {
       const advice = createProject(target);
       out(`${given.json ? JSON.stringify({ created: resolve(target!) }) : advice}\n`);
     } else {
@@ -151,8 +153,11 @@ class LabRun {
     const { tests, shipped } = result;
     const ok = tests.every(({ status }) => status === "passed" || status === "skipped");
     const notes = notesOf(part, shipped, foreign);
-    if (json) out(`${visible(JSON.stringify({ part, seeds, ok, tests, shipped, notes }))}\n`);
-    else out(`\n${[verdictLine(tests, part, this.#file), ...notes.map((note) => `Note: ${note}`)].join("\n")}\n`);
+    if (json) {
+      out(`${visible(JSON.stringify({ part, seeds, ok, tests, shipped, notes }))}\n`);
+    } else {
+      out(`\n${[verdictLine(tests, part, this.#file), ...notes.map((note) => `Note: ${note}`)].join("\n")}\n`);
+    }
     return ok ? Exit.ok : Exit.no;
   }
 

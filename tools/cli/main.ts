@@ -82,8 +82,11 @@ function printWarningsAsOwn(): void {
 
   process.off("warning", printAsNode);
   process.on("warning", (warning) => {
-    if (warning.name === "KvraftWarning") warn(processOutside, warning.message);
-    else printAsNode(warning);
+    if (warning.name === "KvraftWarning") {
+      warn(processOutside, warning.message);
+    } else {
+      printAsNode(warning);
+    }
   });
 }
 
@@ -95,8 +98,9 @@ async function runProgram(argv: readonly string[]): Promise<void> {
   if (commandFirst(argv)[0] === "serve") onHangUp(() => {});
   // Node 26.15 can abort in a fast call of Buffer.compare, which a sweep makes millions of times. Its threads share the
   // flag.
-  if (commandFirst(argv)[0] === "sweep")
+  if (commandFirst(argv)[0] === "sweep") {
     process.getBuiltinModule("node:v8").setFlagsFromString("--no-turbo-fast-api-calls");
+  }
   let isOutputLost = false;
   handleStreamErrors(({ code }) => {
     isOutputLost = !isNode;

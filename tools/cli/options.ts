@@ -117,8 +117,9 @@ export async function withClient(
   const complete = (text: string): string => forThisCluster(text, texts, { ...invocation, cluster });
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
-    if (!hasWarned)
+    if (!hasWarned) {
       err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(complete(reason))}\n`);
+    }
     hasWarned = true;
   };
   const client = connect({ ...cluster, group, onWaiting, useReserve, ...(runtime && { runtime }) });
@@ -214,10 +215,15 @@ export function addActionsOn<C>(
         const { complete = String, completeByRole = complete } = target.completerOf?.(context) ?? {};
         const result = await action(context, args, texts, { ...outside, err: (text) => outside.err(complete(text)) });
         const { json, text, bytes, code, isNo = false, isExact = false } = result;
-        if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
-        else if (bytes !== undefined && !outside.isTerminal) outside.outBytes(bytes);
-        else if (isExact && !outside.isTerminal) outside.out(text);
-        else (isNo ? no : outside.out)(visible(`${await completeByRole(text)}\n`));
+        if (texts["json"]) {
+          outside.out(visible(`${JSON.stringify(json)}\n`));
+        } else if (bytes !== undefined && !outside.isTerminal) {
+          outside.outBytes(bytes);
+        } else if (isExact && !outside.isTerminal) {
+          outside.out(text);
+        } else {
+          (isNo ? no : outside.out)(visible(`${await completeByRole(text)}\n`));
+        }
         return code ?? (isNo ? Exit.no : Exit.ok);
       };
       // Only an operator gets a result from `kvraft user`, so its warnings need not ask for the role.

@@ -173,11 +173,13 @@ export async function run(outside: Outside, json: boolean, command: () => Promis
     if (!(error instanceof KvraftError)) throw error;
     const { code, message } = error;
     const maybeApplied = (error as { maybeApplied?: boolean }).maybeApplied ?? false;
-    if (json) outside.out(visible(`${JSON.stringify({ error: { code, message, maybeApplied } })}\n`));
-    else
+    if (json) {
+      outside.out(visible(`${JSON.stringify({ error: { code, message, maybeApplied } })}\n`));
+    } else {
       outside.err(
         `kvraft: ${visible(message)}${maybeApplied ? "; the operation may still have been applied" : ""} [${code}]\n`,
       );
+    }
     outside.setExitCode(EXIT_OF[code] ?? Exit.bug);
   }
 }

@@ -41,8 +41,9 @@ Examples:
     const { check, noOpen, out, port } = readFlags(playFlags, texts);
     const isJson = texts["json"] !== undefined;
     if (check) {
-      if (lesson === undefined)
+      if (lesson === undefined) {
         throw new InvalidArgumentError("--check needs a lesson: kvraft play my-lesson.json --check");
+      }
       const { text, problem } = await reportLesson(readLesson(lesson));
       if (!isJson) outside.out(text);
       if (problem !== null) throw problem;

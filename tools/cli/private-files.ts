@@ -18,8 +18,11 @@ export function writePrivately(file: string, text: string): void {
 
 /** Generates a secret into this file unless it already holds one, and makes the file private. */
 export function keepSecret(file: string): void {
-  if (textIn(file).trim() === "") writePrivately(file, `${randomBytes(SECRET_BYTES).toString("hex")}\n`);
-  else chmodSync(file, PRIVATE_FILE);
+  if (textIn(file).trim() === "") {
+    writePrivately(file, `${randomBytes(SECRET_BYTES).toString("hex")}\n`);
+  } else {
+    chmodSync(file, PRIVATE_FILE);
+  }
 }
 
 /** Returns the text of a file, or "" if it is missing. */

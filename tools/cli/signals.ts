@@ -26,9 +26,12 @@ export function onStop(begin: (why: string) => void, starting: Promise<unknown> 
   };
   const onSignal = (signal: string): void => {
     const isEcho = begunAt !== undefined && signal === "SIGINT" && performance.now() - begunAt < ECHO_MS;
-    if (begunAt === undefined) stop(signal);
-    // As in a shell, the exit code is 128 plus the number of SIGINT or SIGTERM.
-    else if (!isEcho) process.exit(signal === "SIGINT" ? 130 : 143);
+    if (begunAt === undefined) {
+      stop(signal);
+    } else if (!isEcho) {
+      // As in a shell, the exit code is 128 plus the number of SIGINT or SIGTERM.
+      process.exit(signal === "SIGINT" ? 130 : 143);
+    }
   };
   for (const signal of SIGNALS) process.on(signal, onSignal);
   starting.then(

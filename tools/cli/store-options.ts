@@ -42,8 +42,9 @@ export async function withStore(
   const other = sourcesOf(connection).find(({ path }) => texts[path] !== undefined);
   if (other !== undefined) throw new InvalidArgumentError(`give either --data-dir or ${other.flag}, not both`);
   const ofCalls = readCallFlags(texts, outside);
-  if (ofCalls.group !== DEFAULT_GROUP)
+  if (ofCalls.group !== DEFAULT_GROUP) {
     throw new InvalidArgumentError(`--data-dir opens only the group "${DEFAULT_GROUP}"; leave out --group`);
+  }
 
   // A command that calls a cluster must not pay for loading the code of a whole node, so it is imported only here.
   const { openDirectory } = await import("../../server/shared/directory-client.js");

@@ -42,8 +42,11 @@ export function separateTrailingCommand(
       // Commander reports the missing value.
       if (rest.length === 0) return own;
       own.push(...rest.splice(0, 1));
-    } else if (trailing.length === 0 && (isOption(word) || operandsBefore-- > 0)) own.push(word);
-    else trailing.push(word);
+    } else if (trailing.length === 0 && (isOption(word) || operandsBefore-- > 0)) {
+      own.push(word);
+    } else {
+      trailing.push(word);
+    }
   }
   return trailing.length === 0 ? args : [...own, "--", ...trailing, ...rest];
 }

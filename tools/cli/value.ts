@@ -40,8 +40,9 @@ export function decodeBytes(encoding: "hex" | "base64", given: string, what: str
 export function valueOf(given: string | Uint8Array, texts: Texts, what: string): Value {
   const { bytes, hex, base64 } = readFlags(valueFlags, texts);
   if (hex && base64) throw new InvalidArgumentError("--hex and --base64 are both given; remove one");
-  if (hex || base64)
+  if (hex || base64) {
     return decodeBytes(hex ? "hex" : "base64", typeof given === "string" ? given : decodeText(given), what);
+  }
   if (typeof given === "string") return bytes ? Buffer.from(given) : given;
   return bytes || !isUtf8(given) ? given : Buffer.from(given).toString();
 }

@@ -97,8 +97,11 @@ export class Display implements Pace {
     for (const press of this.#options.keys) {
       if (press.atMs === nowMs) this.#controls.press(press, this.#eventLog.servers);
     }
-    if (this.#isLive) await this.#show(nowMs);
-    else this.#printEvents();
+    if (this.#isLive) {
+      await this.#show(nowMs);
+    } else {
+      this.#printEvents();
+    }
     if (!this.#options.fast) await this.#keepPace(nowMs);
   };
 
@@ -149,12 +152,15 @@ export class Display implements Pace {
     const keys = this.#keys;
     this.#keys = [];
     for (const key of keys) {
-      if (key === " ") this.#isPaused = !this.#isPaused;
-      else if (key === "+" || key === "=") this.#speed = Math.min(FASTEST, this.#speed * 2);
-      else if (key === "-") this.#speed = Math.max(SLOWEST, this.#speed / 2);
-      else if (isKeyAction(key) && !this.#eventLog.isScripted)
+      if (key === " ") {
+        this.#isPaused = !this.#isPaused;
+      } else if (key === "+" || key === "=") {
+        this.#speed = Math.min(FASTEST, this.#speed * 2);
+      } else if (key === "-") {
+        this.#speed = Math.max(SLOWEST, this.#speed / 2);
+      } else if (isKeyAction(key) && !this.#eventLog.isScripted) {
         this.#controls.press({ key, atMs: nowMs }, this.#eventLog.servers);
-      else if (key === CTRL_Z) {
+      } else if (key === CTRL_Z) {
         this.close();
         await this.#outside.suspend();
       }
@@ -187,7 +193,10 @@ export class Display implements Pace {
     const wallMs = this.#outside.now();
     this.#anchor ??= { wallMs, nowMs };
     const aheadMs = (nowMs - this.#anchor.nowMs) / this.#speed - (wallMs - this.#anchor.wallMs);
-    if (aheadMs > 0) await this.#outside.sleep(aheadMs);
-    else if (aheadMs < -MAX_LAG_MS) this.#anchor = { wallMs, nowMs };
+    if (aheadMs > 0) {
+      await this.#outside.sleep(aheadMs);
+    } else if (aheadMs < -MAX_LAG_MS) {
+      this.#anchor = { wallMs, nowMs };
+    }
   }
 }

@@ -204,8 +204,9 @@ export class EventLog implements ClusterObserver {
     const loop = stops?.times ? `; S${stops.server} stopped ${count(stops.times, "time")}` : "";
     // A "hook" fault is a crash at a chosen point in the code. The restart after a crash has its own event, and an
     // operator's command takes no time, so neither needs an event for its end.
-    if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs)
+    if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs) {
       this.#add(atMs, "healed", `over: ${activeFault.text}${loop}`);
+    }
     this.#checkMajority(atMs);
   }
 
@@ -218,7 +219,9 @@ export class EventLog implements ClusterObserver {
     } else if (action.type === "cut") {
       const [leader] = action.links[0] ?? [];
       this.#ownPartitions.push(this.#beginFault(atMs, "cut", `your cut of S${leader}'s links`));
-    } else if (action.type === "heal") this.#endOwnPartitions(atMs);
+    } else if (action.type === "heal") {
+      this.#endOwnPartitions(atMs);
+    }
   }
 
   phase({ atMs, phase }: ClusterEventOf<"phase">): void {
@@ -278,11 +281,15 @@ export class EventLog implements ClusterObserver {
   returned({ atMs, id, end }: ClusterEventOf<"returned">): void {
     const { begunMs, deadlineMs } = this.#begun.get(id)!;
     this.#begun.delete(id);
-    if (this.#byHand.delete(id))
+    if (this.#byHand.delete(id)) {
       this.#add(atMs, "note", `your ${end.f} is answered after ${Math.ceil(atMs - begunMs)} ms`);
+    }
     if (end.type !== "ok") {
-      if (atMs >= deadlineMs - TIMER_SLACK_MS) this.timedOut++;
-      else this.failures++;
+      if (atMs >= deadlineMs - TIMER_SLACK_MS) {
+        this.timedOut++;
+      } else {
+        this.failures++;
+      }
       return;
     }
     this.answered++;

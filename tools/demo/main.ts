@@ -38,8 +38,11 @@ function listen(onKey: (key: string) => void): () => void {
     // Ignore escape sequences, such as those of the arrow keys.
     if (text.startsWith("\x1b")) return;
     for (const key of text.toLowerCase()) {
-      if (key === CTRL_C || key === "q") interrupt();
-      else onKey(key);
+      if (key === CTRL_C || key === "q") {
+        interrupt();
+      } else {
+        onKey(key);
+      }
     }
   };
   stdin.setRawMode(true).setEncoding("utf8").on("data", onData).resume();

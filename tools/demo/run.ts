@@ -37,8 +37,9 @@ export async function runDemo(options: DemoOptions, outside: Outside): Promise<n
   let page = "";
   let outcome;
   try {
-    if (inspect === undefined) outcome = await runPlan(plan, play);
-    else {
+    if (inspect === undefined) {
+      outcome = await runPlan(plan, play);
+    } else {
       const recorded = await recordPlan(plan, { title: `Demo, seed ${seed}`, ...play });
       ({ outcome } = recorded);
       page = outside.inspectorHtml({ ...recorded.record, replay: replayCommand(options, controls.pressed) });

@@ -97,8 +97,9 @@ const scriptEvent: Check<ScriptEvent> = (value, field) => {
 const distances: Check<Readonly<Record<string, number>>> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, 'an object like { "S2": 60 }', value);
   for (const [name, delayMs] of Object.entries(value)) {
-    if (!/^S\d+$/.test(name))
+    if (!/^S\d+$/.test(name)) {
       throw new InvalidArgumentError(`${field}: "${name}" is not a server name such as "S2"`, field);
+    }
     integer(1, 1000, "ms")(delayMs, `${field}.${name}`);
   }
   return value as Readonly<Record<string, number>>;
@@ -131,8 +132,9 @@ export const checkScenario: Check<Scenario> = allOf(REQUIRED, { ...HEADINGS, ste
 export function checkLesson(value: unknown): Lesson {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("a lesson is a JSON object");
   const lesson: Lesson = fields(value, "");
-  if (lesson.steps.length === 0)
+  if (lesson.steps.length === 0) {
     throw new InvalidArgumentError("steps is empty; a lesson needs at least one step", "steps");
+  }
   for (const [i, { answer, question }] of lesson.steps.entries()) {
     if ((question === undefined) === (answer === undefined)) continue;
     const [given, missing] = question === undefined ? ["answer", "question"] : ["question", "answer"];
@@ -169,8 +171,9 @@ export function planOfScenario(
     if (atMs < lastMs) throw new InvalidArgumentError(`${field} is at ${atMs} ms; put it before that at ${lastMs} ms`);
     lastMs = atMs;
     const problem = readSentence(SCRIPT_EVENTS, what, field, cast)(isSkipped(i) ? skipped : script, atMs);
-    if (problem !== undefined && !isSkipped(i))
+    if (problem !== undefined && !isSkipped(i)) {
       throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
+    }
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);
   checkSharding(scenario, script);
@@ -272,8 +275,9 @@ export function findMoments(lesson: Lesson, run: Run): Moments {
     };
     do event++;
     while (event < run.length && !isMoment(event));
-    if (event >= run.length)
+    if (event >= run.length) {
       return { events, problem: neverComes(i, parts, held, before < 0 ? 0 : run.timeAt(before)) };
+    }
     // Include the events that follow at the same instant, such as the messages that a new candidate sends.
     while (event + 1 < run.length && run.timeAt(event + 1) === run.timeAt(event) && isMoment(event + 1)) event++;
     events.push(event);

@@ -110,8 +110,9 @@ function parseLines(text: string): Source {
     if (line === "") continue;
     const place = `line ${index + 1}`;
     const [, name, value = ""] = SETTING.exec(line) ?? [];
-    if (name === "engine") settings.engine = oneOf(ENGINE_NAMES)(value, `${place}: engine`);
-    else if (name === "servers" || name === "members") {
+    if (name === "engine") {
+      settings.engine = oneOf(ENGINE_NAMES)(value, `${place}: engine`);
+    } else if (name === "servers" || name === "members") {
       settings[name] = integer(1, MOST_SERVERS)(/^\d+$/.test(value) ? Number(value) : value, `${place}: ${name}`);
     } else {
       happens.push(parseEvent(line, place, happens.at(-1)?.[0] ?? 0));

@@ -33,8 +33,11 @@ export class Channel<T> implements AsyncIterable<T> {
 
   async *#received(): AsyncGenerator<T, undefined> {
     while (!this.#isClosed) {
-      if (this.#values.length > 0) yield this.#values.shift() as T;
-      else await new Promise<void>((resolve) => (this.#wake = resolve));
+      if (this.#values.length > 0) {
+        yield this.#values.shift() as T;
+      } else {
+        await new Promise<void>((resolve) => (this.#wake = resolve));
+      }
     }
   }
 }

@@ -121,9 +121,12 @@ export class RaftCluster implements Meter {
   async #apply(i: number, raft: Raft): Promise<void> {
     for await (const msg of raft.applyCh) {
       if (this.#cluster.nodes[i]?.raft === raft) this.#journal?.applied(i, msg);
-      if (this.#cluster.nodes[i]?.raft === raft) this.#check(this.#applied(i, raft, msg));
-      // One message may be in flight while its server is killed; it must still match what the others have committed.
-      else if (msg.type === "command") this.#check(this.#record.agrees(i, msg));
+      if (this.#cluster.nodes[i]?.raft === raft) {
+        this.#check(this.#applied(i, raft, msg));
+      } else if (msg.type === "command") {
+        // One message may be in flight while its server is killed; it must still match what the others have committed.
+        this.#check(this.#record.agrees(i, msg));
+      }
     }
   }
 
@@ -160,8 +163,9 @@ export class RaftCluster implements Meter {
         if (!this.isConnected(i)) continue;
         const { term, isLeader } = this.raft(i).getState();
         if (!isLeader) continue;
-        if (leaders.has(term))
+        if (leaders.has(term)) {
           throw new LabError(`term ${term} has two leaders: ${leaders.get(term)} and ${i}`, "oneLeader");
+        }
         leaders.set(term, i);
       }
       if (leaders.size > 0) return leaders.get(Math.max(...leaders.keys()))!;
@@ -179,8 +183,9 @@ export class RaftCluster implements Meter {
   /** No connected server takes itself for the leader. */
   checkNoLeader(): void {
     const leader = this.all.find((i) => this.isConnected(i) && this.raft(i).getState().isLeader);
-    if (leader !== undefined)
+    if (leader !== undefined) {
       throw new LabError(`expected no leader, but server ${leader} claims to be one`, "needsMajority");
+    }
   }
 
   /** How many servers have ever applied `index`, and the command there. */

@@ -46,22 +46,25 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   const lines = broken === undefined ? [] : ["", `  Promise broken: ${PROMISES[broken]}`];
   const isThrown = wasThrownAt(places, error);
   if (isThrown) lines.push(...describePlaces(places));
-  if (error instanceof LabError && error.details.length > 0)
+  if (error instanceof LabError && error.details.length > 0) {
     lines.push("", ...error.details.map((line) => line && `  ${line}`));
+  }
   if (journal === null) return lines;
   // An exception from the student's code already says what is wrong, so it gets no hints.
   const hints = isThrown ? [] : hintsOf(journal, error);
-  if (hints.length > 0)
+  if (hints.length > 0) {
     lines.push(
       "",
       "  Look here first:",
       ...hints.flatMap((hint) => `    - ${hint.replaceAll("\n", "\n    ")}`.split("\n")),
     );
+  }
   lines.push("", `  The servers after ${seconds(journal.now)} s:`);
   lines.push(...journal.servers.map((sight, server) => `    S${server}  ${describeServer(sight, journal)}`));
   const messages = lastMessages(journal.facts, !RAFT_SAFETY.has(broken));
-  if (messages.length > 0)
+  if (messages.length > 0) {
     lines.push("", "  The last messages, and their answers:", ...messages.map((line) => `    ${line}`));
+  }
   return lines;
 }
 
@@ -140,8 +143,11 @@ function lastMessages(facts: readonly Fact[], showsClients: boolean): string[] {
     const fact = facts[i] as Fact;
     if (fact.type === "replied" && !ends.has(fact.call)) {
       ends.set(fact.call, describeData(shownReply(fact.call, fact.reply), LONGEST_REPLY));
-    } else if (fact.type === "lost") ends.set(fact.call, `lost: ${fact.why}`);
-    else if (fact.type === "sent" && (showsClients || !pathOf(fact.call).isClient)) sent.push(fact);
+    } else if (fact.type === "lost") {
+      ends.set(fact.call, `lost: ${fact.why}`);
+    } else if (fact.type === "sent" && (showsClients || !pathOf(fact.call).isClient)) {
+      sent.push(fact);
+    }
   }
   const lines = new Map<string, Line>();
   // The clients' requests come first, because the servers' many messages would crowd them out.
@@ -152,8 +158,11 @@ function lastMessages(facts: readonly Fact[], showsClients: boolean): string[] {
     const end = ends.get(call) ?? "no answer yet";
     const text = `${isClient({ call }) ? "c" : "S"}${from} → S${to}  ${nameOf(call)} ${args}  ⇒ ${end}`;
     const line = lines.get(text);
-    if (line) line.count++;
-    else if (lines.size < MOST_MESSAGES) lines.set(text, { last: at, count: 1 });
+    if (line) {
+      line.count++;
+    } else if (lines.size < MOST_MESSAGES) {
+      lines.set(text, { last: at, count: 1 });
+    }
   }
   const inOrder = [...lines].toReversed().toSorted(([, a], [, b]) => a.last - b.last);
   return inOrder.map(([text, { last, count }]) => {

@@ -188,10 +188,11 @@ export class SafetyMonitor {
     if (first.msg.term === msg.term) return null;
     const message = `at index ${msg.index}, S${first.server} applied an entry of term ${first.msg.term} and S${server} one of term ${msg.term}`;
     const isMislabeled = first.msg.command === msg.command && msg.term === this.#member(server).term;
-    if (isMislabeled)
+    if (isMislabeled) {
       return new LabError(message, "sameLogs", {
         hint: `Both applied the same command, and ${msg.term} is the current term of S${server}. Send the entry's own term to applyCh.`,
       });
+    }
     if (!this.#member(server).isLeader) return new LabError(message, "sameLogs");
     return new LabError(message, "keepsCommitted", { hint: this.#explainLoss() });
   }

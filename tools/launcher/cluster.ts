@@ -107,8 +107,11 @@ export class LocalCluster {
     this.#running.set(id, program);
     void program.ended.then((how) => {
       if (this.#running.get(id) !== program) return;
-      if (this.#retiring.has(program)) this.#remove(id);
-      else this.fail(new Error(`node ${id} has ended by itself (${how})`));
+      if (this.#retiring.has(program)) {
+        this.#remove(id);
+      } else {
+        this.fail(new Error(`node ${id} has ended by itself (${how})`));
+      }
     });
     const ready = program.event(({ type }) => type === "ready");
     await within(START_MS, `node ${id} serves`, ready);

@@ -108,8 +108,11 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
       (runtime) => run.main(runtime),
     );
   } catch (error) {
-    if (watcherError === null) run.onError(error, report.virtualMs);
-    else if (watcherError !== STOPPED) throw error;
+    if (watcherError === null) {
+      run.onError(error, report.virtualMs);
+    } else if (watcherError !== STOPPED) {
+      throw error;
+    }
   }
   options.onHistory?.(run.history());
   return { ...run.outcome(report), ...(watcherError === STOPPED && { isStopped: true }) };
@@ -166,8 +169,9 @@ class Run {
   #program(): Program | null {
     if (this.#plan.nodes !== true) return null;
     const { program } = this.#options;
-    if (program === undefined)
+    if (program === undefined) {
       throw new InvalidArgumentError("a plan with whole nodes needs `program`: see tools/sweep/nodes");
+    }
     return program(this.#plan);
   }
 
@@ -289,8 +293,11 @@ class Run {
       maxNodes: 1e8,
       othersDelete: this.#coordination !== null,
     });
-    if (verdict === "not-linearizable") sim.fail("linearizable", explanation);
-    else if (verdict === "unknown") sim.fail("undecided", explanation);
+    if (verdict === "not-linearizable") {
+      sim.fail("linearizable", explanation);
+    } else if (verdict === "unknown") {
+      sim.fail("undecided", explanation);
+    }
   }
 
   /** Called when `simulate` rejects: the simulation deadlocked, or an unexpected error was thrown. */

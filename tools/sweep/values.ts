@@ -45,8 +45,11 @@ export class Values {
     for (const [client, { operations }] of clients.entries()) {
       let clerks = 0;
       for (const [place, operation] of operations.entries()) {
-        if (operation.kind === "renew" || operation.kind === "close") clerks++;
-        else this.#written.set(textOf(operation), { operation, clerk: `${client}.${clerks}`, place });
+        if (operation.kind === "renew" || operation.kind === "close") {
+          clerks++;
+        } else {
+          this.#written.set(textOf(operation), { operation, clerk: `${client}.${clerks}`, place });
+        }
       }
     }
   }
@@ -74,8 +77,9 @@ export class Values {
       const written = this.#written.get(each);
       if (written === undefined) return;
       const { clerk, place } = written;
-      if ((last.get(clerk) ?? -1) > place)
+      if ((last.get(clerk) ?? -1) > place) {
         fail("clerkOrder", `"${text}": "${each}" comes after what was written later`);
+      }
       last.set(clerk, place);
     };
     for (const part of text.split(MARK)) {

@@ -179,11 +179,13 @@ export function clientOf<U extends User>(
   names: readonly string[],
 ): { readonly name: string; readonly user: U } | string {
   const removed = names.find((each) => users.isRemoved?.(each));
-  if (removed !== undefined)
+  if (removed !== undefined) {
     return `the certificate names user "${removed}", which was removed; an operator can add it again: ${ADD_USER}`;
+  }
   const [name = DEFAULT_USER, other] = names.filter((each) => users.find(each) !== undefined);
-  if (other !== undefined)
+  if (other !== undefined) {
     return `the certificate names several users, "${name}" and "${other}"; issue a certificate that names only one`;
+  }
   const user = users.find(name);
   return user ? { name, user } : "this cluster accepts only named users; ask an operator for a user secret";
 }

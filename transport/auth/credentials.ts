@@ -96,8 +96,9 @@ export const signingSeedOf = (secret: Secret): Uint8Array =>
   createHmac("sha256", secretOfNodes(secret)).update("the nodes' signing key").digest();
 
 export function signingKeyOf(seed: Uint8Array): KeyObject {
-  if (lastNodesKey === undefined || !timingSafeEqual(lastNodesKey.seed, seed))
+  if (lastNodesKey === undefined || !timingSafeEqual(lastNodesKey.seed, seed)) {
     lastNodesKey = { seed, key: privateKey(seed) };
+  }
   return lastNodesKey.key;
 }
 
@@ -206,10 +207,11 @@ export function randomUserSecret(
 ): { secret: string; verifier: Uint8Array } {
   const seed = randomBytes(runtime, SEED_BYTES);
   const secret = [name, Buffer.from(seed).toString("base64url"), Buffer.from(nodes).toString("base64url")].join(":");
-  if (parseUserSecret(secret) === null)
+  if (parseUserSecret(secret) === null) {
     throw new InvalidArgumentError(
       `"${name}" is not a valid user name; use 1 to 64 letters, digits or the characters _.@-`,
     );
+  }
   return { secret, verifier: verifierOf(seed) };
 }
 

@@ -69,8 +69,9 @@ export class NamedDial implements DialOwner {
   }
 
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
-    if (this.#isStranger(called))
+    if (this.#isStranger(called)) {
       return this.#dial?.close(new RefusedError("cluster", "another cluster answers there"));
+    }
     this.#name.clusters.set(this.#target.port, called.clusterIdentity);
     doubtedAddresses.delete(this.#owner);
     this.#isReady = true;

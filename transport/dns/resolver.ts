@@ -14,9 +14,12 @@ function lookup(name: string): Promise<string[]> {
     const dns = process.getBuiltinModule("node:dns");
     const hints = process.platform === "win32" ? 0 : dns.ADDRCONFIG;
     dns.lookup(name, { all: true, hints }, (error, found) => {
-      if (error) reject(error);
-      // A program may have replaced `dns.lookup` with a function that ignores `all`.
-      else resolve(Array.isArray(found) ? found.map(({ address }) => address) : [found]);
+      if (error) {
+        reject(error);
+      } else {
+        // A program may have replaced `dns.lookup` with a function that ignores `all`.
+        resolve(Array.isArray(found) ? found.map(({ address }) => address) : [found]);
+      }
     });
   });
 }

@@ -174,9 +174,12 @@ export class Channel {
       } else if (this.#isTooSlow(nowMs - this.#stalledMs)) {
         this.destroy(new FrameError(`${this.#decoder.pendingBytes} bytes into a frame, the rest arrived too slowly`));
       } else {
-        if (pingMs !== null) this.#ping(nowMs);
-        // The remote side's pings are stuck behind the large frame that it is sending, so send an unsolicited pong.
-        else if (this.#decoder.pendingBytes > 0) this.send(FrameKind.pong, 0, null, null);
+        if (pingMs !== null) {
+          this.#ping(nowMs);
+        } else if (this.#decoder.pendingBytes > 0) {
+          // The remote side's pings are stuck behind the large frame that it is sending, so send an unsolicited pong.
+          this.send(FrameKind.pong, 0, null, null);
+        }
         this.watch(idleMs, pingMs);
       }
     }, intervalMs);
@@ -322,9 +325,13 @@ export class Channel {
     if (this.#isDormant) this.#wake();
     // The reassembly buffer passes to the frame's handler, so stop charging it to this channel.
     if (this.#frame.bytes > 0) this.#countFrame();
-    if (kind === FrameKind.ping) this.#onPing(id);
-    else if (kind === FrameKind.pong) this.#onPong(id);
-    else this.#owner.onFrame(kind, id, body);
+    if (kind === FrameKind.ping) {
+      this.#onPing(id);
+    } else if (kind === FrameKind.pong) {
+      this.#onPong(id);
+    } else {
+      this.#owner.onFrame(kind, id, body);
+    }
     return !this.#isClosed;
   };
 

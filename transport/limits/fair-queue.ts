@@ -47,8 +47,11 @@ class Load {
 
   /** Subtracts a request's cost. `age` is the number of `nextGeneration` calls since it was added. */
   remove(cost: number, age: number): void {
-    if (age === 0) this.#young -= cost;
-    else if (age === 1) this.#old -= cost;
+    if (age === 0) {
+      this.#young -= cost;
+    } else if (age === 1) {
+      this.#old -= cost;
+    }
   }
 
   nextGeneration(): void {
@@ -255,9 +258,13 @@ export class FairQueue {
     const startMs = this.#clock.now();
     while (this.#waiting.size > 0) {
       const own = last?.queue[0];
-      if (own !== undefined && this.#isWithinShare(last as Flow, own)) this.#begin(last as Flow);
-      else if (this.#load.cost < this.#window) this.#begin(this.#next());
-      else break;
+      if (own !== undefined && this.#isWithinShare(last as Flow, own)) {
+        this.#begin(last as Flow);
+      } else if (this.#load.cost < this.#window) {
+        this.#begin(this.#next());
+      } else {
+        break;
+      }
       if (this.#clock.now() - startMs < DISPATCH_SLICE_MS) continue;
       this.#dispatchTimer ??= this.#clock.setTimeout(this.#onDispatchTimer, 0);
       break;
@@ -278,8 +285,9 @@ export class FairQueue {
         next === null ||
         user.virtualTime < next.user.virtualTime ||
         (user === next.user && virtualTime < next.virtualTime)
-      )
+      ) {
         next = flow;
+      }
     }
     const { user, virtualTime } = next as Flow;
     this.#dispatchedTime = user.virtualTime;
@@ -357,6 +365,8 @@ function sampleDemand(flow: Flow): void {
   if (peak > 0) {
     flow.demand = peak;
     flow.idleSamples = 0;
-  } else if (flow.demand > LIGHT_DEMAND || ++flow.idleSamples >= MAX_IDLE_SAMPLES) flow.demand = 0;
+  } else if (flow.demand > LIGHT_DEMAND || ++flow.idleSamples >= MAX_IDLE_SAMPLES) {
+    flow.demand = 0;
+  }
   flow.peak = flow.load.cost + flow.queuedCost;
 }

@@ -67,8 +67,9 @@ export async function redis(folder: string): Promise<System<Puts>> {
   const [port] = (await freePorts(1)) as [number];
   let server: Child | undefined;
   const untilRewritten = async (): Promise<void> => {
-    while (/aof_rewrite_(in_progress|scheduled):1/.test(await command(port, "INFO", "persistence")))
+    while (/aof_rewrite_(in_progress|scheduled):1/.test(await command(port, "INFO", "persistence"))) {
       await sleep(POLL_MS);
+    }
   };
   return {
     async start() {

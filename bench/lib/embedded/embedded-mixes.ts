@@ -23,8 +23,9 @@ async function compare(loads: readonly (() => Promise<unknown>)[], { callers, ro
   for (const load of loads) await rateOf(callers, ms, load);
   const sides = loads.map((load) => ({ load, rates: [] as Rate[] }));
   for (let round = 0; round < rounds; round++) {
-    for (const { load, rates } of round % 2 === 0 ? sides : sides.toReversed())
+    for (const { load, rates } of round % 2 === 0 ? sides : sides.toReversed()) {
       rates.push(await rateOf(callers, ms, load));
+    }
   }
   const perSecond = sides.map(({ rates }) => rates.map((rate) => rate.perSecond));
   const p99Ms = sides.map(({ rates }) => rates.map((rate) => rate.p99Ms));

@@ -48,8 +48,9 @@ interface Lmdb extends Pick<Embedded, "put" | "get" | "close"> {
 }
 
 export async function putAll(store: Pick<Embedded, "put">, keys: readonly string[]): Promise<void> {
-  for (let at = 0; at < keys.length; at += FILLED_AT_ONCE)
+  for (let at = 0; at < keys.length; at += FILLED_AT_ONCE) {
     await Promise.all(keys.slice(at, at + FILLED_AT_ONCE).map(async (key) => store.put(key, newValue())));
+  }
 }
 
 /** Returns the URL of `kvraft/server` in the release that is built in `path`. */

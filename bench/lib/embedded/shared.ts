@@ -31,8 +31,11 @@ async function run(worker: ChildProcess, load: Load): Promise<Measured> {
 }
 
 async function end(worker: ChildProcess, isKilled = false): Promise<void> {
-  if (isKilled) worker.kill("SIGKILL");
-  else worker.disconnect();
+  if (isKilled) {
+    worker.kill("SIGKILL");
+  } else {
+    worker.disconnect();
+  }
   await once(worker, "exit");
 }
 

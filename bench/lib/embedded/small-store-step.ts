@@ -47,8 +47,9 @@ async function put(): Promise<StepResults["put"]> {
 }
 
 async function increment(): Promise<null> {
-  for (let done = 0; done < options.writes; done += INCREMENTS_AT_ONCE)
+  for (let done = 0; done < options.writes; done += INCREMENTS_AT_ONCE) {
     await Promise.all(Array.from({ length: INCREMENTS_AT_ONCE }, (_, i) => store.increment(keyOf(i))));
+  }
   return null;
 }
 

@@ -27,8 +27,9 @@ export class GrpcClient {
       te: "trailers",
     });
     const reply: IncomingHttpHeaders = {};
-    for (const event of ["response", "trailers"])
+    for (const event of ["response", "trailers"]) {
       stream.once(event, (headers: IncomingHttpHeaders) => Object.assign(reply, headers));
+    }
     await once(stream.end(PUT).resume(), "close");
     if (reply["grpc-status"] !== "0") throw new Error(`a put has failed: ${JSON.stringify(reply)}`);
   }

@@ -38,8 +38,9 @@ export async function measurePause(folder: string, rounds: number, scale: number
     const { megabytes, valueBytes, writers } = shape;
     const prefix = `tenant${i}/`;
     const value = "x".repeat(valueBytes);
-    for (let key = 0; key < keysOf(shape); key += PUTS_AT_ONCE)
+    for (let key = 0; key < keysOf(shape); key += PUTS_AT_ONCE) {
       await Promise.all(Array.from({ length: PUTS_AT_ONCE }, (_, more) => clerk.put(`${prefix}${key + more}`, value)));
+    }
     const moves: Sample[] = [];
     const controls: Sample[] = [];
     for (let round = 0; round < rounds; round++) {

@@ -58,8 +58,9 @@ async function writeSmallValues(clerks: readonly Clerk[]): Promise<void> {
     while (next < SMALL_VALUES) {
       const i = next++;
       const puts = [clerk.put(`stays${i}`, `value ${i} of a customer`, { timeoutMs: LIMIT_MS })];
-      for (let j = 1; j < BATCH; j++)
+      for (let j = 1; j < BATCH; j++) {
         puts.push(clerk.put(`goes${j}`, `value ${i} of a customer`, { timeoutMs: LIMIT_MS }));
+      }
       await Promise.all(puts);
     }
   };
@@ -75,8 +76,11 @@ async function readMostly(clerks: readonly Clerk[], seconds: number): Promise<vo
   const end = performance.now() + seconds * 1000;
   const client = async (clerk: Clerk, start: number): Promise<void> => {
     for (let i = start; performance.now() < end; i++) {
-      if (i % (READS_TO_A_WRITE + 1) === 0) await clerk.put(`key${i % FEW_KEYS}`, value);
-      else await clerk.get(`key${i % FEW_KEYS}`);
+      if (i % (READS_TO_A_WRITE + 1) === 0) {
+        await clerk.put(`key${i % FEW_KEYS}`, value);
+      } else {
+        await clerk.get(`key${i % FEW_KEYS}`);
+      }
     }
   };
   await Promise.all(clerks.map(client));

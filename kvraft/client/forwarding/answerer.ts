@@ -92,8 +92,9 @@ export class Answerer {
   }
 
   #noteWrite(op: Write, { result, error }: Ending): void {
-    if (error !== undefined) this.#isStateInDoubt ||= error instanceof SessionExpiredError;
-    else if (!isRefusal(result)) {
+    if (error !== undefined) {
+      this.#isStateInDoubt ||= error instanceof SessionExpiredError;
+    } else if (!isRefusal(result)) {
       // A commit that only increments the key may have overtaken an earlier one.
       this.#state = newerOf(this.#state, stateAfter(op, result as ResultOf<Write>));
       this.#isStateInDoubt = false;
@@ -108,8 +109,11 @@ export class Answerer {
     const { revision, value, version } = newerOf(newerOf(this.#state, loggedGet?.state), probed);
     if (value !== undefined && (version !== undefined || read.options.reads === "value")) {
       // The query of a plain get is its bare key. A caller that wants the revision sends the query of an entry.
-      if (typeof read.what === "string") settle(read, value === null ? null : [ownOf(value), version]);
-      else settle(read, [revision, value === null ? null : [this.#key, ownOf(value), version]]);
+      if (typeof read.what === "string") {
+        settle(read, value === null ? null : [ownOf(value), version]);
+      } else {
+        settle(read, [revision, value === null ? null : [this.#key, ownOf(value), version]]);
+      }
     } else if (sources.lookupError !== undefined) {
       if (awaited === undefined) fail(read, sources.lookupError);
     } else if (sources.lookup === undefined && (awaited === undefined || !isInFlight(awaited))) {
@@ -128,12 +132,17 @@ export class Answerer {
       if (read.isOver) return;
       // A result of one element means that the revision is compacted. That element is the oldest available revision.
       const found = outcome as EntryResult | Compacted | Error;
-      if (isError(found)) sources.lookupError = found;
-      else if (found.length === 1) return this.#lookUp(read, sources, revision, found[0]);
-      else {
+      if (isError(found)) {
+        sources.lookupError = found;
+      } else if (found.length === 1) {
+        return this.#lookUp(read, sources, revision, found[0]);
+      } else {
         const [foundAt, row] = found;
-        if ((row?.[KeyValueAt.modified] ?? foundAt) <= revision) this.#state = stateOfRow(revision, row);
-        else sources.lookupError = new CompactedError(read.options.name as string, revision, oldest as number);
+        if ((row?.[KeyValueAt.modified] ?? foundAt) <= revision) {
+          this.#state = stateOfRow(revision, row);
+        } else {
+          sources.lookupError = new CompactedError(read.options.name as string, revision, oldest as number);
+        }
       }
       this.advance();
     });

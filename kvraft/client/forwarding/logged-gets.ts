@@ -57,11 +57,17 @@ export class LoggedGets {
   /** Notes a write that a probe covers. */
   noteWrite({ call, op }: Step): void {
     this.#lastWrite = call.sequence;
-    if (!revealsValue(op)) this.#lastHidingWrite = call.sequence;
-    else this.#valueBytes = 0;
+    if (!revealsValue(op)) {
+      this.#lastHidingWrite = call.sequence;
+    } else {
+      this.#valueBytes = 0;
+    }
     for (const part of partsOn(this.#key, op)) {
-      if (part[0] === OpKind.append) this.#valueBytes += sizeOf(part[AppendAt.text]);
-      else this.#valueBytes = Math.max(this.#valueBytes, part === op ? call.bytes : sizeOf(part));
+      if (part[0] === OpKind.append) {
+        this.#valueBytes += sizeOf(part[AppendAt.text]);
+      } else {
+        this.#valueBytes = Math.max(this.#valueBytes, part === op ? call.bytes : sizeOf(part));
+      }
     }
   }
 
@@ -81,8 +87,9 @@ export class LoggedGets {
   noteValue(value: Value | null | undefined): number {
     const { largeKeys } = this.#host;
     const bytes = sizeOf([this.#key, value]);
-    if (bytes <= MAX_LOGGED_GET_BYTES) largeKeys.delete(this.#key);
-    else {
+    if (bytes <= MAX_LOGGED_GET_BYTES) {
+      largeKeys.delete(this.#key);
+    } else {
       if (largeKeys.size >= MAX_LARGE_KEYS) largeKeys.clear();
       largeKeys.add(this.#key);
     }

@@ -106,8 +106,9 @@ export class Prober {
     while (this.#uncoveredWrites > 0) {
       const step = this.#uncovered.first as Step;
       if (step.kind === "fence" || this.#waitsElsewhere(step)) return;
-      if (step.kind === "write") this.#loggedGets.noteWrite(step);
-      else if (step.call.isHeld) {
+      if (step.kind === "write") {
+        this.#loggedGets.noteWrite(step);
+      } else if (step.call.isHeld) {
         const need = this.#loggedGets.needOf(step);
         if (this.#mustWait(step) || this.#loggedGets.cannotProvide(step, need)) return;
         reads.set(step, need);

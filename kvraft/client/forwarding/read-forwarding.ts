@@ -92,9 +92,13 @@ export class ReadForwarder implements QueryForwarder {
     } else if (busyKeys.length > 0) {
       const shared = busyKeys.length === 1 ? ending : deliveredOnce(ending);
       for (const busyKey of busyKeys) busyKey.end(call, shared);
-    } else if (needsOwnTurn) this.#inTurn(ending.deliver);
-    else if (this.#waitingTurns > 0) this.#deliverAfterTurns(ending);
-    else ending.deliver();
+    } else if (needsOwnTurn) {
+      this.#inTurn(ending.deliver);
+    } else if (this.#waitingTurns > 0) {
+      this.#deliverAfterTurns(ending);
+    } else {
+      ending.deliver();
+    }
   };
 
   /**
@@ -121,8 +125,9 @@ export class ReadForwarder implements QueryForwarder {
   /** Ends a call that must wait for its turn. All its keys and prefixes become busy, so that their later calls wait. */
   #endJointly(call: Call, ending: Ending, overlapping: readonly BusyKey[]): void {
     const queues = new Set([...overlapping, ...keysOf(call).map((key) => this.#makeBusy(key))]);
-    for (const prefix of call.span?.prefixes ?? [])
+    for (const prefix of call.span?.prefixes ?? []) {
       queues.add(getOrMake(this.#busyRanges, prefix, () => new BusyKey(this.#rangeHost, prefix)));
+    }
     const turn = new JointTurn(queues.size, this.#woken);
     for (const queue of queues) {
       if (!queue.has(call)) queue.add(call);

@@ -53,8 +53,11 @@ export class Step implements Sequenced {
   constructor(call: Call, clock: Clock) {
     this.sequence = call.sequence;
     this.call = call;
-    if (call.isCommand) this.kind = !call.span?.prefixes?.length && !call.isOver ? "write" : "fence";
-    else this.kind = call.options.reads === undefined ? "fence" : "read";
+    if (call.isCommand) {
+      this.kind = !call.span?.prefixes?.length && !call.isOver ? "write" : "fence";
+    } else {
+      this.kind = call.options.reads === undefined ? "fence" : "read";
+    }
     this.op = call.what as Write;
     this.beganAt = call.options.timeoutMs === undefined ? 0 : clock.now();
   }

@@ -228,8 +228,11 @@ export class JobRunner implements Job {
     const graceOver = this.#graceOver.signal;
     const onChange = (): void => {
       stop.abort();
-      if (lock.signal.aborted) run.abort(lock.signal.reason);
-      else if (graceOver.aborted) run.abort(new AbortError("the job was closed", false, undefined));
+      if (lock.signal.aborted) {
+        run.abort(lock.signal.reason);
+      } else if (graceOver.aborted) {
+        run.abort(new AbortError("the job was closed", false, undefined));
+      }
       if (closing.aborted && run.signal.aborted) abandon.abort();
     };
     if (lock.signal.aborted || closing.aborted) return;

@@ -56,9 +56,13 @@ export class JobReporter {
 
   skew(what: string): void {
     const message = this.#named(what);
-    if (this.#onError === undefined) this.#store.runtime.warn?.(message);
-    // `onError` may throw or close the job, so it is deferred and does not run in the middle of a scheduling decision.
-    else void Promise.resolve(new ClockSkewError(message)).then(this.#onError);
+    if (this.#onError === undefined) {
+      this.#store.runtime.warn?.(message);
+    } else {
+      // `onError` may throw or close the job, so it is deferred and does not run in the middle of a scheduling
+      // decision.
+      void Promise.resolve(new ClockSkewError(message)).then(this.#onError);
+    }
   }
 
   /** Without `onError`, this rethrows the errors of the job's function and UNAVAILABLE, and warns of the others. */
@@ -70,8 +74,11 @@ export class JobReporter {
     if (caught instanceof JobFailure || codeOf(error) === "UNAVAILABLE") throw error;
     // Unlike advice, an error must also reach a program whose runtime has no `warn`.
     const { warn = emitWarning } = this.#store.runtime;
-    if (isLasting(error)) warn(this.#named(`it has ended in this process after ${String(error)}`));
-    else if (!this.#warned.has("retry")) warn(this.#named(`it keeps retrying after ${String(error)}`));
+    if (isLasting(error)) {
+      warn(this.#named(`it has ended in this process after ${String(error)}`));
+    } else if (!this.#warned.has("retry")) {
+      warn(this.#named(`it keeps retrying after ${String(error)}`));
+    }
     this.#warned.add("retry");
   }
 

@@ -69,8 +69,11 @@ export function countJob({ runtime, name }: JobStore, closing: AbortSignal): voi
   jobs.set(name, others + 1);
   closing.addEventListener("abort", () => {
     const left = (jobs.get(name) as number) - 1;
-    if (left > 0) jobs.set(name, left);
-    else jobs.delete(name);
+    if (left > 0) {
+      jobs.set(name, left);
+    } else {
+      jobs.delete(name);
+    }
   });
   if (others === 0) return;
   runtime.warn?.(

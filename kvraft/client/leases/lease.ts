@@ -102,8 +102,9 @@ export async function openLease(
   { ttlMs = DEFAULT_TTL_MS, folder: route, ...options }: LeaseOptions,
 ): Promise<Lease> {
   checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
-  if (route !== undefined && (!isText(route) || route.includes("/")))
+  if (route !== undefined && (!isText(route) || route.includes("/"))) {
     throw mustBe("folder", 'the part of a key before its first "/"', route);
+  }
   const grant = async (callOptions: CallOptions): Promise<Lease> => {
     for (;;) {
       const lease: LeaseKeepAlive = new LeaseKeepAlive(store, {
@@ -246,9 +247,13 @@ export class LeaseKeepAlive implements Lease {
     if (this.#isReleased || this.#isLost) return;
     // After a process pause the reply can be handled before the overdue expiry timer. The owner must still learn of the
     // loss.
-    if (renewedMs === 0 || (this.#isConfirmed && this.#mayHaveExpired)) this.#lose();
-    else if (renewedMs === null) this.#scheduleRenewal(leases.now() + ttlMs / RENEWALS_PER_TTL);
-    else this.#onRenewed(sentAt);
+    if (renewedMs === 0 || (this.#isConfirmed && this.#mayHaveExpired)) {
+      this.#lose();
+    } else if (renewedMs === null) {
+      this.#scheduleRenewal(leases.now() + ttlMs / RENEWALS_PER_TTL);
+    } else {
+      this.#onRenewed(sentAt);
+    }
   }
 
   onResume(): void {

@@ -37,8 +37,11 @@ async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGen
   let seenModified: number | undefined;
   for await (const { changes } of items) {
     for (const change of changes) {
-      if (change.type === "delete") queue.delete(change.key);
-      else if (isInQueue(prefix, change.key)) update(queue, change.entry);
+      if (change.type === "delete") {
+        queue.delete(change.key);
+      } else if (isInQueue(prefix, change.key)) {
+        update(queue, change.entry);
+      }
     }
     const [head = null] = queue.values();
     const holder = { token: head?.created ?? 0, value: String(head?.value) };

@@ -68,16 +68,18 @@ export function spanToDelete(runtime: Runtime, call: string, prefix: string, giv
   const hasMethod = typeof given.after === "function" && !Object.hasOwn(given, "after");
   const bounds: ReadBounds = { from: given.from, after: hasMethod ? undefined : given.after, before: given.before };
   for (const name of BOUNDS) if (bounds[name] === null) throw mustBe(`the option ${name} of ${call}`, "a key", null);
-  if (bounds.after === "")
+  if (bounds.after === "") {
     throw new InvalidArgumentError(
       `${call} takes no empty after; to delete from the first key on, leave it out`,
       "after",
     );
-  if (bounds.from !== undefined && bounds.after !== undefined)
+  }
+  if (bounds.from !== undefined && bounds.after !== undefined) {
     throw new InvalidArgumentError(
       `${call} takes either from, which deletes its key too, or after, which keeps it; pass one`,
       "after",
     );
+  }
   const span = spanOfBounds(prefix, bounds);
   warnOfBounds(runtime, call, prefix, bounds);
   return span;
@@ -97,12 +99,13 @@ export function warnOfBounds(
   if (bounds.reverse === true) warnIfAscending(runtime, call, bounds);
   const type = typeof (bounds.from ?? "");
   // A query builder may have a method of this name.
-  if (type !== "string" && type !== "function")
+  if (type !== "string" && type !== "function") {
     warnOnce(
       runtime,
       `the from of ${call}`,
       `${call} ignores a from of the type ${type}; pass a whole key, as a string`,
     );
+  }
   for (const name of BOUNDS) {
     const bound = bounds[name];
     if (typeof bound !== "string" || bound === "" || bound.startsWith(prefix)) continue;

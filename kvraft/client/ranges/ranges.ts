@@ -178,12 +178,14 @@ export class PageReader {
     }
     const [revision, page, more, total] = result;
     this.#checkRecall(result);
-    if (revision < this.revision)
+    if (revision < this.revision) {
       throw new InvalidArgumentError(
         `${this.#consumer.name} cannot read at ${this.revision}: the store is at revision ${revision}`,
       );
-    if (hasOrderChanged(this.#previous, result, from, to))
+    }
+    if (hasOrderChanged(this.#previous, result, from, to)) {
       throw new CompactedError(this.#consumer.name, this.revision, this.revision + 1);
+    }
     this.#previous = result;
     // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
     this.#isAtEnd = !more || this.#at === 0;
@@ -241,7 +243,9 @@ export class PageReader {
     if (rows.some(([, , , , modified]) => modified > this.revision)) throw error;
     if (this.#lastKey !== undefined && rows.length === wanted) {
       if (rows.at(-1)?.[KeyValueAt.key] !== this.#lastKey) throw error;
-    } else if (this.#isAtEnd && this.#count !== this.#total) throw error;
+    } else if (this.#isAtEnd && this.#count !== this.#total) {
+      throw error;
+    }
     return rows;
   }
 }

@@ -44,8 +44,9 @@ async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, option
 
 /** Says how to get the keys that a scan has not yielded. Starting over would give its loop the first keys twice. */
 function howToContinue({ at, limit }: ListOptions, lastKey: string | undefined, count: number): string {
-  if (lastKey === undefined)
+  if (lastKey === undefined) {
     return `no key has been yielded. To read the latest revision, scan again${at === undefined ? "" : " without at"}`;
+  }
   const isQuoted = lastKey.length <= MAX_QUOTED_LENGTH;
   const shown = isQuoted ? visibleJson(lastKey) : show(lastKey);
   const changes = [`after: ${isQuoted ? shown : "<that whole key>"}`];
@@ -81,10 +82,11 @@ async function* pagesOf(
     }
   } catch (error) {
     if (!(error instanceof CrossFolderError)) throw error;
-    if (options.at !== undefined || options.onRevision !== undefined)
+    if (options.at !== undefined || options.onRevision !== undefined) {
       throw new CrossFolderError(
         "scan: folders have no common revision; scan one folder, or leave out at and onRevision",
       );
+    }
     yield* merge(client, prefix, options, limits);
   }
 }
@@ -136,8 +138,9 @@ async function* merge(
   // A router that has not read the map yet learns the number of shards with the first page of shard 0.
   while (all.length < (client[Internal.router]?.shardCount ?? 1)) {
     const opened = all.length;
-    for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++)
+    for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++) {
       all.push(new Cursor(new PageReader(client, SCAN, rangeOf(prefix, options), undefined), shard, limits));
+    }
     hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
   }
   const precedes = (a: Cursor, b: Cursor): boolean => (options.reverse === true ? a.key > b.key : a.key < b.key);

@@ -98,9 +98,12 @@ async function commitSums(
   for (const [key, [, row]] of found) {
     const condition = unchanged(key, row);
     const earlier = readSet.get(key);
-    if (earlier === undefined) checked.unshift(condition);
-    // The commit would not notice this change of a key that was absent, if the key is then deleted again.
-    else if (earlier.join() !== condition.join()) return false;
+    if (earlier === undefined) {
+      checked.unshift(condition);
+    } else if (earlier.join() !== condition.join()) {
+      // The commit would not notice this change of a key that was absent, if the key is then deleted again.
+      return false;
+    }
   }
   const sums = withSums(writes, new KeyMap(found));
   if ("puts" in sums) return await host.commit(checked, sums.puts);

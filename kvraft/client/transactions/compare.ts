@@ -120,8 +120,9 @@ function checkComparison([key, field, relation, operand]: Comparison, place: str
   checkKey(key, `key in ${place}`);
   checkChoice(`the field in ${place}`, field, ["version", "created", "modified", "value"]);
   // An ordering of values only causes a warning, so it is not the fault that this function looks for.
-  if (!isOrdering(relation))
+  if (!isOrdering(relation)) {
     checkChoice(`the relation in ${place}`, relation, field === "value" ? ["=", "!="] : ["=", "!=", "<", ">"]);
+  }
   if (field !== "value") {
     if (!isCount(operand)) throw mustBe(`the operand in ${place}`, "a non-negative integer", operand);
   } else if (operand !== null && !isBytes(operand)) {

@@ -159,15 +159,17 @@ export class Contender {
     // A commit without conditions cannot conflict, but it queues too, or it would starve the transactions that read.
     if (this.#want(this.#queued())) return false;
     const isRetry = this.#conflicts.failedAttempts > 0;
-    for (const key of this.#written)
+    for (const key of this.#written) {
       this.#shared.queues.onCommit(key, isRetry, Number(this.#locking.holdsAsReader(key)));
+    }
     return true;
   }
 
   /** Lets the next waiter of another clerk go on, unless a transaction of this clerk may take the locks over. */
   onCommitSent(): void {
-    if (this.#locking.state === "holding" && !this.#order.isBlocking && this.#queued().length > 0)
+    if (this.#locking.state === "holding" && !this.#order.isBlocking && this.#queued().length > 0) {
       this.#locking.releaseEarly();
+    }
   }
 
   /** Waits until the next attempt may begin. Rejects if the wait times out or is aborted. */
@@ -207,12 +209,14 @@ export class Contender {
   }
 
   #onFailedAttempt(): void {
-    if (this.#isAnswered)
+    if (this.#isAnswered) {
       for (const key of this.#written) this.#shared.contendedKeys.onLost(key, this.#conflicts.suspect);
+    }
     this.#isAnswered = false;
     const conflict = this.#conflicts.latest;
-    if (conflict !== undefined)
+    if (conflict !== undefined) {
       this.#waitFor(conflict[ConditionAt.key], conflict[ConditionAt.field] === RANGE ? "range" : "key");
+    }
     this.#locking.onFailedAttempt();
     // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
     // locks.
@@ -228,8 +232,11 @@ export class Contender {
    * next.
    */
   #passOnLocks(): void {
-    if (this.#order.isBlocking) this.#locking.handOver(2 * this.#attemptMs + 1);
-    else this.#locking.release();
+    if (this.#order.isBlocking) {
+      this.#locking.handOver(2 * this.#attemptMs + 1);
+    } else {
+      this.#locking.release();
+    }
   }
 
   #waitFor(key: string, kind: WaitKind): void {

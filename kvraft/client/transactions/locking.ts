@@ -153,8 +153,9 @@ export class Locking {
   /** Like `release`, but a single lock is kept for up to `waitMs`, for the clerk's next transaction. */
   handOver(waitMs: number): void {
     const state = this.#state;
-    if ("locks" in state && state.locks.length === 1)
+    if ("locks" in state && state.locks.length === 1) {
       this.#queues.handOver(state.locks.pop() as HeldLock, Math.min(waitMs, INITIAL_HOLD_MS));
+    }
     this.release();
   }
 

@@ -67,8 +67,9 @@ export function incrementOnCommit(
   } = knownOptions(NAME, options ?? {}, OPTIONS, "{ atLeast: 0 }");
   if (ttlMs !== undefined) checkTtl(ttlMs);
   const bounds = [boundOf("atLeast", atLeast, -Infinity), boundOf("atMost", atMost, Infinity)] as const;
-  if (atLeast > atMost)
+  if (atLeast > atMost) {
     throw new InvalidArgumentError(`${NAME}: atLeast (${atLeast}) is above atMost (${atMost}); swap them`);
+  }
   if (prototypeOf(tx)?.[Internal.bufferIncrement]?.call(tx, [key, by, ...bounds], ttlMs) === true) return;
   throw notATransaction(NAME);
 }
@@ -121,11 +122,13 @@ function prototypeOf(tx: unknown): Partial<Attempt> | null {
  * `exact` would delete further keys.
  */
 function knownOptions<T extends object>(call: string, options: T, known: readonly string[], example: string): T {
-  if (typeof options !== "object" || Array.isArray(options))
+  if (typeof options !== "object" || Array.isArray(options)) {
     throw mustBe(`the options of ${call}`, `an object such as ${example}`, options);
+  }
   for (const name in options) {
-    if (!known.includes(name))
+    if (!known.includes(name)) {
       throw new InvalidArgumentError(`${call} has no option ${visibleJson(name)}; it takes ${known.join(", ")}`);
+    }
   }
   return options;
 }

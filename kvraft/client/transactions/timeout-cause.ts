@@ -44,8 +44,9 @@ export const RANGE_ADVICE =
 /** Returns the explanation for the timeout's message, or undefined if no other call is to blame. */
 export function explainTimeout(setbacks: Setbacks): string | undefined {
   const { wait, waitKind, conflicts } = setbacks;
-  if (wait === undefined)
+  if (wait === undefined) {
     return conflicts > 0 && !isSlow(setbacks.attemptMs, setbacks) ? blameConflicts(setbacks) : undefined;
+  }
   const place = placeOf(wait.key, waitKind === "range");
   if (waitKind === "lock") {
     if (conflicts > 0 && !setbacks.losesToTransactions) return blameConflicts(setbacks);

@@ -54,8 +54,11 @@ export class TransactionOrder {
 
   /** Notes a read of a key, or with `isPrefix` of the keys that begin with it. */
   read<T>(key: string, isPrefix: boolean, result: Promise<T>): Promise<T> {
-    if (isPrefix) this.claim.addPrefix(key, false);
-    else this.claim.add(key, false);
+    if (isPrefix) {
+      this.claim.addPrefix(key, false);
+    } else {
+      this.claim.add(key, false);
+    }
     this.#readsInFlight++;
     result.then(this.#onRead, this.#onRead);
     return result;
@@ -67,8 +70,9 @@ export class TransactionOrder {
 
   /** Counts a failed attempt. Returns whether the transaction has given up its position because of it. */
   onFailedAttempt(): boolean {
-    if (++this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#isBlocking || this.claim.sequence === undefined)
+    if (++this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#isBlocking || this.claim.sequence === undefined) {
       return false;
+    }
     this.claim.release();
     return true;
   }
@@ -99,8 +103,11 @@ export class TransactionOrder {
     const since = this.#idleSince;
     const check = (): void => {
       this.#timer = undefined;
-      if (this.#isIdle && this.#idleSince === since) this.claim.release();
-      else this.#arm();
+      if (this.#isIdle && this.#idleSince === since) {
+        this.claim.release();
+      } else {
+        this.#arm();
+      }
     };
     this.#timer = this.#clock.setTimeout(check, Math.max(0, since + MAX_IDLE_MS - this.#clock.now()));
   }

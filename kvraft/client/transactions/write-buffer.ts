@@ -118,8 +118,11 @@ function withIncrement(writes: readonly Write[], increment: IncrementStep): read
 export function valueAfter(writes: readonly Write[], stored: Value | undefined): Value | undefined {
   let value = stored;
   for (const write of writes) {
-    if (!isIncrement(write)) value = write[0] === OpKind.put ? write[PutAt.value] : undefined;
-    else value = String(accepted("transaction", write[OpAt.key], sumOf(value, write[IncrementStepAt.by])));
+    if (!isIncrement(write)) {
+      value = write[0] === OpKind.put ? write[PutAt.value] : undefined;
+    } else {
+      value = String(accepted("transaction", write[OpAt.key], sumOf(value, write[IncrementStepAt.by])));
+    }
   }
   return value;
 }
@@ -134,8 +137,9 @@ export function withSums(
 ): { puts: SimpleOp[] } | { refusal: IncrementRefusal } {
   /** The state of each key after the write at `position`, which is -1 for the stored state. */
   const states = new KeyMap<{ value: Value | undefined; hasLease: boolean; position: number }>();
-  for (const [key, [, row, ttlMs]] of found)
+  for (const [key, [, row, ttlMs]] of found) {
     states.set(key, { value: row?.[KeyValueAt.value] ?? undefined, hasLease: ttlMs !== undefined, position: -1 });
+  }
   const deleted = new DeletedRanges();
   const puts: SimpleOp[] = [];
   for (const [position, write] of writes.entries()) {

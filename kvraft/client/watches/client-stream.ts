@@ -153,10 +153,13 @@ export class ClientStream {
     if (listener === undefined || session === undefined) return;
     this.#listeners.delete(id);
     this.#withProgress.delete(listener);
-    if (this.#listeners.size === 0) this.#endSession(session);
-    // An unconfirmed subscription is cancelled only after its reply arrives. Otherwise the cancellation could overtake
-    // it.
-    else if (session.confirmed.delete(id) && !isOver) this.#cancel(session, id);
+    if (this.#listeners.size === 0) {
+      this.#endSession(session);
+    } else if (session.confirmed.delete(id) && !isOver) {
+      // An unconfirmed subscription is cancelled only after its reply arrives. Otherwise the cancellation could
+      // overtake it.
+      this.#cancel(session, id);
+    }
   }
 
   #newSession(): Session {
@@ -242,9 +245,13 @@ export class ClientStream {
       this.#poll(session, 0);
     }
     // Another epoch means that the leader has lost the stream, and has created it anew for this subscription.
-    if (epoch !== session.epoch) this.#reset(session);
-    else if (this.#listeners.has(id)) session.confirmed.add(id);
-    else this.#cancel(session, id);
+    if (epoch !== session.epoch) {
+      this.#reset(session);
+    } else if (this.#listeners.has(id)) {
+      session.confirmed.add(id);
+    } else {
+      this.#cancel(session, id);
+    }
   }
 
   #fail(id: number, error: Error): void {
@@ -290,10 +297,13 @@ export class ClientStream {
     const listener = this.#listeners.get(event[StreamEventAt.id]);
     // The leader has a subscription that this client has cancelled: a delayed duplicate of the request may have
     // recreated it.
-    if (listener === undefined) this.#cancel(session, event[StreamEventAt.id]);
-    else if (event[EVENT_KIND_AT] === EventKind.denied)
+    if (listener === undefined) {
+      this.#cancel(session, event[StreamEventAt.id]);
+    } else if (event[EVENT_KIND_AT] === EventKind.denied) {
       this.#fail(event[StreamEventAt.id], new NotPermittedError(event[DeniedEventAt.why]));
-    else listener.onEvent(event, next);
+    } else {
+      listener.onEvent(event, next);
+    }
   }
 
   #reportProgress(): void {

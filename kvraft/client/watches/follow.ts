@@ -89,8 +89,9 @@ export function follow(
  */
 export function isExact(runtime: Runtime, exact: unknown): boolean {
   const type = typeof (exact ?? false);
-  if (type !== "boolean" && type !== "function")
+  if (type !== "boolean" && type !== "function") {
     warnOnce(runtime, "the exact of follow", `follow ignores an exact of the type ${type}; pass true or false`);
+  }
   return exact === true;
 }
 
@@ -111,8 +112,11 @@ export function exactSource(clerk: KeyReader): Source {
 
 function applied(values: Map<string, Value>, { revision, changes }: Changes): Followed {
   for (const change of changes) {
-    if (change.type === "put") values.set(change.key, ownOf(change.entry.value));
-    else values.delete(change.key);
+    if (change.type === "put") {
+      values.set(change.key, ownOf(change.entry.value));
+    } else {
+      values.delete(change.key);
+    }
   }
   return { revision, changes, values };
 }
@@ -155,8 +159,11 @@ async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): 
       merged = new KeyMap();
       isFirst = false;
       yield applied(values, { revision: latest, changes });
-    } else if (isOver) break;
-    else await new Promise<void>((resolve) => (wake = resolve));
+    } else if (isOver) {
+      break;
+    } else {
+      await new Promise<void>((resolve) => (wake = resolve));
+    }
   }
   await reading;
 }
@@ -175,9 +182,11 @@ export async function* listAndWatch(
   const known = new KeyMap<Known>();
   const remember = (item: Changes, watch: WatchIterator): Received => {
     for (const change of item.changes) {
-      if (change.type === "put")
+      if (change.type === "put") {
         known.set(change.key, { modified: change.entry.modified, fingerprint: fingerprintOf(change.entry.value) });
-      else known.delete(change.key);
+      } else {
+        known.delete(change.key);
+      }
     }
     return { ...item, hasMore: watch[Internal.hasUnread]?.() === true };
   };
@@ -189,8 +198,9 @@ export async function* listAndWatch(
       const watch = store.watch(prefix, { from: revision + 1, ...options })[Symbol.asyncIterator]();
       try {
         yield remember({ revision, changes: differenceOf(known, entries) }, watch);
-        for (let item = await watch.next(); item.done !== true; item = await watch.next())
+        for (let item = await watch.next(); item.done !== true; item = await watch.next()) {
           yield remember(item.value, watch);
+        }
       } finally {
         await watch.return?.();
       }

@@ -182,14 +182,19 @@ class Watch implements StreamListener {
     this.#mayBeAhead = this.#next > 1;
     this.wantsProgress = progress;
     this.#isTooLate = owner.isClosed;
-    if (signal?.aborted === true) this.#abort(signal);
-    else if (owner.isClosed) this.onError(new ClosedError());
-    else {
+    if (signal?.aborted === true) {
+      this.#abort(signal);
+    } else if (owner.isClosed) {
+      this.onError(new ClosedError());
+    } else {
       this.#removeAbortListener = signal && onAbort(signal, () => this.#abort(signal));
       owner.open.add(this);
       owner.runtime[Internal.processRef]?.ref();
-      if (this.#next === 0 || this.#stream.needsProbe) this.#probe();
-      else this.#fill();
+      if (this.#next === 0 || this.#stream.needsProbe) {
+        this.#probe();
+      } else {
+        this.#fill();
+      }
     }
   }
 
@@ -260,9 +265,13 @@ class Watch implements StreamListener {
     if (this.#id !== 0 || this.#isQuerying || this.#error !== undefined) return;
     // The probe may have revealed that the store is sharded.
     this.#stream = this.#owner.streams.of(this.#prefix);
-    if (this.#stream.isSupported) this.#id = this.#stream.subscribe(this);
-    else if (this.#stream.claimProbe()) this.#probe();
-    else this.#longPoll();
+    if (this.#stream.isSupported) {
+      this.#id = this.#stream.subscribe(this);
+    } else if (this.#stream.claimProbe()) {
+      this.#probe();
+    } else {
+      this.#longPoll();
+    }
   }
 
   // ---- probes and long polls ----------------------------------------------------------------------------------------
@@ -416,7 +425,8 @@ class Watch implements StreamListener {
 /** Estimates the memory of a revision's changes. */
 function memoryOf(changes: RevisionRow): number {
   let bytes = 0;
-  for (const row of changes)
+  for (const row of changes) {
     bytes += CHANGE_BYTES + (typeof row === "number" ? 0 : row[0].length + (row[KeyValueAt.value]?.length ?? 0));
+  }
   return bytes;
 }

@@ -154,16 +154,20 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
       items.push(item);
       if (needsSort && target !== SortTarget.key) numbers.push(sortNumberOf(item, target));
     }
-    if (++work % LUMP === 0) yield LUMP;
-    // Skipping deleted keys (tombstones) takes time. It must not count as work, because replicas purge them at
-    // different times.
-    else if (mustPause()) yield 0;
+    if (++work % LUMP === 0) {
+      yield LUMP;
+    } else if (mustPause()) {
+      // Skipping deleted keys (tombstones) takes time. It must not count as work, because replicas purge them at
+      // different times.
+      yield 0;
+    }
   }
   if (work > 1) yield work % LUMP;
   if (!needsSort) return [items, more, count];
   const { length } = items;
-  if (target === SortTarget.key) items.reorder((index) => length - 1 - index);
-  else {
+  if (target === SortTarget.key) {
+    items.reorder((index) => length - 1 - index);
+  } else {
     const comparator = target === SortTarget.value ? byValue(items, numbers) : byNumber(numbers);
     yield* sortRefs(items, comparator, isDescending ? -1 : 1, limit || Infinity);
   }

@@ -202,7 +202,9 @@ function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, 
       if (appendedAt >= 0) wholeTexts.set(key, inStore);
       count += Number(before !== null) - Number(keys.get(key) !== undefined);
       yield 3;
-    } else if (appendedAt < 0 && before !== null) wholeTexts.set(key, i);
+    } else if (appendedAt < 0 && before !== null) {
+      wholeTexts.set(key, i);
+    }
   }
   const wholeItemOf = (key: ByteString): Item => {
     const index = wholeTexts.get(key) as number;

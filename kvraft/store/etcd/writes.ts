@@ -185,8 +185,9 @@ class Txn {
     const chargeWritten = (step: RangeStep): void => {
       this.#charge(written.size / 16, 0);
       for (const [key, { bytes: valueBytes }] of written) {
-        if (isInRange(key, step[RangeStepAt.key], step[RangeStepAt.rangeEnd]))
+        if (isInRange(key, step[RangeStepAt.key], step[RangeStepAt.rangeEnd])) {
           this.#charge(1, bytesOfRow(key, "") + valueBytes);
+        }
       }
     };
     for (const step of steps) {
@@ -203,8 +204,9 @@ class Txn {
         this.#chargeDelete(untouched, bounds);
         untouched.touch(...bounds);
         this.#charge(written.size / 16, 0);
-        for (const key of written.keys())
+        for (const key of written.keys()) {
           if (isInRange(key, step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd])) written.delete(key);
+        }
       } else if (step[RangeStepAt.revision] === 0) {
         yield* this.#rows(step, untouched);
         chargeWritten(step);
@@ -239,14 +241,20 @@ class Txn {
     for (const step of succeeded ? success : failure) {
       if (mustPause()) yield;
       if (step[0] === StepKind.put) {
-        if (this.#keys.hasGarbage)
+        if (this.#keys.hasGarbage) {
           yield* this.#keys.makeRoom(maxGrowthOf(step[PutStepAt.key], step[PutStepAt.value]), this.#context);
+        }
         results.push(this.put(step));
-      } else if (step[0] === StepKind.txn) results.push(yield* this.#run(branchesOf(step), path));
-      else if (step[0] === StepKind.delete) results.push(yield* this.#delete(step));
-      // A range at an earlier revision gets no rows here, because replicas may differ in their history.
-      else if (step[RangeStepAt.revision] > 0) results.push([this.#store.revision(), null, false, 0]);
-      else results.push([this.#store.revision(), ...(yield* this.#rows(step))]);
+      } else if (step[0] === StepKind.txn) {
+        results.push(yield* this.#run(branchesOf(step), path));
+      } else if (step[0] === StepKind.delete) {
+        results.push(yield* this.#delete(step));
+      } else if (step[RangeStepAt.revision] > 0) {
+        // A range at an earlier revision gets no rows here, because replicas may differ in their history.
+        results.push([this.#store.revision(), null, false, 0]);
+      } else {
+        results.push([this.#store.revision(), ...(yield* this.#rows(step))]);
+      }
     }
     // A session caches the results, and an array that has grown has spare capacity.
     return [this.#store.revision(), succeeded, results.slice()];
@@ -321,8 +329,11 @@ class Txn {
 /** Lists the steps of the chosen branches in the order in which they run. `path` is reversed, and is used up. */
 function flatten([, success, failure]: Branches, path: boolean[], into: SimpleStep[]): SimpleStep[] {
   for (const step of path.pop() === true ? success : failure) {
-    if (step[0] === StepKind.txn) flatten(branchesOf(step), path, into);
-    else into.push(step);
+    if (step[0] === StepKind.txn) {
+      flatten(branchesOf(step), path, into);
+    } else {
+      into.push(step);
+    }
   }
   return into;
 }

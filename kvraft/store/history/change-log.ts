@@ -151,8 +151,9 @@ export class ChangeLog {
     const segment = this.#segmentAt(position);
     const slots: (Past | number | undefined)[] = segment.slots;
     slots[position % SEGMENT_CHANGES] = past;
-    if (packs && slots.length === SEGMENT_CHANGES && !slots.includes(undefined))
+    if (packs && slots.length === SEGMENT_CHANGES && !slots.includes(undefined)) {
       this.#segments.set(number, packed(segment));
+    }
   }
 
   replace(position: number, past: Past): void {
@@ -170,7 +171,9 @@ export class ChangeLog {
     if (index === SEGMENT_CHANGES - 1) {
       this.#segments.drop(segmentOf(position));
       this.#unshared = undefined;
-    } else if (typeof this.#segmentAt(position).slots[index] !== "number") this.replace(position, DROPPED);
+    } else if (typeof this.#segmentAt(position).slots[index] !== "number") {
+      this.replace(position, DROPPED);
+    }
   }
 
   clear(): void {

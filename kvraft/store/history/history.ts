@@ -288,8 +288,9 @@ export class History {
   /** Charges the read of a position, builds its record if it is only reserved, and returns the position. */
   #visit(position: number): number {
     if (position % RECORDS_PER_WORK === 0) charge(1);
-    if (this.#reserved.length > 0 && !this.#changes.has(position))
+    if (this.#reserved.length > 0 && !this.#changes.has(position)) {
       this.#fillTo(this.#reservationOf(position), position);
+    }
     return position;
   }
 

@@ -33,9 +33,14 @@ export const ITEM_RECORD: RecordFormat<Item> = {
     if (typeof lease === "bigint") {
       output.number(Number(BigInt.asUintN(32, lease >> 32n)));
       output.number(Number(BigInt.asUintN(32, lease)));
-    } else if (lease !== 0) output.number(Math.abs(lease));
-    if (typeof value === "string") output.utf8(value);
-    else output.bytes(value as Uint8Array);
+    } else if (lease !== 0) {
+      output.number(Math.abs(lease));
+    }
+    if (typeof value === "string") {
+      output.utf8(value);
+    } else {
+      output.bytes(value as Uint8Array);
+    }
   },
 
   read(key: string, input: RecordReader): Item {

@@ -50,8 +50,9 @@ export class LongText {
     const bytes = this.byteLength + utf8Length(text);
     let { buffer } = this.utf8;
     let capacity = this.byteLength + this.#spareBytes;
-    if (bytes <= capacity) this.#spareBytes = 0;
-    else {
+    if (bytes <= capacity) {
+      this.#spareBytes = 0;
+    } else {
       chargeBytes(this.byteLength);
       capacity = Math.ceil(bytes * GROWTH_FACTOR);
       buffer = BytePool.allocate(capacity).buffer;

@@ -128,8 +128,11 @@ export class Granted {
   /** @internal Yields the attached keys that are not less than `from`. They must not change meanwhile. */
   *keysFrom(from: string): Generator<string> {
     const keys = this.#keys;
-    if (keys instanceof SortedList) for (const { key } of keys.from(from)) yield key;
-    else yield* keys.map(keyOf).filter((key) => key >= from);
+    if (keys instanceof SortedList) {
+      for (const { key } of keys.from(from)) yield key;
+    } else {
+      yield* keys.map(keyOf).filter((key) => key >= from);
+    }
   }
 
   /** Attaches an item, replacing any earlier item with the same key. */
@@ -139,10 +142,11 @@ export class Granted {
   attach(item: Item, pointer?: AttachedKey): void {
     this.detach(item.key);
     const keys = this.#keys;
-    if (keys instanceof SortedList) this.#addToList(pointer ?? item);
-    else if (keys.length < MAX_ARRAY_KEYS)
+    if (keys instanceof SortedList) {
+      this.#addToList(pointer ?? item);
+    } else if (keys.length < MAX_ARRAY_KEYS) {
       this.#keys = keys.toSpliced(keys.findLastIndex((held) => keyOf(held) < item.key) + 1, 0, pointer ?? item.key);
-    else {
+    } else {
       this.#keys = new SortedList(ATTACHED_RECORD);
       for (const held of keys) this.#addToList(typeof held === "string" ? this.#itemOf(held) : held);
       this.#addToList(pointer ?? item);
@@ -157,13 +161,16 @@ export class Granted {
     const keys = this.#keys;
     if (keys instanceof SortedList) {
       if (keys.find(item.key) !== undefined) this.#addToList(pointer ?? item);
-    } else if (pointer !== undefined) this.#keys = keys.map((held) => (keyOf(held) === item.key ? pointer : held));
+    } else if (pointer !== undefined) {
+      this.#keys = keys.map((held) => (keyOf(held) === item.key ? pointer : held));
+    }
   }
 
   detach(key: string): void {
     const keys = this.#keys;
-    if (keys instanceof SortedList) keys.deleteKey(key);
-    else {
+    if (keys instanceof SortedList) {
+      keys.deleteKey(key);
+    } else {
       const index = keys.findIndex((held) => keyOf(held) === key);
       if (index >= 0) this.#keys = keys.toSpliced(index, 1);
     }
@@ -173,8 +180,11 @@ export class Granted {
   /** Detaches the keys in [from, to) in O(log n). */
   detachRange(from: string, to: string): void {
     const keys = this.#keys;
-    if (!(keys instanceof SortedList)) this.#keys = keys.filter((held) => !isIn(keyOf(held), from, to));
-    else if (keys.countIn(from, to) > 0) keys.cut(from, to);
+    if (!(keys instanceof SortedList)) {
+      this.#keys = keys.filter((held) => !isIn(keyOf(held), from, to));
+    } else if (keys.countIn(from, to) > 0) {
+      keys.cut(from, to);
+    }
     this.#shrink();
   }
 
@@ -184,8 +194,11 @@ export class Granted {
   }
 
   #addToList(attached: AttachedKey): void {
-    if (attached instanceof KeyPointer) this.keyList?.add(attached);
-    else this.keyList?.add({ key: attached.key, version: attached.version, modified: attached.modified });
+    if (attached instanceof KeyPointer) {
+      this.keyList?.add(attached);
+    } else {
+      this.keyList?.add({ key: attached.key, version: attached.version, modified: attached.modified });
+    }
   }
 
   /** A deleted key stays attached until it is garbage-collected, and only its name is known then. */

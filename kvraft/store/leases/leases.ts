@@ -183,8 +183,11 @@ export class Leases {
   #take(lease: Granted): Granted {
     const { id } = lease;
     this.#remove(lease);
-    if (this.#held === null) this.listener?.onEnded(id, lease);
-    else this.#held.set(id, lease);
+    if (this.#held === null) {
+      this.listener?.onEnded(id, lease);
+    } else {
+      this.#held.set(id, lease);
+    }
     return lease;
   }
 
@@ -269,8 +272,9 @@ export class Leases {
   }
 
   #insert(lease: Granted): void {
-    if (isTtlLease(lease)) this.ttls.save(lease);
-    else {
+    if (isTtlLease(lease)) {
+      this.ttls.save(lease);
+    } else {
       this.#byId.set(lease.id, lease);
       lease.slot = this.#table.push(lease) - 1;
     }
@@ -279,8 +283,9 @@ export class Leases {
   }
 
   #remove(lease: Granted): void {
-    if (isTtlLease(lease)) this.ttls.delete(lease);
-    else {
+    if (isTtlLease(lease)) {
+      this.ttls.delete(lease);
+    } else {
       this.#byId.delete(lease.id);
       const last = this.#table.pop() as Granted;
       if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
@@ -294,8 +299,11 @@ export class Leases {
     charge(CHANGE_WORK);
     if (owner !== "") {
       const count = (this.#owners.get(owner) ?? 0) + change;
-      if (count === 0) this.#owners.delete(owner);
-      else this.#owners.set(owner, count);
+      if (count === 0) {
+        this.#owners.delete(owner);
+      } else {
+        this.#owners.set(owner, count);
+      }
     }
     if (!isOwn) this.#shared += change;
     if (epoch === this.#renewing) this.#renewingCount += change;
@@ -354,8 +362,9 @@ export class Leases {
   ): number {
     const { startMs } = epoch;
     const ttlStartMs = ttlStartOf(epoch);
-    if (ttlStartMs !== undefined)
+    if (ttlStartMs !== undefined) {
       return ttlMs - Math.max(0, ttlClockMs - ttlStartMs) - this.ttlClock.extraMs(ttlStartMs, confirmed);
+    }
     return startMs < 0 ? ttlMs : ttlMs - Math.max(0, clockMs - startMs);
   }
 

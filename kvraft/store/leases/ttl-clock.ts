@@ -78,8 +78,11 @@ export class TtlClock {
   checkpoint(stamp: Stamp | undefined): void {
     if (stamp === undefined || this.epoch === undefined) return;
     const [, , , confirmed] = stamp;
-    if (confirmed === null) this.#deadlines?.forget();
-    else if (confirmed !== undefined) this.#deadlines?.confirm(confirmed);
+    if (confirmed === null) {
+      this.#deadlines?.forget();
+    } else if (confirmed !== undefined) {
+      this.#deadlines?.confirm(confirmed);
+    }
     this.#deadlines?.refresh(this.ms, this.#offsetMs);
   }
 

@@ -128,8 +128,11 @@ export class TtlLeases {
   /** Adds or updates a lease, and puts it into the queue. */
   save(lease: Granted): void {
     const { id, ttlMs, epoch, keyCount } = lease;
-    if (keyCount > 1) this.#withSeveralKeys.set(id, lease);
-    else this.#withSeveralKeys.delete(id);
+    if (keyCount > 1) {
+      this.#withSeveralKeys.set(id, lease);
+    } else {
+      this.#withSeveralKeys.delete(id);
+    }
     this.#keyRefs?.delete(id);
     const itemKey = keyCount === 1 ? (lease.keyFrom("") as string) : null;
     const attached = itemKey !== null && this.#keyRefs?.add(id, itemKey) === true ? null : itemKey;

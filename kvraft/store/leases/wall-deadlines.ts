@@ -111,8 +111,9 @@ export class WallDeadlines {
    */
   refresh(clockMs: number, offsetMs: number): void {
     this.#cohorts = this.#cohorts.filter(({ endMs }) => endMs > clockMs);
-    for (const cohort of this.#cohorts)
+    for (const cohort of this.#cohorts) {
       if (cohort.offsetMs === Infinity) cohort.minOffsetMs = cohort.offsetMs = offsetMs - cohort.extraMs;
+    }
   }
 
   /** Returns the index of the last cohort that begins at or before `startMs`, or -1. */

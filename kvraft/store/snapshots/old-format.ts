@@ -52,8 +52,9 @@ export const oldFormat: OldFormat<WriteOp> = {
       items: (string | number)[],
     ];
     const [format, revision, sessions, items] = decode(snapshot) as State;
-    if (format !== 1)
+    if (format !== 1) {
       throw new InvariantError(`the snapshot is damaged or of another version: format ${String(format)}`);
+    }
     return {
       sessions: sessions.map(([id, last, ...results]): SessionRow => [id, NO_TOKEN, last, 0, ...results]),
       parts: [

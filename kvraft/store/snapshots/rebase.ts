@@ -43,9 +43,11 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
     leaseClockMs === undefined ? common : ttlClock.ms === 0 ? timed : [...timed, -1, ...ttlClock.save()];
   function* items(): Generator<Item> {
     // Node 26 interns each key that a Set looks up, so an empty one is skipped (runtime/collections/key-map.ts).
-    for (const item of store.view.items.from())
-      if (dropped.size === 0 || !dropped.has(fromByteString(item.key)))
+    for (const item of store.view.items.from()) {
+      if (dropped.size === 0 || !dropped.has(fromByteString(item.key))) {
         yield { ...item, version: floor, base: floor - (item.version - item.base) };
+      }
+    }
   }
   return encodeChunks(header, store.leases.snapshot(), items(), []);
 }

@@ -134,8 +134,9 @@ export class RestoredState {
         return;
       case ChunkKind.items:
       case ChunkKind.basedItems:
-        for (let at = 1; at < chunk.length; at += ITEM_CELLS + Number(isBased))
+        for (let at = 1; at < chunk.length; at += ITEM_CELLS + Number(isBased)) {
           keyspace.add(itemAt(chunk, at, isBased, clusterVersion));
+        }
         if (!this.#hasItemPages) this.unpagedKeys += (chunk.length - 1) / (ITEM_CELLS + Number(isBased));
         return;
       case ChunkKind.ttlPage:

@@ -53,8 +53,11 @@ export class Branch<T extends MapItem> {
     let low = 0;
     for (let high = bounds.length; high - low > 1;) {
       const middle = (low + high) >>> 1;
-      if ((bounds[middle] as string) <= key) low = middle;
-      else high = middle;
+      if ((bounds[middle] as string) <= key) {
+        low = middle;
+      } else {
+        high = middle;
+      }
     }
     return low;
   }
@@ -79,8 +82,9 @@ export class Branch<T extends MapItem> {
     const bounds = old.flatMap((branch, i) => branch.bounds.with(0, this.bounds[start + i] as string));
     const share = Math.ceil(children.length / Math.ceil(children.length / FILL));
     const branches: Branch<T>[] = [];
-    for (let at = 0; at < children.length; at += share)
+    for (let at = 0; at < children.length; at += share) {
       branches.push(new Branch(this.owner, children.slice(at, at + share), bounds.slice(at, at + share)));
+    }
     return branches;
   }
 
@@ -121,8 +125,9 @@ function* walk<T extends MapItem>(ahead: TreeNode<T>[], options: WalkOptions): G
   const { from = "", to = "", isReverse = false, after = -Infinity } = options;
   for (let node = ahead.pop(); node !== undefined; node = ahead.pop()) {
     if (node.size === 0 || node.maxModified <= after) continue;
-    if (node instanceof Leaf) yield node;
-    else {
+    if (node instanceof Leaf) {
+      yield node;
+    } else {
       charge(1);
       const first = node.indexOf(from);
       const last = node.lastIndexFor(to);

@@ -132,8 +132,9 @@ export class Leaf<T extends MapItem> extends Page<T> {
     if (growth < 0) this.#checkBuffer();
     const slot = record === null ? item : (this.#store(record, index) ?? item);
     this.isAscending = ~index === slots.length;
-    if (index >= 0) slots[index] = slot;
-    else {
+    if (index >= 0) {
+      slots[index] = slot;
+    } else {
       slots.splice(~index, 0, slot);
       this.#spliceFingerprints(~index, 0, fingerprintOf(item.key));
     }
@@ -146,9 +147,11 @@ export class Leaf<T extends MapItem> extends Page<T> {
    */
   #store(record: Uint8Array, index: number): number | null {
     let offset = this.#end;
-    if (index >= 0 && !this.isShared && record.length <= this.sizeAt(index)) offset = this.slots[index] as number;
-    else if (offset + record.length <= this.bytes.length) this.#end += record.length;
-    else {
+    if (index >= 0 && !this.isShared && record.length <= this.sizeAt(index)) {
+      offset = this.slots[index] as number;
+    } else if (offset + record.length <= this.bytes.length) {
+      this.#end += record.length;
+    } else {
       this.#needsNewBuffer = true;
       return null;
     }
@@ -212,8 +215,11 @@ export class Leaf<T extends MapItem> extends Page<T> {
     for (let index = 0; index < this.size; index++) {
       const slot = this.slots[index] as Slot<T>;
       this.load += loadOf(this.sizeAt(index));
-      if (typeof slot !== "number") this.#include(slot.version ?? 0, slot.modified, schema);
-      else this.#include(reader.open(this.bytes, slot).number(), reader.number(), schema);
+      if (typeof slot !== "number") {
+        this.#include(slot.version ?? 0, slot.modified, schema);
+      } else {
+        this.#include(reader.open(this.bytes, slot).number(), reader.number(), schema);
+      }
     }
   }
 

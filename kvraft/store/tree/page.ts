@@ -69,7 +69,9 @@ export class Page<T extends Keyed> {
         const shorter = Math.min(length, key.length);
         while (match < shorter && bytes[start + match] === key.charCodeAt(match)) match++;
         order = match < shorter ? (bytes[start + match] as number) - key.charCodeAt(match) : length - key.length;
-      } else order = slot.key < key ? -1 : Number(slot.key !== key);
+      } else {
+        order = slot.key < key ? -1 : Number(slot.key !== key);
+      }
       if (order === 0) return middle;
       if (order < 0) {
         low = middle + 1;
@@ -119,8 +121,9 @@ export class Packer<T extends Keyed> {
         continue;
       }
       const record = writer.encode(slot, this.#format);
-      if (record === null) this.#slots.push(slot);
-      else {
+      if (record === null) {
+        this.#slots.push(slot);
+      } else {
         const offset = this.#claim(record.length);
         if (this.#length + bytes.length > source) source = this.#stage(bytes);
         scratch.set(record, offset);

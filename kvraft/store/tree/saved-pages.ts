@@ -50,8 +50,9 @@ export function readPage<T extends MapItem>(
   const slots: number[] = [];
   for (let offset = 0, previous = -1; offset < bytes.length; previous = offset, offset += sizeAt(bytes, offset)) {
     if (!hasValidHeader(bytes, offset)) throw damagedPage(`the record at byte ${offset} has an impossible size`);
-    if (previous >= 0 && !precedes(bytes, previous, offset))
+    if (previous >= 0 && !precedes(bytes, previous, offset)) {
       throw damagedPage(`the key at byte ${offset} is out of order`);
+    }
     onRecord(bytes, offset);
     slots.push(offset);
   }

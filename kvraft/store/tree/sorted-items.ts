@@ -114,8 +114,9 @@ export class SortedItems<T extends MapItem> {
     for (const leaf of leavesOf(this.root, { from, to, after: time })) {
       const items: T[] = [];
       const end = to === "" ? leaf.size : leaf.lowerBound(to);
-      for (let index = leaf.lowerBound(from); index < end; index++)
+      for (let index = leaf.lowerBound(from); index < end; index++) {
         if (leaf.modifiedAt(index) > time) items.push(leaf.itemAt(index, this.schema.format));
+      }
       charge(Math.max(leaf.size >>> 2, items.length));
       yield items;
     }

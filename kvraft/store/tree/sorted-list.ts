@@ -86,8 +86,9 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     let load = 0;
     for (let index = 0; index < page.slots.length; index++) load += loadOf(page.sizeAt(index));
     for (const leaf of Leaf.divide(page, evenShareOf(load), this.#owner, this.schema)) {
-      if (this.size === 0) this.root = leaf;
-      else {
+      if (this.size === 0) {
+        this.root = leaf;
+      } else {
         const root = this.root instanceof Leaf ? this.#branchAbove(this.root) : (this.#own(this.root) as Branch<T>);
         this.#appendTo((this.root = root), leaf);
       }
@@ -114,14 +115,18 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
 
   #writeTo(node: TreeNode<T>, depth: number, item: T | null): void {
     const index = this.path[depth] as number;
-    if (node instanceof Leaf)
+    if (node instanceof Leaf) {
       return item === null ? node.delete(index, this.schema) : node.put(index, item, this.schema);
+    }
     const child = this.#ownChild(node, index);
     const { size, maxWeight } = child;
     this.#writeTo(child, depth + 1, item);
     node.size += child.size - size;
-    if (child.maxWeight < maxWeight && maxWeight === node.maxWeight) node.summarize();
-    else node.include(child);
+    if (child.maxWeight < maxWeight && maxWeight === node.maxWeight) {
+      node.summarize();
+    } else {
+      node.include(child);
+    }
     this.#balance(node, index);
   }
 
@@ -174,10 +179,15 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     const count = parent.children.length;
     const start = Math.max(0, Math.min(index - 1, count - 3));
     const end = Math.min(start + 3, count);
-    if (child instanceof Branch) parent.replace(start, end - start, parent.regroup(start, end));
-    else if (!child.isFull && !child.isThin) this.#repack(parent, index, index + 1, Infinity);
-    else if (child.isFull && child.isAscending && index === count - 1) this.#repack(parent, index, count, FULL_SHARE);
-    else this.#repack(parent, start, end);
+    if (child instanceof Branch) {
+      parent.replace(start, end - start, parent.regroup(start, end));
+    } else if (!child.isFull && !child.isThin) {
+      this.#repack(parent, index, index + 1, Infinity);
+    } else if (child.isFull && child.isAscending && index === count - 1) {
+      this.#repack(parent, index, count, FULL_SHARE);
+    } else {
+      this.#repack(parent, start, end);
+    }
   }
 
   /** Replaces the leaves in [start, end) with new ones that have the load `share`, or by default equal loads. */
@@ -190,8 +200,11 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
       charge(leaf.size >>> 4);
       packer.add(leaf);
       load += leaf.load;
-      if (leaf.owner === this.#owner && !leaf.isShared) releaseBuffer(leaf.bytes);
-      else this.copiedBytes += leaf.bytes.length;
+      if (leaf.owner === this.#owner && !leaf.isShared) {
+        releaseBuffer(leaf.bytes);
+      } else {
+        this.copiedBytes += leaf.bytes.length;
+      }
     }
     const leaves = Leaf.divide(packer.page, share ?? evenShareOf(load), this.#owner, this.schema);
     parent.replace(start, end - start, leaves);

@@ -83,8 +83,11 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
   publish(revision: number, rows: Iterable<StoredRow>): void {
     this.backlog.push({ revision, rows });
     if (this.backlog.length > 1 || !this.drain()) return;
-    if (this.onBacklog === undefined) while (this.work());
-    else this.onBacklog();
+    if (this.onBacklog === undefined) {
+      while (this.work());
+    } else {
+      this.onBacklog();
+    }
   }
 
   /** Dispatches the next slice of the backlog. Returns whether more is left. */

@@ -73,9 +73,13 @@ export class RangeTree<T extends Range> {
   firstCovered(key: ByteString): ByteString | undefined {
     // The search finds the leftmost range that ends after the key.
     for (let node = this.#root; node !== null && key < node.end; this.steps++) {
-      if (node.left !== null && key < node.left.end) node = node.left;
-      else if (key < node.range.to) return key < node.range.from ? node.range.from : key;
-      else node = node.right;
+      if (node.left !== null && key < node.left.end) {
+        node = node.left;
+      } else if (key < node.range.to) {
+        return key < node.range.from ? node.range.from : key;
+      } else {
+        node = node.right;
+      }
     }
     return undefined;
   }
@@ -88,16 +92,22 @@ function compare(a: Range, b: Range): number {
 
 function insert<T extends Range>(node: Node<T> | null, range: T): Node<T> {
   if (node === null) return { range, left: null, right: null, height: 1, end: range.to, leftEnd: range.to };
-  if (compare(range, node.range) < 0) node.left = insert(node.left, range);
-  else node.right = insert(node.right, range);
+  if (compare(range, node.range) < 0) {
+    node.left = insert(node.left, range);
+  } else {
+    node.right = insert(node.right, range);
+  }
   return rebalance(node);
 }
 
 function remove<T extends Range>(node: Node<T> | null, range: T): Node<T> | null {
   if (node === null) return null;
   if (node.range !== range) {
-    if (compare(range, node.range) < 0) node.left = remove(node.left, range);
-    else node.right = remove(node.right, range);
+    if (compare(range, node.range) < 0) {
+      node.left = remove(node.left, range);
+    } else {
+      node.right = remove(node.right, range);
+    }
     return rebalance(node);
   }
   if (node.left === null || node.right === null) return node.left ?? node.right;

@@ -83,9 +83,12 @@ export class Watchers {
     for (const { key, before } of backwards.toReversed()) {
       if (rows.has(key)) continue;
       const item = now(key);
-      if (item !== undefined) rows.set(key, [key, item.value, item.version, item.created, item.modified]);
-      // A key that was created and deleted again has not changed.
-      else rows.set(key, before === null ? null : [key]);
+      if (item !== undefined) {
+        rows.set(key, [key, item.value, item.version, item.created, item.modified]);
+      } else {
+        // A key that was created and deleted again has not changed.
+        rows.set(key, before === null ? null : [key]);
+      }
     }
     const changed = [...rows.values()].filter((row) => row !== null);
     for (const poll of this.#polls) {

@@ -67,8 +67,9 @@ export class RandomCalls {
 
   /** Returns a revision near the current one, and rarely an extreme one. */
   #near(): number | string {
-    if (this.#below(20) === 0)
+    if (this.#below(20) === 0) {
       return this.#oneOf<number | string>(-1, 1, "9223372036854775807", "-9223372036854775808");
+    }
     return Math.max(0, this.revision + 1 - this.#below(12));
   }
 

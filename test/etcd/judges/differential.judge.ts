@@ -67,8 +67,11 @@ function netEffect(events: readonly WatchEvent[]): WatchEvent[] {
     const id = `${event.kv.mod_revision} ${event.kv.key}`;
     const prev_kv = net.get(id)?.prev_kv ?? event.prev_kv;
     net.delete(id);
-    if (prev_kv !== undefined) net.set(id, { ...event, prev_kv });
-    else if (event.type !== "DELETE") net.set(id, event);
+    if (prev_kv !== undefined) {
+      net.set(id, { ...event, prev_kv });
+    } else if (event.type !== "DELETE") {
+      net.set(id, event);
+    }
   }
   return [...net.values()];
 }
@@ -152,8 +155,9 @@ async function compareLocks(pair: Pair): Promise<void> {
   await pair.call(["lock/unlock", { key: btoa("\xff lock/-ff") }]);
   const { leader } = await pair.call(["election/campaign", { name, lease, value: btoa("first") }]);
   expect(leader).toBeDefined();
-  for (const method of ["leader", "proclaim", "leader", "resign", "resign", "proclaim", "leader"])
+  for (const method of ["leader", "proclaim", "leader", "resign", "resign", "proclaim", "leader"]) {
     await pair.call([`election/${method}`, { name, leader, value: btoa("second") }]);
+  }
   await pair.call(["election/resign", {}]);
 }
 
@@ -185,8 +189,11 @@ describe("kvraft and a real etcd", () => {
       calls.compacts = i < CALLS / 3;
       const [path, body] = calls.next();
       const { status, header } = await pair.call([path, body], where);
-      if (status !== 200) refused++;
-      else if (path === "kv/compaction") compacted = Math.max(compacted, Number(body["revision"]));
+      if (status !== 200) {
+        refused++;
+      } else if (path === "kv/compaction") {
+        compacted = Math.max(compacted, Number(body["revision"]));
+      }
       calls.revision = Math.max(calls.revision, Number(header?.revision ?? 0));
     }
     await compareLimits(pair);

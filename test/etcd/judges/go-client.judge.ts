@@ -148,5 +148,6 @@ for (const name of apart.toSorted((a, b) => Number(b === SLOWEST) - Number(a ===
   });
 }
 
-for (const name of sharing)
+for (const name of sharing) {
   test(name, () => onSharedNodes((ports) => runTest(name, { JUDGE_SHARED: JSON.stringify(ports) })));
+}

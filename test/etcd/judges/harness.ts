@@ -69,7 +69,7 @@ export class Cluster extends LocalCluster {
     if (isMixed) this.scripts.set(1, join(releaseDirectory(ROOT, RELEASE_0_5), "kvraft.cjs"));
     // A new cluster does not wait for an older node that starts late, so the upgrade page advises this hold.
     const hold = isMixed && { maxClusterVersion: RELEASE_0_5.clusterVersion };
-    for (const [i, etcdPort] of this.#etcdPorts.entries())
+    for (const [i, etcdPort] of this.#etcdPorts.entries()) {
       this.configure(i + 1, {
         engine,
         etcdPort,
@@ -77,6 +77,7 @@ export class Cluster extends LocalCluster {
         ...hold,
         ...this.credentialsOf(i + 1),
       });
+    }
     await this.restart(...this.ids);
     return this;
   }

@@ -97,8 +97,9 @@ test("etcd restores a store whose last revision is a delete, and `kvraft backup`
 test("it has the same keys at each revision from the compaction on, and the same leases", async () => {
   expect(await revisionOf(etcd)).toBe(last);
   await agree("kv/range", ALL);
-  for (let revision = mark; revision < last; revision++)
+  for (let revision = mark; revision < last; revision++) {
     await agree("kv/range", { key: btoa("s"), range_end: btoa("x"), revision });
+  }
   await expect(gateway(etcd, "kv/range", { ...ALL, revision: mark - 1 })).rejects.toThrow("compacted");
   for (const ID of LEASES) {
     const lease = await gateway(etcd, "lease/timetolive", { ID, keys: true });

@@ -14,9 +14,11 @@ export function message(...fields: (Bytes | number | bigint | Bytes[])[]): Buffe
     if (typeof field === "number" || typeof field === "bigint") {
       const [low, high] = [0n, 32n].map((shift) => Number(BigInt.asIntN(32, BigInt(field) >> shift)));
       writer.uint32(8 * (i + 1)).int64({ low, high, unsigned: false } as protobuf.Long);
-    } else
-      for (const each of Array.isArray(field) ? field : [field])
+    } else {
+      for (const each of Array.isArray(field) ? field : [field]) {
         writer.uint32(8 * (i + 1) + 2).bytes(Buffer.from(each));
+      }
+    }
   }
   return Buffer.from(writer.finish());
 }

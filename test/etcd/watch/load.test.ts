@@ -12,8 +12,9 @@ import { ALL, Client, deleteStep, type Node, nodeStory, put, putStep, txn } from
 const keyOf = (i: number): string => `k/${String(i).padStart(6, "0")}`;
 
 function fill(node: Node, count: number): void {
-  for (let i = 0; i < count; i += 1000)
+  for (let i = 0; i < count; i += 1000) {
     node.apply(txn(...Array.from({ length: 1000 }, (_, j) => putStep(keyOf(i + j)))));
+  }
 }
 
 /** Lets the service finish, and returns the value of `measure` after each turn of the event loop. */
@@ -35,8 +36,9 @@ const many = byDepth(12_000, 100_000);
 describe("the range tree", () => {
   test("visits few of the ranges that do not contain a key", () => {
     const tree = new RangeTree<Range>();
-    for (let i = 0; i < many; i++)
+    for (let i = 0; i < many; i++) {
       tree.add({ from: keyOf(i), to: [`${keyOf(i)}\0`, keyOf(i + 1), keyOf(i + 3)][i % 3] as string });
+    }
     for (const key of ["a", `${keyOf(many / 2)}x`, "z"]) {
       tree.steps = 0;
       tree.containing(key);
@@ -93,8 +95,11 @@ describe("the range tree", () => {
         const range = { from: keyOf(start), to: keyOf(start + random.int(1, 4) ** 2) };
         const stored = tree.get(range);
         for (const set of [ranges, tree]) {
-          if (stored === undefined) set.add(range);
-          else set.delete(stored);
+          if (stored === undefined) {
+            set.add(range);
+          } else {
+            set.delete(stored);
+          }
         }
         const key = keyOf(random.int(0, 80));
         const later = [...ranges].filter(({ to }) => key < to);

@@ -40,10 +40,11 @@ class Model {
     const value = "v".repeat(random.int(1, 300));
     const kind = random.int(0, 99);
     if (kind < 20) return (this.#put(key, value), [OpKind.put, key, value]);
-    if (kind < 40)
+    if (kind < 40) {
       return (
         this.#put(key, `${(this.#keys.get(key)?.value as string | undefined) ?? ""}+`), [OpKind.append, key, "+"]
       );
+    }
     if (kind < 50) return (this.#delete(key, ""), [OpKind.delete, key]);
     if (kind < 52) return [OpKind.compact, Math.max(1, this.revision - random.int(0, 30))];
     if (kind < 62) {
@@ -105,10 +106,15 @@ class Consumer {
     this.#check();
     const client = this.#client;
     const kind = random.int(0, 99);
-    if (kind < 12 && this.#watches.size < 6) this.#create(random);
-    else if (kind < 14) client.cancel(pick(random, [...this.#watches.keys(), 0]) as number);
-    else if (kind < 22) client.requestProgress();
-    else if (kind < 34) client.drain(pick(random, [1, 1, 2, 5, 100]));
+    if (kind < 12 && this.#watches.size < 6) {
+      this.#create(random);
+    } else if (kind < 14) {
+      client.cancel(pick(random, [...this.#watches.keys(), 0]) as number);
+    } else if (kind < 22) {
+      client.requestProgress();
+    } else if (kind < 34) {
+      client.drain(pick(random, [1, 1, 2, 5, 100]));
+    }
   }
 
   #create(random: Random): void {
@@ -157,7 +163,9 @@ class Consumer {
         assert.ok((compactRevision ?? Infinity) > request.startRevision, "the watch was compacted before its position");
         this.#created.delete(watchId);
         this.#watches.delete(watchId);
-      } else for (const id of watchId === -1 ? this.#created : [watchId]) this.#advance(id, revision, events);
+      } else {
+        for (const id of watchId === -1 ? this.#created : [watchId]) this.#advance(id, revision, events);
+      }
     }
   }
 
@@ -193,8 +201,11 @@ describe("watches agree with a model", () => {
         const writes = (count: number): WriteOp[] => Array.from({ length: count }, () => model.write(random, true));
         for (let step = 0; step < 200; step++) {
           const kind = random.int(0, 99);
-          if (kind < 2) node.install(writes(5), pick(random, [Infinity, 1000]));
-          else for (const op of writes(kind < 4 ? 30 : 1)) node.apply(op);
+          if (kind < 2) {
+            node.install(writes(5), pick(random, [Infinity, 1000]));
+          } else {
+            for (const op of writes(kind < 4 ? 30 : 1)) node.apply(op);
+          }
           for (const consumer of consumers) consumer.act(random);
           if (kind % 3 > 0) await node.settle(pick(random, [0, 0, 1, 500]));
         }

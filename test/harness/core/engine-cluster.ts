@@ -355,14 +355,20 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     switch (effect.type) {
       case "persist":
         this.tell("writing", n, { write: effect });
-        if (this.isDiskBusy(n)) node.writes.push(effect);
-        else this.#complete(n, effect);
+        if (this.isDiskBusy(n)) {
+          node.writes.push(effect);
+        } else {
+          this.#complete(n, effect);
+        }
         break;
       case "send":
       case "reply":
       case "restore":
-        if (effect.after > this.core(n).state.durableWrite) node.gated.push(effect);
-        else this.#release(n, effect);
+        if (effect.after > this.core(n).state.durableWrite) {
+          node.gated.push(effect);
+        } else {
+          this.#release(n, effect);
+        }
         break;
       case "commit":
         this.#apply(n);
@@ -438,8 +444,9 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
 
   #readReady(n: number, read: number, index: number): void {
     const floor = this.#readFloors.get(read)!;
-    if (index < floor)
+    if (index < floor) {
       throw new Error(`server ${n} answers read ${read} at ${index}, but ${floor} was committed before`);
+    }
     this.#endRead(read, index);
   }
 

@@ -267,8 +267,11 @@ export class Schedule {
     const packet = cluster.mail[at]!;
     if (this.#random.int(0, 9) === 0) this.#stale.push(packet);
     if (action !== "repeat") cluster.mail.splice(at, 1);
-    if (action === "lose") cluster.tellLoss(packet);
-    else if (action !== "drop") cluster.arrive(packet);
+    if (action === "lose") {
+      cluster.tellLoss(packet);
+    } else if (action !== "drop") {
+      cluster.arrive(packet);
+    }
   }
 
   /** Advances time a little, occasionally a lot, and fires most of the timers that are due. */

@@ -58,8 +58,9 @@ export function crashTest(title: string, options: CrashOptions, faults: (scene: 
       await load.stop();
       await load.check();
       const [first, ...others] = await cluster.snapshots();
-      if (others.some((other) => Buffer.compare(other, first!) !== 0))
+      if (others.some((other) => Buffer.compare(other, first!) !== 0)) {
         throw new Error("the nodes hold different states");
+      }
       await cluster.stop();
     };
     try {

@@ -114,8 +114,9 @@ export class EtcdClient {
     const session = this.#session;
     const error = await stream.ended;
     // As gRPC's own clients do, repeat a call that crossed a GOAWAY, which says that the server has not processed it.
-    if (session?.closed === true && error?.message.includes("NGHTTP2_REFUSED_STREAM"))
+    if (session?.closed === true && error?.message.includes("NGHTTP2_REFUSED_STREAM")) {
       return this.call(name, request, options);
+    }
     if (error !== undefined) throw error;
     return stream.next();
   }
@@ -224,8 +225,11 @@ export class EtcdClient {
     let trailers: IncomingHttpHeaders = {};
     const finish = (why: unknown): void => {
       const { "grpc-status": status, "grpc-message": text = "" } = trailers;
-      if (status === undefined) onEnd(broken(why));
-      else onEnd(status === "0" ? undefined : new EtcdError(Number(status), decodeURIComponent(text as string)));
+      if (status === undefined) {
+        onEnd(broken(why));
+      } else {
+        onEnd(status === "0" ? undefined : new EtcdError(Number(status), decodeURIComponent(text as string)));
+      }
     };
     body.on("response", (all) => (trailers = all)).on("trailers", (all: IncomingHttpHeaders) => (trailers = all));
     body.on("data", (chunk: Buffer) => {
@@ -243,8 +247,11 @@ export class EtcdClient {
     const onLine = (line: string): void => {
       const json = JSON.parse(line) as { result?: object; code?: number; message?: string; error?: unknown };
       const { grpc_code: status = json.code, message = json.message } = Object(json.error) as Record<string, never>;
-      if (json.error !== undefined) onEnd(new EtcdError(status as number, message as string));
-      else onMessage(decodeJson(method.response, json.result ?? json, NO_LIMITS));
+      if (json.error !== undefined) {
+        onEnd(new EtcdError(status as number, message as string));
+      } else {
+        onMessage(decodeJson(method.response, json.result ?? json, NO_LIMITS));
+      }
     };
     let isPaused = false;
     let apply = (): void => {};

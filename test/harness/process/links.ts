@@ -44,8 +44,9 @@ export class Links {
   }
 
   changeAll(conditions: Partial<Conditions>): void {
-    for (const from of this.nodes)
+    for (const from of this.nodes) {
       for (const to of this.nodes) if (from !== to) this.change(from.id, to.id, conditions);
+    }
   }
 
   /** Blocks all traffic between `id` and the others, without closing any connection. */

@@ -206,8 +206,9 @@ export class ProcessCluster extends LocalCluster {
     this.isKept = true;
     for (const id of this.runningIds) {
       const live = this.liveDataOf(id);
-      if (live !== this.dataOf(id) && existsSync(live))
+      if (live !== this.dataOf(id) && existsSync(live)) {
         cpSync(live, this.dataOf(id), { recursive: true, filter: isFile });
+      }
     }
     const programs = this.runningIds.map((id) => this.running(id));
     for (const program of programs) program.signal("SIGKILL");

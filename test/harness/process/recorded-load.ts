@@ -145,15 +145,21 @@ export class RecordedLoad {
     this.#onBegin();
     try {
       const { value, isNo } = await act();
-      if (isNo) this.history.fail(token);
-      else this.history.ok(token, value);
+      if (isNo) {
+        this.history.fail(token);
+      } else {
+        this.history.ok(token, value);
+      }
       this.acknowledged++;
       return true;
     } catch (error) {
       if (!(error instanceof TimeoutError)) throw error;
       // A write that was certainly not sent counts as failed. A cas has two calls, so its outcome stays unknown.
-      if (error.maybeApplied || token.f === "get" || token.f === "cas") this.history.info(token);
-      else this.history.fail(token);
+      if (error.maybeApplied || token.f === "get" || token.f === "cas") {
+        this.history.info(token);
+      } else {
+        this.history.fail(token);
+      }
       this.unknown++;
       return false;
     } finally {
@@ -198,8 +204,9 @@ export class RecordedLoad {
     const keys = [...KEYS, SHARED_LOG, ...this.#clients.map((_, who) => logOf(who))];
     for (const key of keys) await this.get(client, process, key);
     const { verdict, explanation, operations } = checkLinearizable(this.history.events);
-    if (verdict !== "linearizable")
+    if (verdict !== "linearizable") {
       throw new Error(`the history of ${operations} operations is ${verdict}: ${explanation}`);
+    }
   }
 
   asText(): string {

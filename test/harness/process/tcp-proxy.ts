@@ -88,8 +88,11 @@ class Flow {
       const { content } = piece;
       if (typeof content === "string") {
         this.#queue.shift();
-        if (content === "end") this.#to.end();
-        else this.#to.resetAndDestroy();
+        if (content === "end") {
+          this.#to.end();
+        } else {
+          this.#to.resetAndDestroy();
+        }
         continue;
       }
       const part = content.subarray(0, Math.ceil(bytesPerSecond / PIECES_A_SECOND));
@@ -100,8 +103,11 @@ class Flow {
       this.#arrival = undefined;
       this.#to.write(part);
       this.#queuedBytes -= part.length;
-      if (part.length === content.length) this.#queue.shift();
-      else piece.content = content.subarray(part.length);
+      if (part.length === content.length) {
+        this.#queue.shift();
+      } else {
+        piece.content = content.subarray(part.length);
+      }
       if (this.#queuedBytes <= this.#way.maxQueuedBytes / 2 && !this.#from.destroyed) this.#from.resume();
     }
   }

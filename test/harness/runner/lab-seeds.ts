@@ -88,8 +88,9 @@ export async function runSeeds(
   const [first] = failures;
   if (first) {
     // vitest prints equal errors only once.
-    if (followsFailure)
+    if (followsFailure) {
       throw verdict(`fix the first failure of ${file} first; the output above has each test's message`);
+    }
     const list = failures.map(({ seed }) => seed).join(", ");
     const which = seeds.length === 1 ? `seed ${first.seed}` : `seeds ${list} of ${seeds.length}`;
     const again = replayCommand(file, name, first.seed, time);

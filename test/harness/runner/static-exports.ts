@@ -27,10 +27,11 @@ export function staticExports(): Plugin {
     enforce: "post",
     transform(code, id) {
       if (!id.endsWith(".ts") || id.includes("/node_modules/")) return null;
-      if (/^export (?:let|var) /m.test(code))
+      if (/^export (?:let|var) /m.test(code)) {
         throw new Error(
           `${id} exports a variable, whose changes its importers would not see; export a function instead`,
         );
+      }
       return { code: code + FOOTER, map: null };
     },
   };

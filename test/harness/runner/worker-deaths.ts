@@ -24,10 +24,11 @@ export function workerDeaths(): Plugin {
           if (ends.size === 0) return;
           for (const { relativeModuleId, children } of modules) {
             const [test] = children.allTests("pending");
-            if (test)
+            if (test) {
               console.error(
                 ` FAIL  ${relativeModuleId} > ${test.fullName}\nits worker has ended with ${[...ends].join(" or ")}`,
               );
+            }
           }
           ends.clear();
         },

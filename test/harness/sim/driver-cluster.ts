@@ -127,15 +127,21 @@ export class HeldStorage implements Storage {
 
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     if (this.failure) return done(this.failure);
-    if (this.isHeld || this.#waiting.length > 0) this.#waiting.push({ write, done });
-    else this.persister.write(write, done);
+    if (this.isHeld || this.#waiting.length > 0) {
+      this.#waiting.push({ write, done });
+    } else {
+      this.persister.write(write, done);
+    }
   }
 
   release(count = Infinity): void {
     if (count === Infinity) this.isHeld = false;
     for (const { write, done } of this.#waiting.splice(0, count)) {
-      if (this.failure) done(this.failure);
-      else this.persister.write(write, done);
+      if (this.failure) {
+        done(this.failure);
+      } else {
+        this.persister.write(write, done);
+      }
     }
   }
 }

@@ -22,8 +22,11 @@ export function pausable(cluster: NodeCluster, options: Partial<ClientOptions> =
     now: () => base.now(),
     setTimeout(fn, ms) {
       const fire = (): void => {
-        if (resumed !== undefined) void resumed.then(() => base.setTimeout(fire, 0));
-        else if (!timer.isCleared) fn();
+        if (resumed !== undefined) {
+          void resumed.then(() => base.setTimeout(fire, 0));
+        } else if (!timer.isCleared) {
+          fn();
+        }
       };
       const timer = { isCleared: false, handle: base.setTimeout(fire, ms) };
       if (ms >= MIN_TIMEOUT_MS) onTimeout();

@@ -33,18 +33,20 @@ test(
       ["delete", "a", "b"],
       ["put", "a", "v", { ttl: 1 }],
       ["deleteRange", "r", { to: "r/0" }],
-    ])
+    ]) {
       await fails(clerk.compare([], [step as never]), "INVALID_ARGUMENT");
+    }
     for (const [name, ...args] of [
       ["put", "a", "v", 5],
       ["delete", "a", "b"],
       ["get", "a", {}],
       ["list", "", { at: 1 }],
-    ])
+    ]) {
       await fails(
         clerk.transaction((tx) => (tx as unknown as typeof loose)[name as string]!(...args)),
         "INVALID_ARGUMENT",
       );
+    }
     expect(await clerk.list("")).toMatchObject({ revision: 1 });
     expect(await Promise.all(["r/1", "none"].map(clerk.get.bind(clerk) as never))).toEqual(["v", ""]);
     expect((await clerk.compare([], [["deleteRange", "r", { before: "r/0" }]])).results).toEqual([0]);
@@ -64,8 +66,9 @@ test(
       await fails(clerk.getJSON("other"), "NOT_JSON");
     }
     for (const value of [undefined, 1n, () => {}]) await fails(clerk.putJSON("other", value), "INVALID_ARGUMENT");
-    for (const value of [Promise.resolve(1), new Map([[1, 2]]), { tags: [new Set(["a"])] }])
+    for (const value of [Promise.resolve(1), new Map([[1, 2]]), { tags: [new Set(["a"])] }]) {
       await fails(clerk.putJSON("other", value), "INVALID_ARGUMENT");
+    }
     const convertible = Object.assign(new Set([1]), { toJSON: () => [1] });
     await clerk.putJSON("other", [{}, "{}", convertible]);
     expect(await clerk.getJSON("other")).toEqual([{}, "{}", [1]]);
@@ -299,8 +302,9 @@ describe("ranges of many pages", () => {
     ];
     const prepare = async (clerk: Clerk): Promise<number> => {
       await clerk.deleteRange("k/");
-      for (let i = 0; i < keys.length; i += 40)
+      for (let i = 0; i < keys.length; i += 40) {
         await Promise.all(keys.slice(i, i + 40).map((key) => clerk.put(key, "v")));
+      }
       const { revision } = await clerk.list("other");
       await clerk.put("other", "");
       return revision;
@@ -318,8 +322,9 @@ describe("ranges of many pages", () => {
             const at = await prepare(clerk);
             const seen: Entry[] = [];
             const scan = async (): Promise<void> => {
-              for await (const entry of clerk.scan("k/", options.at ? { ...options, at } : options))
+              for await (const entry of clerk.scan("k/", options.at ? { ...options, at } : options)) {
                 if (seen.push(entry) === 1) await change(clerk).then(() => compact(clerk));
+              }
             };
             const outcome = await scan().then(
               () => keysOf(seen),
@@ -363,8 +368,9 @@ describe("locks and loops", () => {
       const clerk = makeClerk(cluster.clientEnds(), {
         runtime: { ...runtime, warn: (text) => void warnings.push(text) },
       });
-      for (const held of [await clerk.lock("l"), await clerk.lease()])
+      for (const held of [await clerk.lock("l"), await clerk.lease()]) {
         await (held.release as (options: unknown) => Promise<void>)({ timeoutMs: 1 });
+      }
       expect([warnings.length, (await clerk.list("")).entries]).toEqual([1, []]);
     }),
   );

@@ -32,8 +32,11 @@ test.each([
     await clerk.put("other", "1");
 
     const isWrite = ({ method }) => method === "KVServer.Request";
-    if (lost === "reply") tap.onReply = (reply, call) => (isWrite(call) ? null : reply);
-    else tap.onCall = (call) => (isWrite(call) ? Promise.resolve(null) : undefined);
+    if (lost === "reply") {
+      tap.onReply = (reply, call) => (isWrite(call) ? null : reply);
+    } else {
+      tap.onCall = (call) => (isWrite(call) ? Promise.resolve(null) : undefined);
+    }
     await expect(appendOnce("id-1", "a")).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: true });
     expect(await rival.get("notes/1")).toBe(lost === "reply" ? "a" : "");
 

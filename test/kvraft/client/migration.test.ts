@@ -59,7 +59,9 @@ test.each([
             const id = page * 500 + attempts;
             await sell(writer, KEYS[id]!);
             sold[id]!++;
-          } else if (isCrashing && when === "before") throw new Error("crash");
+          } else if (isCrashing && when === "before") {
+            throw new Error("crash");
+          }
           return returned;
         });
         if (isCrashing) throw new Error("crash");

@@ -48,8 +48,11 @@ test.each(ROWS)("%s gives null and undefined no accidental meaning", async (name
     let allowed = [absent, "INVALID_ARGUMENT"];
     if (["from", "after", "before"].includes(option)) {
       // Releases replay the history for `from: null`, so a program without a checkpoint may rely on that.
-      if (name === "watch") allowed = [await outcomeOf(use, { from: 1 })];
-      else allowed = [name.includes("deleteRange") ? "INVALID_ARGUMENT" : absent];
+      if (name === "watch") {
+        allowed = [await outcomeOf(use, { from: 1 })];
+      } else {
+        allowed = [name.includes("deleteRange") ? "INVALID_ARGUMENT" : absent];
+      }
     }
     expect(allowed, option).toContain(await outcomeOf(use, { [option]: null }));
   }

@@ -164,8 +164,11 @@ test("after random writes, a reverse list has the rows of the forward list", () 
     for (let from = "", to = "", more = true; more;) {
       const [, rows, hasMore] = store.query([QueryKind.list, "", from, to, 0, true, at, flags]);
       keys.push(...rows.map(([key]) => key));
-      if (flags === 0) from = `${keys.at(-1)}\0`;
-      else to = keys.at(-1)!;
+      if (flags === 0) {
+        from = `${keys.at(-1)}\0`;
+      } else {
+        to = keys.at(-1)!;
+      }
       more = hasMore;
     }
     return keys;

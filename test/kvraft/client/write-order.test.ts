@@ -168,7 +168,9 @@ describe("KeyOrder", () => {
       if (all.length === 0 || random.next() < 0.55) {
         all.push({ sequence: random.int(0, step), previous: undefined, next: undefined, heapIndex: -1 });
         queue.add(all.at(-1)!);
-      } else queue.remove(all.splice(random.int(0, all.length - 1), 1)[0]!);
+      } else {
+        queue.remove(all.splice(random.int(0, all.length - 1), 1)[0]!);
+      }
       expect(queue.first?.sequence ?? Infinity).toBe(Math.min(...all.map(({ sequence }) => sequence)));
     }
   });

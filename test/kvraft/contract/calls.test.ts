@@ -111,8 +111,11 @@ onEveryClerk("no argument is dropped", async ({ kv }) => {
 });
 
 async function checkout(name: string, call): Promise<void> {
-  if (CALLS[name].returns === "iterable") for await (const _ of call());
-  else await call();
+  if (CALLS[name].returns === "iterable") {
+    for await (const _ of call());
+  } else {
+    await call();
+  }
 }
 
 const leadsToCaller = (code: string) => ({ code, stack: expect.stringMatching(/at (async )?checkout /) });

@@ -100,8 +100,9 @@ describe("random transactions equal those on a plain Map", () => {
         let runs = 0;
         await clerk.transaction(async (tx) => {
           expect(++runs).toBe(1);
-          for (let steps = random.int(1, 12); steps > 0; steps--)
+          for (let steps = random.int(1, 12); steps > 0; steps--) {
             await STEPS[NAMES[random.int(0, NAMES.length - 1)]](tx, map, KEYS[random.int(0, KEYS.length - 1)], random);
+          }
         });
         const { entries } = await clerk.list("", { withTtl: true });
         const stored = entries.map(({ key, value, remainingMs }) => [

@@ -26,8 +26,9 @@ onEveryClerk(
   "each kind of read warns if reverse makes its range empty",
   async ({ kv }) => {
     await kv.put("t/2", "");
-    for (const bounds of [{ from: "t/3", before: "t/1" }, { from: "t/2", before: "t/2" }, { before: "t/1" }])
+    for (const bounds of [{ from: "t/3", before: "t/1" }, { from: "t/2", before: "t/2" }, { before: "t/1" }]) {
       await kv.list("t/", { ...bounds, reverse: true });
+    }
     await kv.list("t/", { from: "t/0", before: "t/3" });
     for (const before of ["t/3", "t/4"]) {
       const options = { from: "t/1", before, reverse: true };

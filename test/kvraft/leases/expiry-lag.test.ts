@@ -142,8 +142,9 @@ test.each([0, 1, 2, 3])(
         await clock.sleep(1000);
         if (checkpoints++ === refused) throw new NotLeaderError(null);
         store.apply(op, context);
-        for (const id of keptAt.keys())
+        for (const id of keptAt.keys()) {
           if (leases.remainingMs(leases.get(id)!, leases.clockMs) < ttlMs) shortened.push(id);
+        }
       };
       const state = { leadingTerm: () => 1, clusterVersion: () => 4, readBarrier: async () => {} };
       // A checkpoint has room for three renewals.
@@ -191,8 +192,9 @@ describe("the throttle", () => {
     const admitted: number[] = [];
     const permits: (() => void)[] = [];
     throttle.report(throttle, true);
-    for (const size of sizes)
+    for (const size of sizes) {
       void throttle.admit(ttls(size))!.then((permit) => [admitted.push(size), permits.push(permit)]);
+    }
     const after = async (event: () => void): Promise<number[]> => {
       event();
       await Promise.resolve();

@@ -139,14 +139,21 @@ class Model {
   apply(op: WriteOp): void {
     const { items, leases } = this;
     const old = items.get(op[1] as string);
-    if (op[0] === OpKind.put && (op[3] === undefined || leases.has(op[3]))) this.put(op[1], op[2] as string, op[3]);
-    else if (op[0] === OpKind.putFor) this.put(op[1], "own", op[3]);
-    else if (op[0] === OpKind.append) this.put(op[1], `${old?.value ?? ""}+`, old?.lease);
-    else if (op[0] === OpKind.delete) this.#delete(old === undefined ? [] : [op[1]]);
-    else if (op[0] === OpKind.deleteRange) this.#delete(this.select(items.keys(), [op[1], op[2], op[3]]));
-    else if (op[0] === OpKind.transaction && !items.has(op[1][0]![0])) this.put(op[1][0]![0], "new");
-    else if (op[0] === OpKind.grant) leases.add(op[1]);
-    else if (op[0] === OpKind.revoke && leases.delete(op[1])) {
+    if (op[0] === OpKind.put && (op[3] === undefined || leases.has(op[3]))) {
+      this.put(op[1], op[2] as string, op[3]);
+    } else if (op[0] === OpKind.putFor) {
+      this.put(op[1], "own", op[3]);
+    } else if (op[0] === OpKind.append) {
+      this.put(op[1], `${old?.value ?? ""}+`, old?.lease);
+    } else if (op[0] === OpKind.delete) {
+      this.#delete(old === undefined ? [] : [op[1]]);
+    } else if (op[0] === OpKind.deleteRange) {
+      this.#delete(this.select(items.keys(), [op[1], op[2], op[3]]));
+    } else if (op[0] === OpKind.transaction && !items.has(op[1][0]![0])) {
+      this.put(op[1][0]![0], "new");
+    } else if (op[0] === OpKind.grant) {
+      leases.add(op[1]);
+    } else if (op[0] === OpKind.revoke && leases.delete(op[1])) {
       const keys = [...items.keys()].filter((key) => items.get(key)!.lease === op[1]);
       this.#delete(this.select(keys, ["", "", ""]));
     }
@@ -205,8 +212,9 @@ test.each(seedsOf(cases(8)))("the store follows a model across the upgrade (seed
     }
     const query = randomKeyQuery(random, model.revision);
     const expected = model.list([query[1], query[2], query[3]], query[6] || model.revision).slice(0, query[4]);
-    for (const store of stores)
+    for (const store of stores) {
       expect((store.query(query) as ListResult)[1].map((row) => row.slice(0, 2))).toEqual(expected);
+    }
     if (round % 70 === 69) stores[1] = restored(stores[1]!.snapshot());
   }
   const changesUnder = (prefix: string): unknown[] => model.log.filter(([, key]) => key.startsWith(prefix));
@@ -216,6 +224,7 @@ test.each(seedsOf(cases(8)))("the store follows a model across the upgrade (seed
   }
   for (const store of stores) while (store.work());
   const own = [...model.items.values()].filter(({ lease }) => lease > 3).length;
-  for (const store of stores)
+  for (const store of stores) {
     expect([store.leases.size, store.bytes]).toEqual([model.leases.size + own, stores[1]!.bytes]);
+  }
 });

@@ -25,8 +25,11 @@ function measure([keyBytes, valueBytes, kind]) {
   const keyOf = (i) => flat(hash(i).toString(16).padStart(keyBytes, "k"));
   function put(i) {
     const op = [OpKind.put, keyOf(i), flat("v".repeat(valueBytes))];
-    if (kind === "ttl") apply(withStamp([...op, 2 ** 50 + hash(i), 1e9], [0, i + 1, 1.8e12 + i]));
-    else apply(kind === "lease" ? [...op, SHARED_LEASE] : op);
+    if (kind === "ttl") {
+      apply(withStamp([...op, 2 ** 50 + hash(i), 1e9], [0, i + 1, 1.8e12 + i]));
+    } else {
+      apply(kind === "lease" ? [...op, SHARED_LEASE] : op);
+    }
   }
   /** The live bytes are those that freeing the store gives back. */
   function ratio() {

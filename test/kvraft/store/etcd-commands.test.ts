@@ -100,8 +100,9 @@ describe("etcd's commands in the store", () => {
       [OpKind.put, "k", "x"],
       [OpKind.append, "k", "y"],
       [OpKind.append, "k", "z"],
-    ] as const)
+    ] as const) {
       store.run(op);
+    }
     const values = [1, 2, 3, 4, 5, 6].map((at) => store.read(range("a", "z", { at }))[1][0][1]);
     expect(values).toEqual(["a", "ab", "abc", "x", "xy", "xyz"]);
   });

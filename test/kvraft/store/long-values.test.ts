@@ -46,8 +46,9 @@ describe("long text", () => {
     }
     const restored = toStored(texts.at(-1), stored.byteLength);
     expect([stored, restored]).toEqual([expect.any(LongText), expect.any(LongText)]);
-    for (const whole of [stored, restored])
+    for (const whole of [stored, restored]) {
       expect(texts.filter((text) => fromStored(beforeAppend(whole, text.length)) !== text)).toEqual([]);
+    }
   });
 
   test("is unchanged by an append to an earlier text, as after a rollback", () => {
@@ -82,12 +83,13 @@ describe("long text", () => {
     apply(OpKind.put, "key", text);
     const late = watch();
     expect(decode).not.toHaveBeenCalled();
-    for (const stream of [synced, late])
+    for (const stream of [synced, late]) {
       expect(stream.peek(Infinity, () => null).events).toContainEqual([
         1,
         EventKind.changes,
         [1, ["key", text, 1, 1, 1]],
       ]);
+    }
     decode.mockClear();
     const polls = ["k", "ke", "ke"].map((prefix) => store.query([QueryKind.changes, prefix, 2]));
     apply(OpKind.append, "key", "!");

@@ -60,8 +60,9 @@ describe("memory", () => {
         [OpKind.put, "k", value],
         [OpKind.put, "k", value, 1],
       ]);
-    for (const first of puts)
+    for (const first of puts) {
       for (const second of puts) expect(countsAfter(first, second)).toEqual(countsAfter(second));
+    }
   });
 
   test("replacedBytes bounds the pages that only a view keeps alive", () => {

@@ -96,8 +96,8 @@ export const accessLimitMutants: readonly Mutant[] = [
     edits: [
       [
         "transport/framing/channel.ts",
-        "else if (this.#decoder.pendingBytes > 0) this.send(FrameKind.pong, 0, null, null);",
-        "",
+        "} else if (this.#decoder.pendingBytes > 0) {",
+        "} else if (this.#decoder.pendingBytes < 0) {",
       ],
     ],
     scripts: ["test/security/clients.test.ts"],

@@ -181,7 +181,7 @@ export const diskMutants: readonly Mutant[] = [
   {
     name: "damage-taken-for-a-torn-tail",
     bug: "a corrupt record in the middle of the log is truncated with all valid records after it",
-    edits: [[REPLAY, "      if (proof >= 0)\n", "      if (proof > bytes.length)\n"]],
+    edits: [[REPLAY, "if (proof >= 0) {", "if (proof > bytes.length) {"]],
     scripts: storage,
     note: "needs bits that flip on the disk, which a loss of power does not do",
   },

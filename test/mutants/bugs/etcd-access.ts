@@ -104,7 +104,11 @@ export const etcdAccessMutants: readonly Mutant[] = [
     name: "etcd-trusts-any-certificate",
     bug: "a certificate of another authority identifies its holder",
     edits: [
-      ["etcd/wire/listener.ts", "if (refusal === null) connection.chain", "if (chain.length > 0) connection.chain"],
+      [
+        "etcd/wire/listener.ts",
+        "if (refusal === null) {\n        connection.chain",
+        "if (chain.length > 0) {\n        connection.chain",
+      ],
     ],
     scripts: ["test/etcd/wire/tls.test.ts"],
   },

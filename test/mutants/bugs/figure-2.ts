@@ -180,7 +180,7 @@ export const figure2Mutants: readonly Mutant[] = [
   {
     name: "next-index-never-lowered",
     bug: "a leader ignores a failed consistency check",
-    edits: [[LEADER, "  else onMismatch(state, progress, message);\n", ""]],
+    edits: [[LEADER, "    onMismatch(state, progress, message);\n", ""]],
   },
   {
     name: "leader-never-commits",

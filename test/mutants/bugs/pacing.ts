@@ -48,7 +48,11 @@ export const pacingMutants: readonly Mutant[] = [
     name: "needed-follower-rests-on",
     bug: "a follower stays deferred although every write waits for it",
     edits: [
-      ["consensus/core/server-core.ts", "    else if (follower.deferred !== null) this.#resume(follower);\n", ""],
+      [
+        "consensus/core/server-core.ts",
+        " else if (follower.deferred !== null) {\n      this.#resume(follower);\n    }",
+        "",
+      ],
     ],
     scripts: ["test/raft/deferred-replication.test.ts"],
   },

@@ -171,13 +171,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "answers-count-for-everything-sent",
     bug: "a reply counts as acknowledging the leader's whole current log",
-    edits: [
-      [
-        LEADER,
-        "if (message.success) onMatch(state, progress, message.index);",
-        "if (message.success) onMatch(state, progress, state.log.lastIndex);",
-      ],
-    ],
+    edits: [[LEADER, "onMatch(state, progress, message.index);", "onMatch(state, progress, state.log.lastIndex);"]],
     scripts: commits,
     sweep: 200,
     blackBox: 200,
@@ -345,8 +339,8 @@ export const logMutants: readonly Mutant[] = [
     edits: [
       [
         LEADER,
-        "  else onMismatch(state, progress, message);\n  sendAppends(state, progress);",
-        "  else onMismatch(state, progress, message);\n  if (!sendAppends(state, progress)) sendHeartbeat(state, progress);",
+        "onMismatch(state, progress, message);\n  }\n  sendAppends(state, progress);",
+        "onMismatch(state, progress, message);\n  }\n  if (!sendAppends(state, progress)) sendHeartbeat(state, progress);",
       ],
     ],
     scripts: replication,

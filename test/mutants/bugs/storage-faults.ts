@@ -72,7 +72,11 @@ export const storageFaultMutants: readonly Mutant[] = [
     name: "overtaken-snapshot-stays",
     bug: "a local snapshot that an installed one has superseded stays on the disk",
     edits: [
-      ["storage/snapshots/snapshots.ts", "if (index <= (this.newest?.index ?? 0)) await", "if (index < 0) await"],
+      [
+        "storage/snapshots/snapshots.ts",
+        "if (index <= (this.newest?.index ?? 0)) {\n      await",
+        "if (index < 0) {\n      await",
+      ],
     ],
     scripts: ["test/storage/storage.test.ts"],
   },

@@ -101,7 +101,8 @@ test("every adapter shows an outage, and works again afterwards", async () => {
   midway.mockImplementation(async () => {});
   for (const resume of held) resume();
   expect(await interrupted).toEqual([503, 200, 200, 503, 503, 503]);
-  for (const prefix of ["limit7/", "limit8/"])
+  for (const prefix of ["limit7/", "limit8/"]) {
     await expect.poll(warnings, PATIENTLY).toContain(`a refund of the rate limit on ${prefix} has failed`);
+  }
   await recover("second");
 });

@@ -46,6 +46,9 @@ async function end(how) {
 
 createInterface({ input: process.stdin }).on("line", async (line) => {
   const { id, method, args, end: how } = JSON.parse(line);
-  if (how === undefined) console.log(JSON.stringify({ id, result: await kv[method](...args) }));
-  else await end(how);
+  if (how === undefined) {
+    console.log(JSON.stringify({ id, result: await kv[method](...args) }));
+  } else {
+    await end(how);
+  }
 });

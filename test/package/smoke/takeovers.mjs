@@ -66,8 +66,11 @@ class Worker {
     await this.call("get", "started");
     while (!this.#isEnding) {
       const method = pick(["get", "append", "append", "increment"]);
-      if (method === "increment") await this.#takeTicket();
-      else await this.record(caller, method, `log/${total.takeovers}`);
+      if (method === "increment") {
+        await this.#takeTicket();
+      } else {
+        await this.record(caller, method, `log/${total.takeovers}`);
+      }
       await sleep(random.int(0, 20));
     }
   }
@@ -76,8 +79,11 @@ class Worker {
     const value = method === "append" ? [`[${total.values++}]`] : [];
     const token = history.invoke(caller, method, key, ...value);
     const reply = await this.call(method, key, ...value);
-    if (reply === null) history.info(token);
-    else history.ok(token, reply.result === "" ? null : reply.result);
+    if (reply === null) {
+      history.info(token);
+    } else {
+      history.ok(token, reply.result === "" ? null : reply.result);
+    }
   }
 
   async #takeTicket() {
@@ -91,8 +97,11 @@ class Worker {
   end(how) {
     this.#isEnding = true;
     this.wasKilled = how === "kill";
-    if (this.wasKilled) this.child.kill("SIGKILL");
-    else this.child.stdin.end(`${JSON.stringify({ end: how })}\n`);
+    if (this.wasKilled) {
+      this.child.kill("SIGKILL");
+    } else {
+      this.child.stdin.end(`${JSON.stringify({ end: how })}\n`);
+    }
     return this.ended;
   }
 

@@ -103,11 +103,12 @@ async function reloadUnderLoad(t, { flags = [], priority, parent }) {
     .map((line) => line.split(" ").slice(1));
   if (priority !== undefined) await prioritize(t, pm2, home, priority);
   await pm2(...start, ...flags);
-  for (const started = []; workersIn(started) < WORKERS; await sleep(50))
+  for (const started = []; workersIn(started) < WORKERS; await sleep(50)) {
     await request(settings, "/login").then(
       (reply) => started.push(reply),
       () => {},
     );
+  }
   // These connections stay open and idle, as those of a browser do.
   const idle = new Agent({ keepAlive: true });
   await Promise.all(Array.from({ length: 2 * WORKERS }, () => request(settings, "/login", idle)));
@@ -115,8 +116,9 @@ async function reloadUnderLoad(t, { flags = [], priority, parent }) {
   const replies = [];
   const reloaded = new AbortController();
   const load = async (agent) => {
-    while (!reloaded.signal.aborted || workersIn(replies) < 2 * WORKERS)
+    while (!reloaded.signal.aborted || workersIn(replies) < 2 * WORKERS) {
       replies.push(await request(settings, "/ticket", agent));
+    }
   };
   const agents = Array.from({ length: 8 }, (_, i) => new Agent({ keepAlive: i < 6 }));
   await Promise.all([...agents.map(load), pm2(...reload).finally(() => reloaded.abort())]);

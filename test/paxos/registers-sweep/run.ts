@@ -132,8 +132,11 @@ class RegisterWorld {
       const machine = pick(random, machines);
       const power = chance(random, 0.7);
       if (crashes && chance(random, 0.5)) {
-        if (chance(random, 0.5)) this.#crash(machine, power);
-        else await this.#crashInWrite(machine, power, random);
+        if (chance(random, 0.5)) {
+          this.#crash(machine, power);
+        } else {
+          await this.#crashInWrite(machine, power, random);
+        }
         await clock.sleep(random.next() * 50);
         machine.start();
       } else if (cuts) {
@@ -177,8 +180,11 @@ class RegisterWorld {
       await this.#runtime.clock.sleep(random.next() * pick(random, [1, 20, 200]));
       this.#counts.calls++;
       const call = new RegisterCall(this.#oracle, random, this.#counts, () => `v${++this.#values}`);
-      if (chance(random, 0.3)) await call.proposer(this.#cluster.clientEnds(caller), runtime, proposerId);
-      else await call.store(kv, trims);
+      if (chance(random, 0.3)) {
+        await call.proposer(this.#cluster.clientEnds(caller), runtime, proposerId);
+      } else {
+        await call.store(kv, trims);
+      }
     }
   }
 
@@ -191,8 +197,11 @@ class RegisterWorld {
         const start = this.#oracle.begin();
         try {
           const found = await kv.get(key, version, limits);
-          if (found === null) this.#oracle.readNull(key, version, start);
-          else this.#oracle.established(key, version, found.value, null);
+          if (found === null) {
+            this.#oracle.readNull(key, version, start);
+          } else {
+            this.#oracle.established(key, version, found.value, null);
+          }
         } catch (error) {
           if (codeOf(error) !== "TRIMMED") throw error;
         }
@@ -229,18 +238,28 @@ class RegisterCall {
     const register = { key: this.#key, version: this.#version };
     const ballot = { n: this.#random.int(0, 2), proposerId };
     const proposer = new Proposer({ register, acceptors, runtime, ballot });
-    if (chance(this.#random, 0.3)) await this.#read((limits) => proposer.runPaxos(undefined, limits));
-    else await this.#write((limits) => proposer.runPaxos(this.#value, limits));
+    if (chance(this.#random, 0.3)) {
+      await this.#read((limits) => proposer.runPaxos(undefined, limits));
+    } else {
+      await this.#write((limits) => proposer.runPaxos(this.#value, limits));
+    }
   }
 
   async store(kv: PaxosKV, trims: boolean): Promise<void> {
     const draw = this.#random.next();
-    if (draw < 0.35) await this.#write((limits) => kv.set(this.#key, this.#version, this.#value, limits));
-    else if (draw < 0.55) await this.#read((limits) => kv.get(this.#key, this.#version, limits));
-    else if (draw < 0.7) await this.#put(kv);
-    else if (draw < 0.85) await this.#latest(kv);
-    else if (draw < 0.93 || !trims) await this.#versions(kv);
-    else await this.#trim(kv);
+    if (draw < 0.35) {
+      await this.#write((limits) => kv.set(this.#key, this.#version, this.#value, limits));
+    } else if (draw < 0.55) {
+      await this.#read((limits) => kv.get(this.#key, this.#version, limits));
+    } else if (draw < 0.7) {
+      await this.#put(kv);
+    } else if (draw < 0.85) {
+      await this.#latest(kv);
+    } else if (draw < 0.93 || !trims) {
+      await this.#versions(kv);
+    } else {
+      await this.#trim(kv);
+    }
   }
 
   async #write(write: (limits: object) => Promise<{ value: unknown; ours: boolean }>): Promise<void> {
@@ -257,8 +276,11 @@ class RegisterCall {
     const start = this.#oracle.begin();
     const found = await this.#unlessEnded(read(this.#limits).then((outcome) => ({ outcome })));
     if (found === null) return;
-    if (found.outcome === null) this.#oracle.readNull(this.#key, this.#version, start);
-    else this.#oracle.established(this.#key, this.#version, found.outcome.value, null);
+    if (found.outcome === null) {
+      this.#oracle.readNull(this.#key, this.#version, start);
+    } else {
+      this.#oracle.established(this.#key, this.#version, found.outcome.value, null);
+    }
   }
 
   async #put(kv: PaxosKV): Promise<void> {

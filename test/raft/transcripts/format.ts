@@ -90,8 +90,11 @@ export function logsPicture(servers: readonly { name: string; core: RaftCore | n
     const stored = disk.load();
     const base = core?.state.log.lastIncludedIndex ?? stored.snapshot?.index ?? 0;
     const terms: number[] = [];
-    if (core === null) terms.push(...stored.rows.map((row) => entryOf(row).term));
-    else for (let i = base + 1; i <= core.state.log.lastIndex; i++) terms.push(core.state.log.termAt(i)!);
+    if (core === null) {
+      terms.push(...stored.rows.map((row) => entryOf(row).term));
+    } else {
+      for (let i = base + 1; i <= core.state.log.lastIndex; i++) terms.push(core.state.log.termAt(i)!);
+    }
     const cells = [...new Array<string>(base).fill("#"), ...terms.map(String)];
     const { commitIndex, durableIndex } = core?.state ?? { commitIndex: 0, durableIndex: Infinity };
     const marked = cells.map((cell, i) => {

@@ -112,9 +112,13 @@ export class Interpreter {
     const disk: { -readonly [key in keyof Disk]: Disk[key] } = {};
     for (const field of text.split(",").map((part) => part.trim())) {
       const [key, ...values] = field.split(" ");
-      if (key === "log") disk.log = terms(values.join(" "));
-      else if (key === "term") disk.term = number(values[0]);
-      else throw new Error(`a server has log and term, not "${key}"`);
+      if (key === "log") {
+        disk.log = terms(values.join(" "));
+      } else if (key === "term") {
+        disk.term = number(values[0]);
+      } else {
+        throw new Error(`a server has log and term, not "${key}"`);
+      }
     }
     return disk;
   }
@@ -220,11 +224,17 @@ export class Interpreter {
     for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
       const kinds = KINDS[word];
       const [, a, arrow, b] = /^(\S+?)(->|<>)(\S+)$/.exec(word) ?? [];
-      if (kinds !== undefined) tests.push(({ message }) => kinds.includes(message.type));
-      else if (word === "among") tests.push(this.#among(rest.splice(0)));
-      else if (word === "with") tests.push(this.#between(rest.shift()!, "<>", "*"));
-      else if (arrow !== undefined) tests.push(this.#between(a!, arrow, b!));
-      else throw new Error(`"${word}" does not say which messages`);
+      if (kinds !== undefined) {
+        tests.push(({ message }) => kinds.includes(message.type));
+      } else if (word === "among") {
+        tests.push(this.#among(rest.splice(0)));
+      } else if (word === "with") {
+        tests.push(this.#between(rest.shift()!, "<>", "*"));
+      } else if (arrow !== undefined) {
+        tests.push(this.#between(a!, arrow, b!));
+      } else {
+        throw new Error(`"${word}" does not say which messages`);
+      }
     }
     return { where: (packet) => tests.every((test) => test(packet)) };
   }
@@ -258,8 +268,9 @@ export class Interpreter {
     this.#requests = 0;
     this.#replies = 0;
     this.#cluster.deliverAll(this.#match(words));
-    if (!isQuiet)
+    if (!isQuiet) {
       this.#say(`(${count(this.#requests, "request", "requests")}, ${count(this.#replies, "reply", "replies")})`);
+    }
   }
 
   #drop(words: readonly string[]): void {
@@ -295,8 +306,11 @@ export class Interpreter {
   #see(n: number, sight: Sight): void {
     if (sight.type === "effect") this.#effect(n, sight.effect);
     if (sight.type !== "arrives") return;
-    if (isRequest(sight.packet.message)) this.#requests++;
-    else this.#replies++;
+    if (isRequest(sight.packet.message)) {
+      this.#requests++;
+    } else {
+      this.#replies++;
+    }
     if (this.#voice !== "states") this.#say(this.#packetText(sight.packet));
   }
 

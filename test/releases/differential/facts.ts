@@ -51,8 +51,11 @@ function* sequentialFacts(program: Program, run: Run): Generator<Fact> {
     const fact = factMaker(program, index);
     const isJob = METHODS[call.method].kind === "job";
     yield fact("outcome", outcome.error ? codeOf(outcome.error) : "resolved");
-    if (outcome.error) yield fact("error", show(outcome.error, view));
-    else yield fact("result", show(outcome.result, isJob ? { ...view, seenVersions: [] } : view));
+    if (outcome.error) {
+      yield fact("error", show(outcome.error, view));
+    } else {
+      yield fact("result", show(outcome.result, isJob ? { ...view, seenVersions: [] } : view));
+    }
     if (call.callback) yield fact("revisions", outcome.revisions.join());
     if (program.isTraced && !isJob) yield* traceFacts(fact, run.traces[index], view);
   }

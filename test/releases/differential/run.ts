@@ -148,8 +148,11 @@ async function perform(
   const beganAt = clock.now();
   try {
     const promise = METHODS[method].call(targets, { key, otherKey, value, options });
-    if (abortAfterMs === 0) controller.abort();
-    else if (abortAfterMs !== undefined) clock.setTimeout(() => controller.abort(), abortAfterMs);
+    if (abortAfterMs === 0) {
+      controller.abort();
+    } else if (abortAfterMs !== undefined) {
+      clock.setTimeout(() => controller.abort(), abortAfterMs);
+    }
     const result = await promise;
     for (let i = 0; i < awaits; i++) await Promise.resolve();
     record({ result, revisions, tookMs: clock.now() - beganAt });

@@ -22,8 +22,9 @@ const running = await Promise.all(
 );
 const client = new PaxosClient({ nodes });
 let results = [];
-for (let i = 0; i < 60; i++)
+for (let i = 0; i < 60; i++) {
   results = await Promise.all([1, 2].map((group) => client.submitAll([Uint8Array.of(1), Uint8Array.of(1)], group)));
+}
 console.log(results.map(([, last]) => last).join());
 await client.close();
 await Promise.all(running.map((node) => node.close()));

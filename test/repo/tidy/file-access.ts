@@ -48,8 +48,9 @@ function fsNamesIn({ moduleSpecifier, importClause }: ts.ImportDeclaration): str
   if (!/^node:fs(\/promises)?$/.test((moduleSpecifier as ts.StringLiteral).text)) return [];
   if (importClause === undefined || importClause.isTypeOnly) return [];
   const { name: defaultName, namedBindings } = importClause;
-  if (defaultName !== undefined || namedBindings === undefined || ts.isNamespaceImport(namedBindings))
+  if (defaultName !== undefined || namedBindings === undefined || ts.isNamespaceImport(namedBindings)) {
     return [WHOLE_MODULE];
+  }
   const names = namedBindings.elements.map(({ propertyName, name }) => (propertyName ?? name).text);
   return names.map((name) => (name === "promises" ? WHOLE_MODULE : name));
 }

@@ -257,8 +257,11 @@ export function reachProblems(tree: Tree, entries: readonly string[]): string[] 
     reached.add(path);
   };
   for (const entry of entries) {
-    if (tree.has(entry)) reach(entry);
-    else problems.push(`${entry}: is named as an entry, but does not exist`);
+    if (tree.has(entry)) {
+      reach(entry);
+    } else {
+      problems.push(`${entry}: is named as an entry, but does not exist`);
+    }
   }
   for (let path = queue.pop(); path !== undefined; path = queue.pop()) {
     for (const target of targetsOf(tree.get(path) as SourceFile)) reach(target);
@@ -295,18 +298,20 @@ export function entriesOf(manifest: Manifest, paths: readonly string[]): string[
   for (const script of Object.values(manifest.scripts)) built.push(...(script.match(/[\w./-]+\.[jt]s\b/g) ?? []));
   const entries = new Set<string>();
   for (const path of built) {
-    if (/\.[jt]s$/.test(path))
+    if (/\.[jt]s$/.test(path)) {
       entries.add(
         posix
           .normalize(path)
           .replace(/^(dist|build)\//, "")
           .replace(/\.(js|d\.ts)$/, ".ts"),
       );
+    }
   }
   const shipped = (path: string): boolean => (manifest.files ?? []).some((folder) => path.startsWith(`${folder}/`));
   for (const path of paths) if (shipped(path)) entries.add(path);
-  for (const path of paths)
+  for (const path of paths) {
     if (/\.(test|browser|judge|release|config)\.ts$|\/(page|dashboard)\/main\.ts$/.test(path)) entries.add(path);
+  }
   return [...entries];
 }
 
@@ -323,8 +328,11 @@ export function specifierProblems(tree: Tree, manifest: Manifest): string[] {
       // The build's own scripts run uncompiled.
       if (forDevelopment && specifier.endsWith(".mjs")) continue;
       if (specifier.startsWith(".")) {
-        if (!specifier.endsWith(".js") && !isUrl) problems.push(`${where}: write "${specifier}" with its ending .js`);
-        else if (target === undefined) problems.push(`${where}: there is no file for "${specifier}"`);
+        if (!specifier.endsWith(".js") && !isUrl) {
+          problems.push(`${where}: write "${specifier}" with its ending .js`);
+        } else if (target === undefined) {
+          problems.push(`${where}: there is no file for "${specifier}"`);
+        }
       } else if (!specifier.startsWith("node:") && !packages.some((name) => isIn(specifier, name))) {
         problems.push(`${where}: "${specifier}" is not among the ${forDevelopment ? "" : "runtime "}dependencies`);
       }

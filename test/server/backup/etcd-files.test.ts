@@ -34,8 +34,9 @@ test("with kept revisions, a Clerk reads etcd's history, resumes a watch and wri
   await kv.put("c", "again");
   expect(await kv.entry("c")).toMatchObject({ version: 2, modified: 6 });
   const seen = [];
-  for await (const { revision, changes } of kv.watch("", { from: 4 }))
+  for await (const { revision, changes } of kv.watch("", { from: 4 })) {
     if (seen.push(`${changes[0]?.key}@${revision}`) === 3) break;
+  }
   expect(seen).toEqual(["c@4", "c@5", "c@6"]);
   await using lock = await kv.lock("job");
   expect(lock.token).toBeGreaterThan(6);
@@ -149,8 +150,9 @@ test("the printed commands give etcd's users their rights, and no others", async
     .add("authRoles", "app", message("app", [message(2, "app/", "app0")]))
     .add("authRoles", "dash", message("dash", [message(0, "-V", "-W")]))
     .add("authRoles", "viewer", message("viewer", [message(0, "\0", "\0")]));
-  for (const [name, roles] of Object.entries({ audit: ["viewer"], dash: ["dash"], idle: [], web: ["app"] }))
+  for (const [name, roles] of Object.entries({ audit: ["viewer"], dash: ["dash"], idle: [], web: ["app"] })) {
     model.add("authUsers", name, message(name, "bcrypt", roles));
+  }
   const flags = ["--nodes", "1=127.0.0.1:7001", "--data-dir", scratch()];
   const { out } = await kvraft(["restore", "-", ...flags], {}, { input: fileOf(model) });
 
@@ -158,8 +160,9 @@ test("the printed commands give etcd's users their rights, and no others", async
   const nodes = await TestNodes.start(1, { secret });
   const environment = { KVRAFT_NODES: `127.0.0.1:${nodes.addresses[0].port}`, KVRAFT_SECRET: secret };
   const run = (words: string[]) => kvraft([...words, "--timeout", "60s"], environment);
-  for (const [, command] of out.matchAll(/^ {2}kvraft (user .*)/gm))
+  for (const [, command] of out.matchAll(/^ {2}kvraft (user .*)/gm)) {
     expect(await run(command.replace(/['"]/g, "").split(" "))).toMatchObject({ code: 0 });
+  }
   expect(JSON.parse((await run(["user", "list", "--json"])).out)).toMatchObject([
     { name: "audit", role: "client", read: [""], write: [] },
     { name: "dash", role: "client", read: ["-V"], write: [] },

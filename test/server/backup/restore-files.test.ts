@@ -174,8 +174,11 @@ test(
       const opened = hasFiles ? await openStore(options).catch((error: Error) => error) : null;
       seen.add(opened === null ? "empty" : opened instanceof Error ? "unfinished" : "whole");
       if (opened instanceof Error) expect(opened.message).toMatch(/holds the remains of an unfinished restore/);
-      if (opened === null || opened instanceof Error) await restore(backup, options);
-      else expect(await opened.get("k").finally(() => opened.close())).toBe("value");
+      if (opened === null || opened instanceof Error) {
+        await restore(backup, options);
+      } else {
+        expect(await opened.get("k").finally(() => opened.close())).toBe("value");
+      }
     }
     expect([...seen]).toEqual(expect.arrayContaining(["empty", "unfinished"]));
   }),

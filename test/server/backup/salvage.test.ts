@@ -131,8 +131,9 @@ test("a missing newest segment is reported, and the entries that it may have tru
   const storage = await openStorage({ dir: join(dir, "kv") });
   const ofTerm1 = [1, 0, Uint8Array.of(0)];
   const snapshot = { index: 1, about: [2], data: new SnapshotBlob([Uint8Array.of(0)]) };
-  for (const change of [{ firstIndex: 1, rows: [ofTerm1, ofTerm1] }, { snapshot }])
+  for (const change of [{ firstIndex: 1, rows: [ofTerm1, ofTerm1] }, { snapshot }]) {
     await new Promise((resolve) => storage.write({ ...NO_CHANGE, ...change }, resolve));
+  }
   await storage.close();
   expect(await readBackup(backupFromDirectory(dir, { salvage: true }))).toMatchObject({
     header: { losses: [expect.stringMatching(/after entry 1, .*2\.log .*the file is missing/)] },
@@ -162,8 +163,9 @@ test.each([
     }
     await storage.close();
     const pathOf = (name: string, number: number) => `/d/${name.replace("N", String(number).padStart(16, "0"))}`;
-    if (snapshot)
+    if (snapshot) {
       await writeSnapshot(directory, { index: snapshot, about: [], data: new SnapshotBlob([new Uint8Array(9)]) });
+    }
     if (isSnapshotBad) disk.flipBit(pathOf("snapshot-N.data", snapshot), 35, 0);
     if (bad) disk.flipBit(pathOf("wal-N.log", Math.ceil(bad / 2)), bad % 2 === 1 ? 1000 : 5000, 0);
     if (missing) disk.lose(pathOf("wal-N.log", missing));

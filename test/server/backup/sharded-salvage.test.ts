@@ -70,6 +70,7 @@ test("a shard group's damaged only copy is salvaged: with the whole store, or in
   expect((await kvraft(["shards", "leave", "west", "--without-backup", "--nodes", a])).err).toContain(
     "needs --abandon",
   );
-  for (const flags of [["--from", at("part")], ["--from", at("deleted")], ["--without-backup"]])
+  for (const flags of [["--from", at("part")], ["--from", at("deleted")], ["--without-backup"]]) {
     expect(await abandon(...flags)).toMatchObject({ code: 0, out: expect.stringContaining("has already left") });
+  }
 }, 60_000);

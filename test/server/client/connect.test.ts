@@ -43,8 +43,9 @@ test("connect takes an address, or finds one as the command line does, and names
   }
   expect(() => connect({ ...options, nodes: undefined })).toThrow("an address or a list");
   expect(() => connect(address, { nodes: address } as object)).toThrow("given twice");
-  for (const rest of [[], [options]])
+  for (const rest of [[], [options]]) {
     expect(() => connect(node.address as never, ...(rest as []))).toThrow('connect("host:port")');
+  }
 
   await using lost = connect(`127.0.0.1:${node.httpAddress?.port}`, { ...options, connectTimeoutMs: 0 });
   await vi.waitUntil(() => lost.whyNot().includes("this is an HTTP port"), { timeout: 30_000, interval: 5 });

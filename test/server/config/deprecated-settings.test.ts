@@ -33,8 +33,9 @@ describe.each([
       expect(resolveNode({ ...required, ...options })).toMatchObject(resolved);
       expect(resolve({ file: options })).toMatchObject(resolved);
     }
-    for (const each of [variable, oldVariable])
+    for (const each of [variable, oldVariable]) {
       expect(resolve({ environment: { [each]: "200" } })).toMatchObject(resolved);
+    }
     for (const each of [name, old]) expect(resolve({ flags: { [each]: "200" } })).toMatchObject(resolved);
   });
 
@@ -66,8 +67,9 @@ test("the defaults are readable under the deprecated names", () => {
 });
 
 test("limits.patienceMs is the deprecated name of limits.rpcTimeoutMs", () => {
-  for (const limits of [{ rpcTimeoutMs: 80 }, { patienceMs: 80 }])
+  for (const limits of [{ rpcTimeoutMs: 80 }, { patienceMs: 80 }]) {
     expect(resolveLimits(limits)).toMatchObject({ rpcTimeoutMs: 80, patienceMs: 80 });
+  }
   expect(() => resolveLimits({ rpcTimeoutMs: 80, patienceMs: 90 })).toThrow(
     "limits.rpcTimeoutMs is 80, but its deprecated name limits.patienceMs is 90; remove limits.patienceMs",
   );

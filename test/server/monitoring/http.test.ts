@@ -24,8 +24,9 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
   });
   const healthy = { status: 200, text: '{"health":"true"}' };
   expect(await get(lonely, "/health?exclude=NOSPACE&serializable=true")).toEqual(healthy);
-  for (const path of ["/health", "/health?serializable=false"])
+  for (const path of ["/health", "/health?serializable=false"]) {
     expect(await get(lonely, path)).toEqual({ status: 503, text: '{"health":"false"}' });
+  }
   await Promise.all([nodes.start(2), nodes.start(3)]);
   await using client = connect({ nodes: nodes.addresses });
   // Wait for a stable leader, because the checks below query the node that handled all requests.

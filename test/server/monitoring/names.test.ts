@@ -182,7 +182,8 @@ test.each([
     await nodes.startAll();
     await nodes.leader();
     const warning = "node 1: its own name s0 resolves to the loopback address 127.0.1.1";
-    for (const lines of [log, findings(nodes).split("\n")])
+    for (const lines of [log, findings(nodes).split("\n")]) {
       expect(lines.filter((line) => line.includes(warning))).toHaveLength(count);
+    }
   }),
 );

@@ -102,8 +102,9 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
       const journal = group.node(await group.leader()).journal.items;
       expect(journal.length).toBe(3 * 6 * 4);
       for (const [i, item] of journal.entries()) {
-        if (item.endsWith("a"))
+        if (item.endsWith("a")) {
           expect(journal.slice(i, i + 3)).toEqual(["a", "b", "c"].map((x) => item.slice(0, -1) + x));
+        }
       }
     }));
 });

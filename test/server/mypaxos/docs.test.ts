@@ -57,8 +57,9 @@ test("the example prints what the page shows", { tags: "slow" }, async () => {
     text
       .replace(/3333[345]/g, (port) => String(ports[Number(port) - 33_333]))
       .replace('"kvraft/server"', JSON.stringify(BUILT_SERVER));
-  for (const name of readdirSync(`${ROOT}${FOLDER}`))
+  for (const name of readdirSync(`${ROOT}${FOLDER}`)) {
     writeFileSync(join(folder, name), adapt(readText(`${FOLDER}/${name}`)));
+  }
   const child = spawn(process.execPath, [join(folder, "example.mjs")], { stdio: ["ignore", "pipe", "pipe"] });
   const warnings = readAll(child.stderr);
   let printed = "";

@@ -140,8 +140,9 @@ describe("snapshots", () => {
       const lists = clients.map((_client, i) => names(`client ${i} item `, 20));
       await Promise.all(
         clients.map(async (client, i) => {
-          for (const item of lists[i] as string[])
+          for (const item of lists[i] as string[]) {
             expect(await client.submit(item, 1)).toMatch(new RegExp(`:${item}$`));
+          }
         }),
       );
       const text = expect.stringMatching(message) as string;

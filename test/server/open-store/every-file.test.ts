@@ -88,8 +88,9 @@ test.each(Object.keys(HOSTS).flatMap((host) => Object.keys(HARMS).map((harm) => 
       warnings.clear();
       HARMS[harm](path, older);
       await store.close();
-      if (basename(path).startsWith("wal-") && warnings.text().includes(`${basename(path)} was deleted, moved`))
+      if (basename(path).startsWith("wal-") && warnings.text().includes(`${basename(path)} was deleted, moved`)) {
         continue;
+      }
       expect(warnings.text(), path).not.toContain("before closing");
       const next = await reopen({ dataDir });
       const values = await Promise.all([next.clerk.get("old"), next.clerk.get("new")]).finally(next.close);

@@ -37,8 +37,9 @@ function moveBehindLink(path) {
 test.each(["a node", "a restore"])("%s leaves only files of the user", async (program) => {
   const dataDir = directoryOfUser();
   const nodes = await addresses(1);
-  if (program === "a node") await (await startNode({ dataDir, nodes, myid: 1 })).close();
-  else {
+  if (program === "a node") {
+    await (await startNode({ dataDir, nodes, myid: 1 })).close();
+  } else {
     const source = await openStore();
     await restore(source.backup(), { dataDir, nodes }).finally(() => source.close());
   }

@@ -86,8 +86,9 @@ describe("on the real disk", () => {
 
   test("the first start after a restore replaces its snapshot, and the second does not", async () => {
     await using kv = await openStore();
-    for (let batch = 0; batch < 100; batch++)
+    for (let batch = 0; batch < 100; batch++) {
       await Promise.all(Array.from({ length: 1000 }, (_, i) => kv.put(`${batch}/${i}`, "v")));
+    }
     const dataDir = scratch();
     await restore(kv.backup(), { dataDir });
     const restored = snapshotsIn(dataDir);
@@ -101,8 +102,9 @@ describe("on the real disk", () => {
   test("a small log of many commands gets its snapshot without a close", async () => {
     const dataDir = scratch();
     const filled = await openStore({ dataDir, maxRaftState: -1 });
-    for (let batch = 0; batch < 110; batch++)
+    for (let batch = 0; batch < 110; batch++) {
       await Promise.all(Array.from({ length: 1000 }, (_, i) => filled.increment(`${i}`)));
+    }
     await filled.close();
     await using kv = await openStore({ dataDir, maxRaftState: 1 << 30 });
     expect(await kv.get("7")).toBe("110");

@@ -84,8 +84,9 @@ test("a guest's read is answered at once, if it is well-formed and the owner may
       for (const args of [null, [], ["k"], [[null]], [["k", 7], false]]) expect(ask(args)).toBe("the usual way");
       // A time slice has 1,025 reads, so the last of these replies is cut short.
       const hundred = [Array(100).fill("absent"), false];
-      for (const count of [...Array(10).fill(100), 24])
+      for (const count of [...Array(10).fill(100), 24]) {
         expect(ask(hundred)).toEqual([Status.ok, 1, Array(count).fill(null)]);
+      }
       expect(ask(hundred)).toBe("the usual way");
       group.suspension.set(new Error("the files are gone"));
       await clock.sleep(1);

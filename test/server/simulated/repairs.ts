@@ -58,8 +58,9 @@ export async function filesOf(net: NodeCluster, id: number): Promise<Record<stri
   const { disk } = net.machine(id);
   const files: Record<string, string> = {};
   for (const directory of [`/data/node-${id}`, directoryOf(id), directoryOf(id, "users")]) {
-    for (const path of disk.names(directory).map((name) => `${directory}/${name}`))
+    for (const path of disk.names(directory).map((name) => `${directory}/${name}`)) {
       files[path] = Buffer.from(await disk.mount().read(path)).toString("hex");
+    }
   }
   return files;
 }

@@ -42,8 +42,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       await client.clerk.put("k", "later", LONG);
       return clock.now() - begun;
     };
-    for (const seed of seedsOf(5))
+    for (const seed of seedsOf(5)) {
       expect(await withCluster({ settings: { engine } }, failOver, seed), `seed ${seed}`).toBeLessThan(limitMs);
+    }
   });
 
   test("a lone store opens, writes and closes with syncs of 3 s", () =>
@@ -258,8 +259,9 @@ describe("a short stall", () => {
           await clock.sleep(1000);
           expect((await cluster.leader()).id).toBe(target);
         };
-      for (const seed of seedsOf(4))
+      for (const seed of seedsOf(4)) {
         for (const caller of ["client", "node"]) await withCluster({ settings: { engine } }, transferBy(caller), seed);
+      }
     },
   );
 

@@ -55,7 +55,8 @@ test("the script for bash has no syntax that bash 3.2 refuses, and falls back to
   const associativeArray = /(declare|local) -A/;
   const caseConversion = /\$\{\w+[,^]/;
   const newOperator = /;&|\|&|&>>/;
-  for (const syntax of [extendedPattern, associativeArray, caseConversion, newOperator])
+  for (const syntax of [extendedPattern, associativeArray, caseConversion, newOperator]) {
     expect(out).not.toMatch(syntax);
+  }
   expect(out).toContain("complete -o default -F _kvraft kvraft");
 });

@@ -135,8 +135,9 @@ test("an edited export is accepted without its header and end mark, as its error
 
 test("an export that is cut off anywhere is refused", async () => {
   const whole = Buffer.from(EXPORT.trimEnd());
-  for (let length = 0; length < whole.length; length++)
+  for (let length = 0; length < whole.length; length++) {
     await expect(parse(whole.subarray(0, length))).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  }
 });
 
 test.each([
@@ -169,8 +170,9 @@ test(
     await putAll("x");
     const seen: string[] = [];
     let resumed = 0;
-    for await (const { key } of resumingScan({ client, limits: { timeoutMs: 5000 } }, "", {}, () => resumed++))
+    for await (const { key } of resumingScan({ client, limits: { timeoutMs: 5000 } }, "", {}, () => resumed++)) {
       if (seen.push(key) === 1) await putAll("y");
+    }
     expect([seen, resumed]).toEqual([keys, 1]);
   }),
 );

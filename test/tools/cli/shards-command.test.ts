@@ -86,8 +86,9 @@ describe("kvraft shards", () => {
     expect(text).toMatch(/^east +leaving +2 +1,200,000 +300.0 MiB +15,000 +120,000$/m);
     expect(describeShards(status, { columns: 90 })).toMatch(/^west +down .* 10.0.1.1:7001 \+2$/m);
     expect(text).toMatch(/^0 +east .* hot, moving to west$/m);
-    for (const note of ["at least 2,400,000 keys", "group west is down: no reply", "shard 1 cannot move: group west"])
+    for (const note of ["at least 2,400,000 keys", "group west is down: no reply", "shard 1 cannot move: group west"]) {
       expect(text).toContain(note);
+    }
   });
 
   test("joins, moves and leaves, and says which nodes may be switched off", { tags: "slow" }, async () => {

@@ -47,8 +47,9 @@ test.each(["plain", "sharded"])("usage, locks and leases of a %s store", async (
   expect(await json("usage", webSecret)).toMatchObject({ keys: 2, readable: ["app/", "locks/app/"] });
   await clerk.put("app/b", new Uint8Array(50 << 10));
   await clerk.put("app/b", "");
-  for (const secret of [SECRET, webSecret])
+  for (const secret of [SECRET, webSecret]) {
     expect((await run("usage", secret)).out).toMatch(/^history of the whole store: 5\d\.\d KiB$/m);
+  }
   // A sharded store shows it for the node and for the shard group.
   expect((await run("status")).out.match(/ % .* 5\d\.\d KiB/g)).toHaveLength(kind === "sharded" ? 2 : 1);
   expect(await run("usage sess:", webSecret)).toMatchObject({ code: 0, err: expect.stringContaining("may read none") });

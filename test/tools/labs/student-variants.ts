@@ -35,7 +35,7 @@ export function studentOf(make: Subject["make"]): Subject {
 /** Pre-vote through the same RPC and the same reply as the real vote. `offset` is added to the term in its request. */
 function preVote(offset: 0 | 1): string {
   return edited([
-    ["this.electionAt) this.startElection();", "this.electionAt) this.startPreVote();"],
+    ["this.electionAt) {\n        this.startElection();", "this.electionAt) {\n        this.startPreVote();"],
     [
       "  startElection(): void {",
       `  startPreVote(): void {
@@ -105,8 +105,11 @@ export function oneWay(make: Subject["make"]): Subject["make"] {
     const raft = make({ ...options, peers });
     const { handlers } = raft.service;
     const Post = ({ id, from, method, args }: { id: number; from: number; method?: string; args: unknown }) => {
-      if (method === undefined) waiting.get(id)?.(args);
-      else post(from, { id, args: handlers.get(method)!(args) });
+      if (method === undefined) {
+        waiting.get(id)?.(args);
+      } else {
+        post(from, { id, args: handlers.get(method)!(args) });
+      }
       return { ok: true };
     };
     return Object.assign(raft, { service: labs.makeService("Mail", { Post }) });

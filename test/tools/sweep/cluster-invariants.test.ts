@@ -158,8 +158,11 @@ describe("invariants on the final state", () => {
     ["and 901 bytes", { kv: { ...idle.kv, status: () => ({ keys: 2, bytes: 901 }) } }],
   ])("nothingLeft: %s", (problem, change) => {
     const found = leftOver([{ ...idle, ...change } as unknown as KvMachine], plan);
-    if (problem === null) expect(found).toBeNull();
-    else expect(found).toContain(problem);
+    if (problem === null) {
+      expect(found).toBeNull();
+    } else {
+      expect(found).toContain(problem);
+    }
   });
 
   test("lag: a server of the core that is down while clients write is behind", async () => {

@@ -78,8 +78,11 @@ test.each(ENGINE_NAMES)(
     const stepped = ({ state }): void => {
       const isFailover = state.role === "candidate" && state.now - state.lastLeaderContact < Infinity;
       if (!isFailover) return;
-      if (state.earlyElection !== null) kinds.add("early");
-      else if (state.now - state.lastLeaderContact >= state.config.electionTimeoutMinMs) kinds.add("timeout");
+      if (state.earlyElection !== null) {
+        kinds.add("early");
+      } else if (state.now - state.lastLeaderContact >= state.config.electionTimeoutMinMs) {
+        kinds.add("timeout");
+      }
     };
     const observers = [{ stepped, paxosStepped: stepped }];
     for (const seed of seedsOf(40)) {

@@ -29,9 +29,11 @@ describe("scale loads", () => {
       const plan = generatePlan(seed);
       const general = generatePlan(seed, "raft", "general");
       expect(scaleClientCount(general)).toBe(0);
-      if (plan.etcdLoad !== undefined) etcdCount++;
-      else if (scaleClientCount(plan) > 0) count++;
-      else {
+      if (plan.etcdLoad !== undefined) {
+        etcdCount++;
+      } else if (scaleClientCount(plan) > 0) {
+        count++;
+      } else {
         const workers = plan.workers?.filter(({ errands }) => errands[0]?.kind !== "sale");
         expect(JSON.stringify({ ...plan, workers })).toBe(JSON.stringify(general));
       }

@@ -65,8 +65,9 @@ export function backupCommand(program: Command, outside: Outside): void {
     const { format, group, keep, fromDir, ...stored } = readFlags(ownFlags, texts);
     checkTarget(file, texts, outside);
     const isEtcd = format === "etcd";
-    if (!isEtcd && texts["group"] !== undefined)
+    if (!isEtcd && texts["group"] !== undefined) {
       throw new InvalidArgumentError("--group needs --format etcd; any other backup covers all groups");
+    }
     const write = async (begin: Begin): Promise<void> => {
       const saveAs = (name: string): Promise<void> => save(name, texts, outside, begin);
       const extension = isEtcd ? `${group}.db` : "backup";
@@ -76,8 +77,9 @@ export function backupCommand(program: Command, outside: Outside): void {
     const onLoss = (loss: string): void => warn(outside, loss);
     if (fromDir !== undefined) {
       if (texts["nodes"] !== undefined) throw new InvalidArgumentError("give either --from-dir or --nodes, not both");
-      if (texts["dataDir"] !== undefined)
+      if (texts["dataDir"] !== undefined) {
         throw new InvalidArgumentError("give either --from-dir or --data-dir, not both");
+      }
       await write((options) => {
         const backup = backupFromDirectory(fromDir, { ...options, ...stored, onLoss });
         return isEtcd ? toEtcdFormat(backup, group, Date.now(), options.signal) : backup;
@@ -89,8 +91,9 @@ export function backupCommand(program: Command, outside: Outside): void {
       throw new InvalidArgumentError("--groups and --custom-groups need --from-dir; a backup always covers all groups");
     }
     if (stored.salvage) throw new InvalidArgumentError("--salvage needs --from-dir; an online backup reads no files");
-    if (stored.shardDirs !== undefined)
+    if (stored.shardDirs !== undefined) {
       throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
+    }
     const use = async ({ client, limits }: StoreContext): Promise<number> => {
       await write((options) => client.backup({ ...options, format, onLoss, requestTimeoutMs: limits.timeoutMs }));
       return Exit.ok;
@@ -102,8 +105,9 @@ export function backupCommand(program: Command, outside: Outside): void {
 function checkTarget(file: string, texts: Texts, { isTerminal }: Outside): void {
   nonEmpty(file, "<file>");
   if (file !== "-") return;
-  if (isTerminal)
+  if (isTerminal) {
     throw new InvalidArgumentError("a backup is binary, and standard output is a terminal; name a file, or use a pipe");
+  }
   if (texts["json"]) throw new InvalidArgumentError("--json and the backup cannot share standard output; name a file");
 }
 

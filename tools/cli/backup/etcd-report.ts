@@ -100,8 +100,9 @@ function describeSize({ stateBytes, needs, largestValueBytes }: EtcdContents): s
     `the keys take ${bytes(stateBytes)} in memory, so each node needs at least ${node}, and more for growth and history`,
     `if you set --max-state-bytes, it must exceed ${stateBytes}; a store above its limit starts, but cannot grow`,
   ];
-  if (largestValueBytes > nodeSettings.maxValueBytes.defaultValue)
+  if (largestValueBytes > nodeSettings.maxValueBytes.defaultValue) {
     lines.push(`the largest value has ${largestValueBytes} bytes; to write such values, raise --max-value-bytes`);
+  }
   return lines;
 }
 
@@ -116,11 +117,14 @@ function describeLongKeys({ longKeys }: EtcdContents): string[] {
 function describeRest({ kind, hasTornMeta, keysWithLostLease }: EtcdContents, leases: number): string[] {
   const lines: string[] = [];
   if (leases > 0) lines.push("leases begin their TTL anew, unless etcd wrote checkpoints of them, and have no owner");
-  if (keysWithLostLease > 0)
+  if (keysWithLostLease > 0) {
     lines.push(`the file lacks the lease of ${counted(keysWithLostLease, "key")}, which will not expire`);
-  if (kind === "database")
+  }
+  if (kind === "database") {
     lines.push("a member's database has no checksum, and lacks the last writes unless etcd stopped cleanly");
-  if (hasTornMeta)
+  }
+  if (hasTornMeta) {
     lines.push("one meta page is invalid, so the last transaction may be missing; prefer another member's file");
+  }
   return lines;
 }

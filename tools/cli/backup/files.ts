@@ -19,8 +19,11 @@ const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code
 /** Streams a file, or standard input for "-". @throws InvalidArgumentError if it cannot be read. */
 export async function* fileBytes(file: string, { input, inputStream }: Outside): AsyncGenerator<Uint8Array> {
   try {
-    if (file === "-") yield* inputStream?.() ?? [await input()];
-    else yield* retrying.createReadStream(file, { highWaterMark: 1 << 20 });
+    if (file === "-") {
+      yield* inputStream?.() ?? [await input()];
+    } else {
+      yield* retrying.createReadStream(file, { highWaterMark: 1 << 20 });
+    }
   } catch (error) {
     throw new InvalidArgumentError(`${file} cannot be read (${codeOf(error)})`);
   }
@@ -89,8 +92,9 @@ export async function writeBackupOut(
         // The callback of an empty write runs once everything before it has been written.
         process.stdout.write("", onError);
       });
-      if (failure !== null)
+      if (failure !== null) {
         throw failure instanceof KvraftError ? failure : outputFailed("standard output", failure, product);
+      }
     }
   } finally {
     process.stdout.off("error", onError);
@@ -127,15 +131,19 @@ function listed(names: readonly string[]): string {
 }
 
 function describeGroup({ name, store, snapshotBytes, entries, sharding }: InspectedGroup): string[] {
-  if (store === null)
+  if (store === null) {
     return [`group ${name}`, `a program's state machine: snapshot of ${bytes(snapshotBytes)}, log entries: ${entries}`];
+  }
   const content = `${counted(store.keys, "key")}, ${describeLeases(store.leases)}`;
   if (sharding === undefined) return [`group ${name}`, `${content}, revision ${store.revision}`];
   const parts = sharding.hasMap ? ["the shard map"] : [];
   if (sharding.name !== null) parts.push(`shard group ${sharding.name}: ${describeShards(sharding.shards)}`);
   // `isCovered` says whether the backup holds the rest of this group's sharded store too.
-  if (!sharding.isCovered) parts.push("not restorable without the rest of its store");
-  else if (sharding.name !== null) parts.push(content);
+  if (!sharding.isCovered) {
+    parts.push("not restorable without the rest of its store");
+  } else if (sharding.name !== null) {
+    parts.push(content);
+  }
   return [`group ${name}`, parts.join("; ")];
 }
 

@@ -48,8 +48,11 @@ function logDirectories(dir: string): string[] {
   const found: string[] = [];
   const visit = (path: string, depth: number): void => {
     const entries = readdirSync(path, { withFileTypes: true });
-    if (entries.some(({ name }) => /^(wal|snapshot)-\d+\.(log|snap)/.test(name))) found.push(path);
-    else if (depth > 0) for (const entry of entries) if (entry.isDirectory()) visit(join(path, entry.name), depth - 1);
+    if (entries.some(({ name }) => /^(wal|snapshot)-\d+\.(log|snap)/.test(name))) {
+      found.push(path);
+    } else if (depth > 0) {
+      for (const entry of entries) if (entry.isDirectory()) visit(join(path, entry.name), depth - 1);
+    }
   };
   try {
     // Two levels lead from a data directory to a node, and from there to a group.

@@ -123,11 +123,12 @@ function parseGroups(text: string): Record<string, string> {
   const groups = new Map<string, string>();
   for (const part of text.split(";").filter((each) => each.trim() !== "")) {
     const [, name, nodes] = /^\s*([^=,\s]+)\s*=(.*=.*)$/s.exec(part) ?? [];
-    if (name === undefined || nodes === undefined)
+    if (name === undefined || nodes === undefined) {
       throw new ConfigError(
         "shardGroups",
         `--shard-groups: ${JSON.stringify(part)} is not NAME=1=host:port,2=host:port,...`,
       );
+    }
     if (groups.has(name)) throw new ConfigError("shardGroups", `--shard-groups names ${name} twice; remove one`);
     groups.set(name, nodes);
   }
@@ -173,9 +174,11 @@ function describe(report: RestoreReport): string[] {
     ...[report, ...shardClusters].flatMap((cluster) => describeGroups(cluster, etcd !== undefined)),
     ...describeRevisions(report),
   ];
-  if (etcd !== undefined) lines.push(...describeMove(etcd, stores[0]?.leases ?? 0));
-  else if (backup.source === "directory")
+  if (etcd !== undefined) {
+    lines.push(...describeMove(etcd, stores[0]?.leases ?? 0));
+  } else if (backup.source === "directory") {
     lines.push("the backup is from one node's directory, and may lack acknowledged writes");
+  }
   lines.push(...(backup.losses ?? []));
   if (jobs.length > 0) {
     const what = report.areMissedJobsSkipped
@@ -213,8 +216,9 @@ function stepsForCluster(report: RestoreReport): string[] {
     const names = cluster.shardGroups?.map(({ name }) => name).join(" and ");
     lines.push(`the cluster of ${names}, with ${settingsOf(cluster)}:`, ...directoriesOf(cluster));
   }
-  if (etcd !== undefined && report.nodes.length > 1)
+  if (etcd !== undefined && report.nodes.length > 1) {
     lines.push("unlike with etcd, do not restore on each machine: every run makes a different cluster");
+  }
   return lines;
 }
 
@@ -224,23 +228,27 @@ function describeRevisions({ etcd, revision, revisionWarning, isTrial }: Restore
     return isTrial ? [kept] : [kept, revisionWarning];
   }
   const lines = [`revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`];
-  if (revision > revisionOfClock(Date.now(), revision))
+  if (revision > revisionOfClock(Date.now(), revision)) {
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
-  // The new revisions derive from the clock, on a small or a large scale. Those on the small scale (below
-  // `SMALL_LIMIT`) can be too low only after an earlier restore on the large scale, which gave this warning.
-  else if (!isTrial && etcd === undefined && revision >= SMALL_LIMIT) lines.push(revisionWarning);
-  if (etcd !== undefined)
+  } else if (!isTrial && etcd === undefined && revision >= SMALL_LIMIT) {
+    // The new revisions derive from the clock, on a small or a large scale. Those on the small scale (below
+    // `SMALL_LIMIT`) can be too low only after an earlier restore on the large scale, which gave this warning.
+    lines.push(revisionWarning);
+  }
+  if (etcd !== undefined) {
     lines.push(
       "watches end as compacted, and clients list again; if etcd's writers had stopped, --keep-revisions avoids that",
     );
+  }
   return lines;
 }
 
 function describeGroups(cluster: RestoredCluster, isFromEtcd: boolean): string[] {
   const { stores, customGroups, shardGroups, emptiedGroups } = cluster;
   const lines = stores.map(({ group, keys, leases }) => {
-    if (emptiedGroups?.includes(group))
+    if (emptiedGroups?.includes(group)) {
       return `group ${group}: left empty, because the backup lacks the rest of its sharded store`;
+    }
     // In etcd, no key has its own TTL.
     const content = `${counted(keys, "key")}, ${isFromEtcd ? counted(leases, "lease") : describeLeases(leases)}`;
     const member = shardGroups?.find((each) => each.group === group);

@@ -47,17 +47,20 @@ export async function copyStore(
   }).catch((error: unknown) => {
     throw error instanceof ConfigError && error.field === "shardGroups" ? new ConfigError("from", NOT_SHARDED) : error;
   });
-  if (report.shardGroups !== undefined)
+  if (report.shardGroups !== undefined) {
     throw new ConfigError("from", `${NOT_SHARDED}, and discard the copy in ${dataDir}`);
+  }
 
   if (isDirectory && !(await isOnlyMember(source))) warn(outside, MAY_LACK_WRITES);
   if (report.replayWarning !== undefined) warn(outside, report.replayWarning);
   for (const loss of report.backup.losses ?? []) warn(outside, loss);
-  for (const name of [...report.stores.map(({ group }) => group), ...report.customGroups])
+  for (const name of [...report.stores.map(({ group }) => group), ...report.customGroups]) {
     if (name !== DEFAULT_GROUP) warn(outside, `group ${name} is copied, but this command serves only ${DEFAULT_GROUP}`);
+  }
   const named = report.users.filter((name) => name !== DEFAULT_USER);
-  if (named.length > 0)
+  if (named.length > 0) {
     warn(outside, `the secrets of the copy's ${counted(named.length, "user")} need the old nodes' secret`);
+  }
   return { addresses: nodes, keys: report.stores.reduce((sum, { keys }) => sum + keys, 0) };
 }
 

@@ -62,9 +62,11 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<re
       samples = next;
       atMs = nowMs;
       const diagnosis = await diagnoser.diagnose(healthOf(next), Math.min(timeoutMs, REFRESH_MS), 0);
-      if (json) outside.out(visible(`${JSON.stringify(withFindings(next, diagnosis))}\n`));
-      else if (screen === null) outside.out(visible(`${lineOf(next, group, points.at(-1) as DataPoint, diagnosis)}\n`));
-      else
+      if (json) {
+        outside.out(visible(`${JSON.stringify(withFindings(next, diagnosis))}\n`));
+      } else if (screen === null) {
+        outside.out(visible(`${lineOf(next, group, points.at(-1) as DataPoint, diagnosis)}\n`));
+      } else {
         screen.show(() => [
           ...troubleLines(diagnosis).flatMap((line) => wrapped(complete(line), screen.columns)),
           headOf(next, group),
@@ -74,6 +76,7 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<re
           "",
           ...plots(points, screen.columns),
         ]);
+      }
     }
   } finally {
     leave();

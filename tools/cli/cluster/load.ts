@@ -53,8 +53,11 @@ export async function runLoad(clerks: readonly Clerk[], plan: LoadPlan, runtime:
   const client = async (clerk: Clerk): Promise<void> => {
     for (let begun = clock.now(); begun < until;) {
       const key = keyOf(Math.floor(random.next() * plan.keys));
-      if (random.next() < WRITE_FRACTION[mix]) await clerk.put(key, value);
-      else await clerk.get(key);
+      if (random.next() < WRITE_FRACTION[mix]) {
+        await clerk.put(key, value);
+      } else {
+        await clerk.get(key);
+      }
       const ended = clock.now();
       if (begun >= from && ended <= until) latencies.add(ended - begun);
       begun = ended;

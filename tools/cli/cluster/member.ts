@@ -53,8 +53,9 @@ export function memberCommand(program: Command, outside: Outside): void {
         );
       }
       const [form, pattern] = USAGE[action] as (typeof USAGE)[string];
-      if (!pattern.test(args.join(" ")))
+      if (!pattern.test(args.join(" "))) {
         throw new InvalidArgumentError(`member ${action}: write kvraft member ${form}`);
+      }
       for (const arg of args) if (arg.includes("=")) checkNode(arg);
       if (action !== "add" && readFlags(memberFlags, texts).learner) {
         throw new InvalidArgumentError(`member ${action}: --learner belongs to member add`);

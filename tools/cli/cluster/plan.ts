@@ -94,8 +94,9 @@ export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Pl
     const engine = flags.engine ?? engineOfData(found);
     const plan = isNew ? makePlan({ ...flags, engine }, group, i) : readPlan(flags, group);
     // With a roster, an empty node waits to be added, and begins no cluster.
-    if (plan.roster === null)
+    if (plan.roster === null) {
       checkFit(found, { flags, ids: plan.nodes.map(({ id }) => id), engine: plan.engine, isNew });
+    }
     wanted.push(plan);
   }
   const nodes = await probe(wanted.flatMap((plan) => withEtcdPorts(plan.nodes, etcdPort)));
@@ -226,8 +227,11 @@ export function writePlan(plan: Plan): void {
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile, ...settings };
     writeJson(nodeFile(directory, id), config);
   }
-  if (roster === null) retrying.rmSync(join(directory, ROSTER_FILE), { force: true });
-  else writeJson(join(directory, ROSTER_FILE), roster);
+  if (roster === null) {
+    retrying.rmSync(join(directory, ROSTER_FILE), { force: true });
+  } else {
+    writeJson(join(directory, ROSTER_FILE), roster);
+  }
   writeJson(join(directory, CLUSTER_FILE), { nodes: all, secretFile });
   if (group === groupName(0)) writeJson(join(directory, "..", CLUSTER_FILE), { nodes: all, secretFile: SECRET_FILE });
 }
@@ -281,8 +285,9 @@ async function probe(plan: readonly Planned[]): Promise<Planned[]> {
   };
   try {
     const found: Planned[] = [];
-    for (const node of plan)
+    for (const node of plan) {
       found.push({ ...node, port: await hold(node.port, node.host), httpPort: await hold(node.httpPort) });
+    }
     for (const [i, { etcdPort }] of plan.entries()) {
       if (etcdPort !== undefined) found[i] = { ...(found[i] as Planned), etcdPort: await hold(etcdPort) };
     }

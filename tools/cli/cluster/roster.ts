@@ -33,8 +33,9 @@ export function rosterOf(samples: readonly Sample[], engine: EngineName): Roster
   const members = new Map<string, Roster["members"][number]>();
   for (const { id, address: logged, incarnation } of all) {
     const address = logged || addressOf(id);
-    if (address !== "" && !members.has(`${id}=${address}`))
+    if (address !== "" && !members.has(`${id}=${address}`)) {
       members.set(`${id}=${address}`, { id, address, incarnation });
+    }
   }
   return { engine, members: [...members.values()] };
 }

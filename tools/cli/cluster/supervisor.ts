@@ -87,8 +87,11 @@ export class Supervisor {
       this.#ended = resolve;
     });
     // On Windows every signal kills at once, but a node also stops gracefully when its IPC channel closes.
-    if (process.platform !== "win32") child.kill("SIGTERM");
-    else if (child.connected) child.disconnect();
+    if (process.platform !== "win32") {
+      child.kill("SIGTERM");
+    } else if (child.connected) {
+      child.disconnect();
+    }
     const timer = setTimeout(() => child.kill("SIGKILL"), timeoutMs);
     await ended;
     clearTimeout(timer);

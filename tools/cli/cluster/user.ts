@@ -82,10 +82,12 @@ export function userCommand(program: Command, outside: Outside): void {
     userFlags,
     async ([typed = "", name]) => {
       const action = typed.toLowerCase();
-      if (!Object.hasOwn(actions, action))
+      if (!Object.hasOwn(actions, action)) {
         throw new InvalidArgumentError(`user: unknown action ${visibleJson(typed)}; use add, list or remove`);
-      if (name === undefined && action !== "list")
+      }
+      if (name === undefined && action !== "list") {
         throw new InvalidArgumentError(`user ${action}: the user name is missing`);
+      }
       return [action, name ?? ""];
     },
   );
@@ -188,11 +190,13 @@ function warnOfLostRights(before: ListedUser, change: UserSettings, outside: Out
   for (const right of RIGHTS) {
     const now = change[right] ?? before[right];
     const lost = uncovered(before[right], now);
-    if (lost.length > 0)
+    if (lost.length > 0) {
       warn(outside, `user ${before.name} has lost the right to ${right} ${keys(lost)}; it now ${right}s ${keys(now)}`);
+    }
   }
-  if (before.role === "operator" && change.role === "client")
+  if (before.role === "operator" && change.role === "client") {
     warn(outside, `user ${before.name} has lost the operator role`);
+  }
 }
 
 async function remove(
@@ -225,8 +229,9 @@ async function list(
       users.length,
       users.find(({ name }) => name === DEFAULT_USER),
     )
-  )
+  ) {
     warn(outside, OPEN_DEFAULT_NOTICE);
+  }
   const rows = users.map((user) => [user.name, user.role, authMethodOf(user), keys(user.read), keys(user.write)]);
   const json = users.map(({ verifier, ...user }) => ({ ...user, hasSecret: verifier !== null }));
   const notes = users.some(({ needsReissue }) => needsReissue) ? [REISSUE_NOTICE] : [];

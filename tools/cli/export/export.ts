@@ -49,8 +49,9 @@ export function exportCommand(program: Command, outside: Outside): void {
     const { prefix = "", leased } = readFlags(exportFlags, texts);
     checkArguments([prefix]);
     nonEmpty(file, "[file]");
-    if (file === "-" && texts["json"])
+    if (file === "-" && texts["json"]) {
       throw new InvalidArgumentError("the export is JSON already; leave out --json, or name a file to get a summary");
+    }
     const use = async (context: StoreContext): Promise<number> => {
       const readable = await readableParts(context, [prefix], outside);
       const exporter = new Exporter(context, leased, outside);
@@ -167,9 +168,11 @@ class Exporter {
     if (entry === null) return "";
     const { ttlMs, remainingMs = ttlMs, lease } = entry;
     if (remainingMs === undefined) return this.#line({ key, value });
-    if (isLockKey(key)) this.summary.lockKeys++;
-    else if (lease !== undefined && !this.#includesLeased) this.summary.leasedKeys++;
-    else {
+    if (isLockKey(key)) {
+      this.summary.lockKeys++;
+    } else if (lease !== undefined && !this.#includesLeased) {
+      this.summary.leasedKeys++;
+    } else {
       this.summary.hasFullTtls ||= entry.remainingMs === undefined;
       return this.#line({ key, value }, this.#now() + Math.ceil(remainingMs));
     }
@@ -184,12 +187,14 @@ class Exporter {
 
 function warningsOf({ wasResumed, hasFullTtls }: Summary): string[] {
   const warnings: string[] = [];
-  if (wasResumed)
+  if (wasResumed) {
     warnings.push(
       "the store changed faster than it was read, so the export mixes several revisions; for a single one, stop the writers or raise maxHistoryBytes",
     );
-  if (hasFullTtls)
+  }
+  if (hasFullTtls) {
     warnings.push("cluster version 2 does not tell the time left, so each key has its full TTL from now");
+  }
   return warnings;
 }
 

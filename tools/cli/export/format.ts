@@ -61,9 +61,11 @@ export class RecordParser {
     if (text === "") return [];
     const fields = objectOf(text);
     this.#isEmpty = false;
-    if ("kvraftExport" in fields) this.#begin(fields["kvraftExport"]);
-    else if (fields["end"] === true && "keys" in fields) this.#end(fields["keys"]);
-    else {
+    if ("kvraftExport" in fields) {
+      this.#begin(fields["kvraftExport"]);
+    } else if (fields["end"] === true && "keys" in fields) {
+      this.#end(fields["keys"]);
+    } else {
       const { entries } = fields;
       const records = Array.isArray(entries) ? entries.map(listedRecordOf) : [recordOf(fields)];
       if (this.#keys !== null) this.#keys += records.length;
@@ -79,16 +81,18 @@ export class RecordParser {
   }
 
   #refuseOpenExport(): void {
-    if (this.#keys !== null)
+    if (this.#keys !== null) {
       throw new InvalidArgumentError("the export is cut off before its end mark; export it again");
+    }
   }
 
   #begin(format: unknown): void {
     this.#refuseOpenExport();
-    if (format !== FORMAT)
+    if (format !== FORMAT) {
       throw new InvalidArgumentError(
         `the export has format ${shown(format)}; import it with the release that wrote it`,
       );
+    }
     this.#keys = 0;
   }
 
@@ -106,12 +110,14 @@ export class RecordParser {
 const shown = (value: unknown): string => JSON.stringify(value).slice(0, 60);
 
 function objectOf(text: string): Fields {
-  if (text === "{")
+  if (text === "{") {
     throw new InvalidArgumentError('it begins an indented object; put each object on one line, as "jq -c ." does');
-  if (/^\[\s*(\{|$)/.test(text))
+  }
+  if (/^\[\s*(\{|$)/.test(text)) {
     throw new InvalidArgumentError(
       `it begins an array; put each object on one line, as "jq -c '.[]'" does. If the values are encoded, rename "value" to "base64"`,
     );
+  }
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
@@ -125,8 +131,9 @@ function objectOf(text: string): Fields {
 
 function recordOf(fields: Fields): KeyRecord {
   const unknown = Object.keys(fields).find((name) => !FIELDS.includes(name) && !IGNORED.includes(name));
-  if (unknown !== undefined)
+  if (unknown !== undefined) {
     throw new InvalidArgumentError(`unknown field ${shown(unknown)}; the fields are ${FIELDS.join(", ")}`);
+  }
   const key = textOrBytes(fields, "key", "keyBase64");
   const value = textOrBytes(fields, "value", "base64");
   return { key: typeof key === "string" ? key : keyFromBytes(key), value, ...lifetimeOf(fields) };
@@ -137,8 +144,9 @@ function recordOf(fields: Fields): KeyRecord {
  * `remainingMs` is left.
  */
 function listedRecordOf(entry: unknown, index: number): KeyRecord {
-  if (typeof entry !== "object" || entry === null || !("value" in entry || "base64" in entry))
+  if (typeof entry !== "object" || entry === null || !("value" in entry || "base64" in entry)) {
     throw new InvalidArgumentError(`entry ${index + 1} has no value; list the keys without --keys-only`);
+  }
   const { lease, ttlMs, remainingMs = ttlMs, ...fields } = entry as Fields;
   const record = recordOf(fields);
   if (lease !== undefined || isLockKey(record.key)) return { ...record, isHeld: true };
@@ -147,8 +155,9 @@ function listedRecordOf(entry: unknown, index: number): KeyRecord {
 
 function textOrBytes(fields: Fields, textField: string, bytesField: string): Value {
   const [name, second] = [textField, bytesField].filter((each) => (fields[each] ?? null) !== null);
-  if (name === undefined || second !== undefined)
+  if (name === undefined || second !== undefined) {
     throw new InvalidArgumentError(`give exactly one of "${textField}" and "${bytesField}"`);
+  }
   const text = fields[name];
   if (typeof text !== "string") throw new InvalidArgumentError(`"${name}" is not a string; put it in quotes`);
   if (name === bytesField) return decodeBytes("base64", text, `"${name}"`);

@@ -61,9 +61,11 @@ export function importCommand(program: Command, outside: Outside): void {
       await withProgress(outside, async (bar) => {
         let total = 0;
         // A file can be read twice, so a bad line in it is found before the first write.
-        if (file !== "-" && (await stat(file).catch(() => null))?.isFile() === true)
-          for await (const { length } of batchesOf(read()))
+        if (file !== "-" && (await stat(file).catch(() => null))?.isFile() === true) {
+          for await (const { length } of batchesOf(read())) {
             bar.update(null, `checked ${count((total += length))} keys`);
+          }
+        }
         let done = 0;
         for await (const batch of batchesOf(read())) {
           const nowMs = timeOfDay(runtime);
@@ -72,8 +74,11 @@ export function importCommand(program: Command, outside: Outside): void {
           );
           tally(summary, batch, results, name);
           done += batch.length;
-          if (total === 0) bar.update(null, `${count(done)} keys`);
-          else bar.update(done / total, `${count(done)} of ${count(total)} keys`);
+          if (total === 0) {
+            bar.update(null, `${count(done)} keys`);
+          } else {
+            bar.update(done / total, `${count(done)} of ${count(total)} keys`);
+          }
         }
       }).catch((error: unknown) => {
         if (error instanceof KvraftError) error.message += progressNote(summary, error);
@@ -133,8 +138,11 @@ function tally(
   let failure: unknown;
   for (const [i, result] of results.entries()) {
     const { line } = batch[i] as NumberedRecord;
-    if (result.status === "rejected") failure ??= atLine(result.reason, name, line);
-    else summary[result.value]++;
+    if (result.status === "rejected") {
+      failure ??= atLine(result.reason, name, line);
+    } else {
+      summary[result.value]++;
+    }
     if (summary.kept > 0) summary.firstKeptLine ??= line;
   }
   if (failure instanceof KvraftError) failure.message = failure.message.replace(/: (putIf|put|entry)\b/, ": import");

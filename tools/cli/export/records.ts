@@ -40,8 +40,9 @@ export async function* recordsOf(chunks: AsyncIterable<Uint8Array>, name: string
 }
 
 function decodeLine(line: Buffer): string {
-  if (line.length > MAX_LINE_BYTES)
+  if (line.length > MAX_LINE_BYTES) {
     throw new InvalidArgumentError("it is too long; write one key on each line, as an export does");
+  }
   if (isUtf8(line)) return line.toString();
   throw new InvalidArgumentError("it is not UTF-8 text; unpack the file if it is compressed, or save it as UTF-8");
 }
@@ -78,9 +79,10 @@ async function* asUtf8(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer
   for await (const chunk of chunks) {
     if (chunk.length === 0) continue;
     // Neither byte occurs in UTF-8, so the first one decides.
-    if (decoder === undefined)
+    if (decoder === undefined) {
       decoder =
         chunk[0] === 0xff ? new TextDecoder("utf-16le") : chunk[0] === 0xfe ? new TextDecoder("utf-16be") : null;
+    }
     yield decoder === null
       ? Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
       : Buffer.from(decoder.decode(chunk, { stream: true }));

@@ -108,10 +108,13 @@ function* maps(text: string, syntax: string): Generator<Source> {
   let line = 1;
   for (let at = 0; at < text.length; at++) {
     const char = text[at] as string;
-    if (char === "\n") line++;
-    else if (char === "," || char.trim() === "") continue;
-    else if (char === ";") at = endOfLine(text, at) - 1;
-    else if (char === "{" || text.startsWith("#_{", at)) {
+    if (char === "\n") {
+      line++;
+    } else if (char === "," || char.trim() === "") {
+      continue;
+    } else if (char === ";") {
+      at = endOfLine(text, at) - 1;
+    } else if (char === "{" || text.startsWith("#_{", at)) {
       const end = endOfMap(text, text.indexOf("{", at));
       if (end < 0) {
         const start = show(text.slice(at, endOfLine(text, at)));
@@ -124,16 +127,19 @@ function* maps(text: string, syntax: string): Generator<Source> {
       if (char === "{") yield { line, text: source };
       for (let i = source.indexOf("\n"); i >= 0; i = source.indexOf("\n", i + 1)) line++;
       at = end - 1;
-    } else if (list === undefined && (char === "[" || char === "(")) list = { line, closer: CLOSERS[char] as string };
-    else if (char === list?.closer) list = undefined;
-    else {
+    } else if (list === undefined && (char === "[" || char === "(")) {
+      list = { line, closer: CLOSERS[char] as string };
+    } else if (char === list?.closer) {
+      list = undefined;
+    } else {
       tag.lastIndex = at;
       if (syntax !== "EDN" || !tag.test(text)) throw malformed(line, syntax, text.slice(at, endOfLine(text, at)));
       at = tag.lastIndex - 1;
     }
   }
-  if (list)
+  if (list) {
     throw errorAt(list.line, `the list is never closed; add ${list.closer} at the end if no events are missing`);
+  }
 }
 
 function endOfLine(text: string, at: number): number {
@@ -147,12 +153,17 @@ function endOfMap(text: string, start: number): number {
   let isInString = false;
   for (let at = start; at < text.length; at++) {
     const char = text[at] as string;
-    if (char === "\\") at++;
-    else if (char === '"') isInString = !isInString;
-    else if (isInString) continue;
-    else if (char === ";") at = endOfLine(text, at);
-    else if (char === "{" || char === "[" || char === "(") closers.push(CLOSERS[char] as string);
-    else if (char === "}" || char === "]" || char === ")") {
+    if (char === "\\") {
+      at++;
+    } else if (char === '"') {
+      isInString = !isInString;
+    } else if (isInString) {
+      continue;
+    } else if (char === ";") {
+      at = endOfLine(text, at);
+    } else if (char === "{" || char === "[" || char === "(") {
+      closers.push(CLOSERS[char] as string);
+    } else if (char === "}" || char === "]" || char === ")") {
       if (closers.pop() !== char) return -1;
       if (closers.length === 0) return at + 1;
     }

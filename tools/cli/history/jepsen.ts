@@ -179,8 +179,11 @@ function findKeys(events: readonly ClientEvent[]): string {
 function inheritKeys(events: readonly ClientEvent[]): void {
   const keys = new Map<number, unknown>();
   for (const event of events) {
-    if (event.type === "invoke") keys.set(event.process, event.key);
-    else event.key ??= keys.get(event.process) ?? REGISTER;
+    if (event.type === "invoke") {
+      keys.set(event.process, event.key);
+    } else {
+      event.key ??= keys.get(event.process) ?? REGISTER;
+    }
   }
 }
 

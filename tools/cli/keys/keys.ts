@@ -86,8 +86,9 @@ export function keyCommands(program: Command, outside: Outside): void {
     const { limit = Infinity, count, ...flags } = readFlags(listFlags, texts);
     const typed = listOptions(flags);
     checkArguments([typed.from ?? "", typed.after ?? ""]);
-    if (typed.from !== undefined && typed.after !== undefined)
+    if (typed.from !== undefined && typed.after !== undefined) {
       throw new InvalidArgumentError("give either --from, which includes its key, or --after, which skips it");
+    }
     await warnOfStart(context, prefix, typed, outside);
 
     const form = withinPrefix(prefix, typed);
@@ -99,8 +100,9 @@ export function keyCommands(program: Command, outside: Outside): void {
       return scanShards(context, prefix, limit, form).catch(blame("list"));
     });
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
-    if (entries.length === 0)
+    if (entries.length === 0) {
       return { json, text: `no key${describeStart(typed)} begins with ${visibleJson(prefix)}`, isNo: true };
+    }
     const rowOf = (entry: Entry): Entry["value"][] => [
       entry.key,
       ...(withTtl ? [timeLeftOf(entry)] : []),
@@ -159,8 +161,9 @@ export function keyCommands(program: Command, outside: Outside): void {
       if (args.length > 0) return parseTransaction(await checked(args));
       const lines = decodeText(await outside.input()).split(/\r\n?|\n/);
       const bad = lines.findIndex((line) => line.includes("\uFFFD"));
-      if (bad >= 0)
+      if (bad >= 0) {
         throw new InvalidArgumentError(`line ${bad + 1} of standard input is not UTF-8 text; save it as UTF-8`);
+      }
       return parseTransaction(lines);
     },
     TXN_FOOTER,
@@ -227,8 +230,9 @@ async function scanShards(
     for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
   } catch (error) {
     // The scan advises going on after its last key, but none of its keys has been printed.
-    if (error instanceof CompactedError && !(error instanceof RecalledError))
+    if (error instanceof CompactedError && !(error instanceof RecalledError)) {
       error.message = "list: keys changed while they were read; try again, or read pages with --limit and --after";
+    }
     throw error;
   }
   return { entries: entries.slice(0, limit), revision: null, more: entries.length > limit };

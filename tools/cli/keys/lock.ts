@@ -109,9 +109,13 @@ async function holderOf({ client, limits }: StoreContext, name: string, signal?:
 
 async function show(context: StoreContext, name: string, texts: Texts, outside: Outside): Promise<number> {
   const holder = await holderOf(context, name);
-  if (texts["json"]) outside.out(visible(`${JSON.stringify(holder)}\n`));
-  else if (holder === null) outside.err(`the lock ${visibleJson(name)} is not held\n`);
-  else outside.out(`${visibleLine(holder.value || "(a lock without a name)")}, token ${holder.token}\n`);
+  if (texts["json"]) {
+    outside.out(visible(`${JSON.stringify(holder)}\n`));
+  } else if (holder === null) {
+    outside.err(`the lock ${visibleJson(name)} is not held\n`);
+  } else {
+    outside.out(`${visibleLine(holder.value || "(a lock without a name)")}, token ${holder.token}\n`);
+  }
   return holder === null ? Exit.no : Exit.ok;
 }
 
@@ -129,8 +133,9 @@ async function hold(
   try {
     lock = await acquire(context, name, { value, ttlMs: ttl, signal: signals.stop }, wait ?? Infinity, say);
     // `signals.first` is the first termination signal that has arrived, or null.
-    if (signals.first === null && lock !== null)
+    if (signals.first === null && lock !== null) {
       return await runUnder(lock, command, ttl * GRACE_FRACTION, signals, say);
+    }
   } catch (error) {
     if (lock !== null || signals.first === null || !(error instanceof KvraftError)) throw error;
   } finally {

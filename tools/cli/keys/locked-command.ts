@@ -72,8 +72,11 @@ export function runUnder(
       say(`${(lock.signal.reason as Error).message} [LOCK_LOST]`);
       stop("SIGTERM");
     };
-    if (lock.signal.aborted) onLost();
-    else lock.signal.addEventListener("abort", onLost);
+    if (lock.signal.aborted) {
+      onLost();
+    } else {
+      lock.signal.addEventListener("abort", onLost);
+    }
     signals.pass = (signal) => void kill(signal);
     child.once("error", (error: NodeJS.ErrnoException) => {
       lock.signal.removeEventListener("abort", onLost);
@@ -138,8 +141,11 @@ export class Signals {
     this.first ??= signal;
     // A terminal sends Ctrl-C and Ctrl-Break to the whole foreground process group, so the command already has them.
     const isShared = signal === "SIGBREAK" || (signal === "SIGINT" && (isInTerminal || process.platform === "win32"));
-    if (this.pass === null) this.#stop.abort();
-    else if (!isShared) this.pass(signal);
+    if (this.pass === null) {
+      this.#stop.abort();
+    } else if (!isShared) {
+      this.pass(signal);
+    }
   };
 
   constructor() {

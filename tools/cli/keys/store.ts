@@ -96,19 +96,22 @@ export function storeCommands(program: Command, outside: Outside): void {
     texts: Texts,
   ): Promise<CommandResult> => {
     const found = await client.clerk.entry(key, limits).catch(blame("get"));
-    if (found === null)
+    if (found === null) {
       return { json: { key, value: null, version: 0 }, text: `no key ${visibleJson(key)}`, isNo: true };
+    }
     const { value, version } = found;
     const json = { key, ...fieldOf(value), version };
     if (typeof value === "string") return { json, text: value, isExact: true };
-    if (outside.isTerminal && !texts["json"])
+    if (outside.isTerminal && !texts["json"]) {
       outside.err("the value is bytes, shown in hex; a file or pipe gets them unchanged\n");
+    }
     return { json, text: cellOf(value), bytes: value };
   };
   const withDeleteFlags = async (args: readonly string[], texts: Texts): Promise<readonly string[]> => {
     const { prefix, dryRun } = readFlags(deleteFlags, texts);
-    if (dryRun && !prefix)
+    if (dryRun && !prefix) {
       throw new InvalidArgumentError('--dry-run needs --prefix; to see whether one key exists, use "kvraft get KEY"');
+    }
     return checked(args);
   };
   const remove = async (context: StoreContext, [key = ""]: readonly string[], texts: Texts): Promise<CommandResult> => {
@@ -168,10 +171,11 @@ async function timeLeft({ client, limits }: StoreContext, [key = ""]: readonly s
   const found = await client.clerk.entry(key, limits).catch(blame("ttl"));
   if (found === null) return { json: { key, exists: false }, text: `no key ${visibleJson(key)}`, isNo: true };
   const { remainingMs = null, ttlMs = null, lease } = found;
-  if (ttlMs !== null && remainingMs === null)
+  if (ttlMs !== null && remainingMs === null) {
     throw new VersionError(
       `${visibleJson(key)} has a TTL of ${ttlMs} ms, but its time left needs cluster version 3; see "kvraft status"`,
     );
+  }
   return { json: { key, exists: true, remainingMs, ttlMs, lease: lease?.id ?? null }, text: timeLeftOf(found) };
 }
 

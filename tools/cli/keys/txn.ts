@@ -41,8 +41,11 @@ export function parseTransaction(lines: readonly string[]): Parsed {
     if (SECTIONS.includes(words[0]?.toLowerCase() ?? "")) section = (words.shift() as string).toLowerCase();
     if (words[0] === undefined) continue;
     words[0] = words[0].toLowerCase();
-    if (section === "if") comparisons.push(comparisonOf(words, line));
-    else (section === "then" ? steps : otherwise).push(stepOf(words, line));
+    if (section === "if") {
+      comparisons.push(comparisonOf(words, line));
+    } else {
+      (section === "then" ? steps : otherwise).push(stepOf(words, line));
+    }
   }
   if (steps.length + otherwise.length === 0) {
     throw new InvalidArgumentError("the transaction has no operations; give lines like 'put KEY TEXT', or see --help");
@@ -101,8 +104,9 @@ function comparisonOf(words: readonly string[], line: string): Comparison {
     check(value !== undefined && isSign, `value KEY = TEXT, or !=; ${QUOTES}`);
     return [key, field, sign as "=" | "!=", value as Value];
   }
-  if (STEPS.includes(field))
+  if (STEPS.includes(field)) {
     throw new InvalidArgumentError(`${line}: this is not a comparison; write "then" before it`);
+  }
   const number = NUMBERS.find((each) => each === field);
   if (number === undefined) throw unknown(field, COMPARISONS, line);
   check(words.length === 4 && sign !== undefined && /^\d+$/.test(operand), `${field} KEY = NUMBER, or !=, <, >`);

@@ -31,8 +31,9 @@ export const abandonFlags = {
 export function checkAbandonFlags(texts: Texts): void {
   const { abandon, from, above, withoutBackup } = readFlags(abandonFlags, texts);
   if (withoutBackup && !abandon) throw new InvalidArgumentError("--without-backup needs --abandon");
-  if (!abandon && (from !== undefined || above !== undefined))
+  if (!abandon && (from !== undefined || above !== undefined)) {
     throw new InvalidArgumentError("--from and --above need --abandon; a group that replies takes its data along");
+  }
 }
 
 export async function abandonGroup(
@@ -66,10 +67,12 @@ function describe(name: string, { abandoned, moves }: ShardPlan, dryRun: boolean
   if (abandoned === undefined) return `group ${name} has already left, so nothing is abandoned or refilled`;
   const { lost, revision, running } = abandoned;
   const lines = [`group ${name} ${dryRun ? "would be" : "is"} abandoned`, ...describeLoss(abandoned, dryRun)];
-  if (lost.length > 0 && !dryRun)
+  if (lost.length > 0 && !dryRun) {
     lines.push(`their revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`);
-  if (moves.length > 0)
+  }
+  if (moves.length > 0) {
     lines.push("", `these shards ${dryRun ? "would keep" : "keep"} their data:`, describeMoves(moves));
+  }
   const why = "a group that is only cut off goes on granting locks to the clients that reach it";
   lines.push("", `${dryRun ? "first switch all its machines off" : "keep all its machines switched off"}: ${why}`);
   if (running.length > 0) lines.push(`still running: ${running.join(", ")}`);

@@ -62,9 +62,13 @@ export async function makeChange(
   if (noWait && !dryRun) lines.push('"kvraft shards" shows the progress');
   if (action !== "leave") return { json: { ...plan, dryRun, isDone }, text: lines.join("\n") };
   const grace = `${LEAVE_GRACE_MS / 1000} s`;
-  if (duty !== null) lines.push(`keep its nodes running: ${duty}`);
-  else if (isDone) lines.push(`you may switch it off in ${grace}; until then, clients may need its replies`);
-  else lines.push(`you may switch it off ${grace} after its last shard has moved`);
+  if (duty !== null) {
+    lines.push(`keep its nodes running: ${duty}`);
+  } else if (isDone) {
+    lines.push(`you may switch it off in ${grace}; until then, clients may need its replies`);
+  } else {
+    lines.push(`you may switch it off ${grace} after its last shard has moved`);
+  }
   const switchOffAfterMs = duty === null ? LEAVE_GRACE_MS : null;
   return { json: { ...plan, dryRun, isDone, switchOffAfterMs }, text: lines.join("\n") };
 }
@@ -76,8 +80,9 @@ async function dutyOf({ client, limits }: ClientContext, name: string): Promise<
   const groups = groupsOf(state);
   let group = groups.get(name);
   // The command may be repeated after the group has left.
-  for (let number = state.config.number - 1; group === undefined && number > 0; number--)
+  for (let number = state.config.number - 1; group === undefined && number > 0; number--) {
     group = (await controller.query(number, limits)).groups.find((each) => each.name === name);
+  }
   if (group === undefined) return null;
   // A group that does not reply does not hold the shard map, because that cluster has just replied.
   const [sample] = await controller.reports(
@@ -99,8 +104,9 @@ function follow(request: Request, outside: Outside): Promise<ShardPlan> {
   const reported = new Set<string>();
   let isAccepted = false;
   const onProgress = ({ done, total, moving, problems }: ShardProgress): void => {
-    if (isTerminal && !isAccepted && done < total)
+    if (isTerminal && !isAccepted && done < total) {
       err("the change is accepted, and goes on if you interrupt this command\n");
+    }
     isAccepted = true;
     for (const problem of problems) {
       if (reported.has(problem)) continue;

@@ -101,8 +101,9 @@ function parse([typed = "status", ...given]: readonly string[], texts: Texts): r
   checkArguments(given);
   // If the user types blanks after the commas of an address list, the shell splits it, so the parts are joined again.
   const args = name === "join" && given.length > 2 ? [given[0] as string, joinAddresses(given.slice(1))] : given;
-  if (args.length !== operands.length)
+  if (args.length !== operands.length) {
     throw new InvalidArgumentError(`shards ${name}: write kvraft shards ${[name, ...operands].join(" ")}`);
+  }
   const stray = Object.keys(shardsFlags).find((flag) => texts[flag] !== undefined && !flags.includes(flag));
   if (stray !== undefined) {
     const owners = Object.keys(ACTIONS).filter((each) => ACTIONS[each]?.flags.includes(stray));

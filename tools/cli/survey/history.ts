@@ -25,8 +25,9 @@ export async function historyUsage(context: StoreContext, clock: Clock): Promise
     if (error instanceof KvraftError) return [];
     throw error;
   });
-  if (!samples.some(({ status }) => status?.groups[group]?.sharding?.hasMap))
+  if (!samples.some(({ status }) => status?.groups[group]?.sharding?.hasMap)) {
     return { historyBytes: historyBytesOf(samples, group), findings: historyFindings(samples, group) };
+  }
 
   // The findings concern a history that is kept without a limit for etcd's clients. A sharded store has no etcd port,
   // so only the sizes of its groups are needed.

@@ -54,13 +54,15 @@ async function parse(args: readonly string[]): Promise<Request> {
   checkArguments(args);
   const [action = "list", operand = ""] = args;
   if (action === "list") return { prefix: operand };
-  if (action !== "revoke")
+  if (action !== "revoke") {
     throw new InvalidArgumentError(`leases: unknown action ${visibleJson(action)}; use list or revoke`);
+  }
   const id = /^-?\d+$/.test(operand) ? BigInt(operand) : 0n;
-  if (id === 0n || BigInt.asIntN(64, id) !== id)
+  if (id === 0n || BigInt.asIntN(64, id) !== id) {
     throw new InvalidArgumentError(
       `leases revoke: ${visibleJson(operand)} is not a lease's id; copy one from the list of leases`,
     );
+  }
   return { revoke: Number.isSafeInteger(Number(id)) ? Number(id) : id };
 }
 
@@ -111,9 +113,13 @@ async function collect(
     for await (const rows of walk) {
       for (const [id, ttlMs, remainingMs, keys, firstKey, owner] of rows) {
         const known = found.get(id);
-        if (known !== undefined) known.keys += keys;
-        else if (found.size < limit) found.set(id, { id: String(id), owner, ttlMs, remainingMs, keys, firstKey });
-        else more = true;
+        if (known !== undefined) {
+          known.keys += keys;
+        } else if (found.size < limit) {
+          found.set(id, { id: String(id), owner, ttlMs, remainingMs, keys, firstKey });
+        } else {
+          more = true;
+        }
       }
     }
   }

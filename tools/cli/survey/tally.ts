@@ -44,8 +44,9 @@ export class Tally {
   add(row: SizeRow): void {
     const [key, bytes] = row;
     const prefix = this.#prefixOf(key);
-    if (prefix !== this.#lastPrefix && this.#prefixes.size >= Math.max(MAX_PREFIXES, 2 * this.#limit))
+    if (prefix !== this.#lastPrefix && this.#prefixes.size >= Math.max(MAX_PREFIXES, 2 * this.#limit)) {
       this.#prefixes = new Map(this.#ranked().slice(0, this.#prefixes.size >> 1));
+    }
     this.#lastPrefix = prefix;
     addTo(getOrMake(this.#prefixes, prefix, emptySize), row);
     addTo(this.total, row);

@@ -99,8 +99,9 @@ function shrinkCommand(planFile: string, { fleet }: Modes): string {
 /** Formats the outcome of one run. */
 export function verdictLine({ seed, violation, hash, events, simulatedMs, operations, unanswered }: Outcome): string {
   const figures = `${events} events in ${(simulatedMs / 1000).toFixed(1)} simulated s, hash ${hash}`;
-  if (violation === null)
+  if (violation === null) {
     return `seed ${seed}: all invariants held; ${operations} operations, ${unanswered} unanswered; ${figures}`;
+  }
   return `seed ${seed} violated "${violation.rule}" at ${(violation.atMs / 1000).toFixed(3)} s (#${violation.seq}): ${violation.message}\n${figures}`;
 }
 

@@ -56,8 +56,11 @@ export async function replayStored(folder: string, flags: StoredFlags, { out }: 
     if (!flags.json) out(outcome.ok ? "ok\n" : failureLines({ file, plan }, outcome));
   }
   const failed = outcomes.filter(({ ok }) => !ok).length;
-  if (flags.json) out(`${JSON.stringify(outcomes)}\n`);
-  else out(`${stored.length} plans; ${failed === 0 ? "all invariants held" : `${failed} FAILED`}\n`);
+  if (flags.json) {
+    out(`${JSON.stringify(outcomes)}\n`);
+  } else {
+    out(`${stored.length} plans; ${failed === 0 ? "all invariants held" : `${failed} FAILED`}\n`);
+  }
   return failed === 0 ? Exit.ok : Exit.no;
 }
 

@@ -172,8 +172,9 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
     const unwritten = await keepResults(dir, flags, summary, tally.failures, keep, (seed, record, planFile) =>
       err(keepLines(seed, record, planFile, flags)),
     );
-    if (json) out(`${JSON.stringify(summary)}\n`);
-    else {
+    if (json) {
+      out(`${JSON.stringify(summary)}\n`);
+    } else {
       const lines = fleets
         ? [...faultLines(tally), "", ...fleets.pairLines(tally)]
         : [...coverageLines(tally), ...codeLines(unreached)];
@@ -217,8 +218,11 @@ async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }:
     out("\n");
     return recorded.outcome;
   }
-  if (flags.json) out(`${JSON.stringify(outcome)}\n`);
-  else out(`${verdictLine(outcome)}\n`);
+  if (flags.json) {
+    out(`${JSON.stringify(outcome)}\n`);
+  } else {
+    out(`${verdictLine(outcome)}\n`);
+  }
   return outcome.ok ? Exit.ok : Exit.no;
 }
 

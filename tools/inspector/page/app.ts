@@ -137,8 +137,9 @@ export class App {
 
   /** Moves the cursor to an event, and unfolds the servers if it is one of theirs. */
   #reveal(event: number): void {
-    if (this.areServersFolded && this.loaded.visible.showsStore && !this.listed.includes(event))
+    if (this.areServersFolded && this.loaded.visible.showsStore && !this.listed.includes(event)) {
       this.foldServers(false);
+    }
     this.go(event);
   }
 
@@ -153,8 +154,11 @@ export class App {
   goAmong(events: readonly number[], direction: 1 | -1, otherwise: string): void {
     const next =
       direction > 0 ? events.find((event) => event > this.cursor) : events.findLast((event) => event < this.cursor);
-    if (next === undefined) say(otherwise);
-    else this.#reveal(next);
+    if (next === undefined) {
+      say(otherwise);
+    } else {
+      this.#reveal(next);
+    }
   }
 
   pick(hit: Hit | null): void {
@@ -173,9 +177,13 @@ export class App {
   pickAtCursor(): void {
     const message = this.run.messageOf(this.#listedCursor);
     const operation = this.run.operationOf(this.#listedCursor);
-    if (operation) this.pick({ type: "operation", operation });
-    else if (message) this.pick({ type: "message", message });
-    else say("this event is neither a message nor an operation");
+    if (operation) {
+      this.pick({ type: "operation", operation });
+    } else if (message) {
+      this.pick({ type: "message", message });
+    } else {
+      say("this event is neither a message nor an operation");
+    }
   }
 
   zoom(factor: number, aroundMs: number = this.run.length === 0 ? 0 : this.run.timeAt(this.cursor)): void {

@@ -31,8 +31,9 @@ export function chainOf(run: Run, operation: Operation): Chain {
   const { invoked, deliveries, returned, client, type } = operation;
   const [begins, ends] = VERBS[type].map((verb) => `${nameOf(run, client)} ${verb} it`) as [string, string];
   const links: ChainLink[] = [{ event: invoked, stage: "call", text: begins }];
-  for (const event of deliveries.slice(-MOST_DELIVERIES))
+  for (const event of deliveries.slice(-MOST_DELIVERIES)) {
     links.push({ event, stage: "item", text: run.text(run.data[event] as number) });
+  }
   if (returned !== null) links.push({ event: returned, stage: "end", text: ends });
   return { links, messages: new Set() };
 }
@@ -135,14 +136,15 @@ class Tracer {
     const isLost = this.#run.kind[event] === EventKind.drop;
     const stage = message.from === this.#operation.client ? "call" : message.to < 0 ? "reply" : "replicate";
     const what = message.request === null ? "the message" : "the answer";
-    if (isLost)
+    if (isLost) {
       this.#add(
         event,
         stage,
         `${what} of ${nameOf(this.#run, message.from)} to ${nameOf(this.#run, message.to)} is lost`,
       );
-    else if (message.from === this.#operation.client)
+    } else if (message.from === this.#operation.client) {
       this.#add(event, "call", `${actorName(message.to)} has the request`);
+    }
   }
 
   #step(event: number): void {

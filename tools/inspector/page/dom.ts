@@ -10,8 +10,11 @@ export function el(
 ): HTMLElement {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
-    if (typeof value === "string") element.setAttribute(name, value);
-    else element.addEventListener(name, value);
+    if (typeof value === "string") {
+      element.setAttribute(name, value);
+    } else {
+      element.addEventListener(name, value);
+    }
   }
   fill(element, ...children);
   return element;

@@ -79,8 +79,9 @@ function fieldsOf(message: Message): readonly string[] {
 export function messageName(run: Run, message: Message): string {
   const name = MESSAGE_KINDS[message.kind] ?? "message";
   // Drop the service from a method name such as "Raft.RequestVote".
-  if (name.startsWith("other"))
+  if (name.startsWith("other")) {
     return name.replace("other", run.text(fieldOf(message, "method") as number).replace(/^.*\./, ""));
+  }
   if (classOf(run, message) === "heartbeat") return name.replace(/AppendEntries|Accept/, "heartbeat");
   const request = run.messages[message.request ?? message.number] as Message;
   if (fieldOf(request, "preVote") === true) return name.replace("RequestVote", "pre-vote");

@@ -58,5 +58,8 @@ class Page {
 defineColors(document.documentElement);
 const content = JSON.parse(byId("record").textContent || '{ "lessons": {} }') as RunRecord | StageContent;
 const page = new Page("lessons" in content ? content.lessons : {});
-if ("lessons" in content) page.openStage(content.first === undefined ? "" : `#lesson=${content.first}`);
-else page.openRun(content);
+if ("lessons" in content) {
+  page.openStage(content.first === undefined ? "" : `#lesson=${content.first}`);
+} else {
+  page.openRun(content);
+}

@@ -56,9 +56,13 @@ export function listenToTimeline(app: App): void {
     const hit = app.hitAt(event.offsetX, event.offsetY);
     app.pick(hit);
     const tick = app.ticksAt(event.offsetX, event.offsetY).at(-1);
-    if (tick !== undefined) app.go(tick);
-    else if (hit !== null) app.go(hit.type === "message" ? hit.message.sent : hit.operation.invoked);
-    else if (event.offsetX >= GUTTER) scrub(event);
+    if (tick !== undefined) {
+      app.go(tick);
+    } else if (hit !== null) {
+      app.go(hit.type === "message" ? hit.message.sent : hit.operation.invoked);
+    } else if (event.offsetX >= GUTTER) {
+      scrub(event);
+    }
   });
   canvas.addEventListener("pointerleave", (event) => showTip(null, event));
   // Over the names, the wheel scrolls the lanes if they do not fit.
@@ -69,8 +73,11 @@ export function listenToTimeline(app: App): void {
   onWheel(canvas, (event) => {
     const isSideways = Math.abs(event.deltaX) > Math.abs(event.deltaY);
     const delta = isSideways ? event.deltaX : event.deltaY;
-    if (isSideways || event.shiftKey) app.pan((delta / viewport.width) * viewport.spanMs);
-    else app.zoom(1.0015 ** delta, viewport.ms(Math.max(GUTTER, event.offsetX)));
+    if (isSideways || event.shiftKey) {
+      app.pan((delta / viewport.width) * viewport.spanMs);
+    } else {
+      app.zoom(1.0015 ** delta, viewport.ms(Math.max(GUTTER, event.offsetX)));
+    }
   });
 }
 

@@ -254,8 +254,11 @@ export class Run {
     const message = this.messages[number];
     if (!message) return;
     this.#messageOf[event] = number;
-    if (this.kind[event] === EventKind.duplicate) message.copies++;
-    else message.ends.push(event);
+    if (this.kind[event] === EventKind.duplicate) {
+      message.copies++;
+    } else {
+      message.ends.push(event);
+    }
     if (this.kind[event] === EventKind.drop) message.isLost = message.ends.length === 1;
   }
 

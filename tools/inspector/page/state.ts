@@ -204,8 +204,11 @@ export class States {
     for (const [kind, key, text, version] of changes) {
       const value = this.#run.text(text);
       // Kind 0 sets the value, 1 appends to it, and 2 deletes the key.
-      if (kind === 2) server.store.delete(key);
-      else server.store.set(key, { value: kind === 1 ? (server.store.get(key)?.value ?? "") + value : value, version });
+      if (kind === 2) {
+        server.store.delete(key);
+      } else {
+        server.store.set(key, { value: kind === 1 ? (server.store.get(key)?.value ?? "") + value : value, version });
+      }
     }
   }
 

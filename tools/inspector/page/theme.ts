@@ -40,8 +40,9 @@ export function themeOf(isDark: boolean): Theme {
 
 /** Defines the colours as CSS variables, such as `--text`. */
 export function defineColors({ style }: HTMLElement): void {
-  for (const [name, [dark, light]] of Object.entries(COLORS))
+  for (const [name, [dark, light]] of Object.entries(COLORS)) {
     style.setProperty(`--${name}`, `light-dark(${light}, ${dark})`);
+  }
   // The legend shows the colours of the first four terms side by side.
   const stripes = [1, 2, 3, 4].map((term) => `${termPaint(term)} 0 ${term * 25}%`);
   style.setProperty("--terms", `linear-gradient(to right, ${stripes.join(", ")})`);

@@ -120,8 +120,9 @@ export class CommitRecord {
   #passOver(server: number, first: number, end: number): string | null {
     for (let index = first; index < end; index++) {
       this.#agreed[index] ??= { command: FILLED, term: 0 };
-      if (this.at(index) !== FILLED)
+      if (this.at(index) !== FILLED) {
         return `server ${server} passed over index ${index}, which holds ${this.at(index)}`;
+      }
     }
     return null;
   }

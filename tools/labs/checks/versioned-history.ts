@@ -109,8 +109,11 @@ export class VersionedHistory {
       this.#values.info(ofValue);
       this.#numbers.info(ofNumber);
     } else {
-      if (result === "ErrNoKey") this.#values.ok(ofValue, { ok: false, version: 0 });
-      else this.#values.fail(ofValue);
+      if (result === "ErrNoKey") {
+        this.#values.ok(ofValue, { ok: false, version: 0 });
+      } else {
+        this.#values.fail(ofValue);
+      }
       this.#numbers.fail(ofNumber);
     }
     put.result = result;

@@ -123,8 +123,11 @@ export class Interceptor {
       const fire = (): void => {
         // A timer without delay only defers work, such as a reply.
         const due = ms > 0 ? this.#paused.get(server) : undefined;
-        if (due !== undefined) due.push(fire);
-        else if (!cleared.has(handle)) callback();
+        if (due !== undefined) {
+          due.push(fire);
+        } else if (!cleared.has(handle)) {
+          callback();
+        }
       };
       const handle = clock.setTimeout(fire, ms);
       return handle;

@@ -26,10 +26,13 @@ class Counter implements StateMachine<CounterOp, number> {
   }
 
   doOp(op: CounterOp): number {
-    if (op === "inc") this.value++;
-    else if (op === "dec") this.#fail(`executed a "dec", which no majority has stored`);
-    else if (op !== "null")
+    if (op === "inc") {
+      this.value++;
+    } else if (op === "dec") {
+      this.#fail(`executed a "dec", which no majority has stored`);
+    } else if (op !== "null") {
       this.#fail(`called doOp with ${JSON.stringify(op)}; pass the operation that submit was given`);
+    }
     return this.value;
   }
 

@@ -86,8 +86,9 @@ function admitting(root: string): (path: string) => void {
       throw new CompileError(`${basenameOf(path)} is not one of the hand-in's own files, so grading refuses it`);
     }
     bytes += statSync(path).size;
-    if (bytes > MAX_SOURCE_BYTES)
+    if (bytes > MAX_SOURCE_BYTES) {
       throw new NotGradable(`its source files have more than ${MAX_SOURCE_BYTES >> 20} MiB`);
+    }
   };
 }
 

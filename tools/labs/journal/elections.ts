@@ -59,8 +59,9 @@ export class Elections {
 
   constructor(members: readonly number[], facts: readonly Fact[] = []) {
     this.quorum = Math.floor(members.length / 2) + 1;
-    for (const server of members)
+    for (const server of members) {
       this.#members.set(server, { term: 0, highestTerm: 0, heard: new Map(), campaign: null });
+    }
     for (const fact of facts) if (this.concerns(fact)) this.add(fact);
   }
 
@@ -74,11 +75,15 @@ export class Elections {
 
   /** Takes the next fact, which must concern this group. */
   add(fact: Fact): void {
-    if (fact.type === "state") this.#changeState(fact);
-    else if (fact.type === "crashed") this.#changeState({ ...fact, type: "state", term: 0, isLeader: false });
-    else if (fact.type === "sent") this.#send(fact);
-    else if (fact.type === "replied") this.#reply(fact);
-    else if (fact.type === "arrived") {
+    if (fact.type === "state") {
+      this.#changeState(fact);
+    } else if (fact.type === "crashed") {
+      this.#changeState({ ...fact, type: "state", term: 0, isLeader: false });
+    } else if (fact.type === "sent") {
+      this.#send(fact);
+    } else if (fact.type === "replied") {
+      this.#reply(fact);
+    } else if (fact.type === "arrived") {
       const { from, to } = pathOf(fact.call);
       this.#hear(to, from, fact.call);
     } else if (fact.type === "answered") {

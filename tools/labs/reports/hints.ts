@@ -108,9 +108,11 @@ function secondAfterSnapshot(journal: Journal, text: string): number | null {
   const indices = new Set<number>();
   const own = journal.servers.map(() => new Set<number>());
   for (const fact of ofType(journal, "started", "applied")) {
-    if (fact.type === "started") own[fact.server]!.clear();
-    else if (fact.msg.type === "snapshot") own[fact.server]!.clear();
-    else if (Buffer.from(encode(fact.msg.command)).includes(text)) {
+    if (fact.type === "started") {
+      own[fact.server]!.clear();
+    } else if (fact.msg.type === "snapshot") {
+      own[fact.server]!.clear();
+    } else if (Buffer.from(encode(fact.msg.command)).includes(text)) {
       const { index } = fact.msg;
       indices.add(index);
       own[fact.server]!.add(index);
@@ -133,9 +135,11 @@ function readFromMemory(journal: Journal): string | null {
   const answered = new Map<number, number>();
   let hint: string | null = null;
   for (const [i, fact] of journal.facts.entries()) {
-    if (fact.type === "applied") applied[fact.server] = i;
-    else if (fact.type === "invoked") began.set(fact.client, i);
-    else if (fact.type === "answered" && pathOf(fact.call).isClient) {
+    if (fact.type === "applied") {
+      applied[fact.server] = i;
+    } else if (fact.type === "invoked") {
+      began.set(fact.client, i);
+    } else if (fact.type === "answered" && pathOf(fact.call).isClient) {
       answered.set(pathOf(fact.call).from, pathOf(fact.call).to);
     } else if (fact.type === "returned" && fact.invoked.type === "invoked" && fact.invoked.f === "get") {
       const { client, key } = fact.invoked;

@@ -44,9 +44,11 @@ export function staleRequestHint(journal: Journal, broken: Promised | undefined)
   /** The receiver's term when each call arrived. The term in a reply may be a later one. */
   const arrivals = new Map<unknown, number>();
   for (const fact of ofType(journal, "state", "arrived", "replied")) {
-    if (fact.type === "state") terms[fact.server] = fact.term;
-    else if (fact.type === "arrived") arrivals.set(fact.call, terms[pathOf(fact.call).to]!);
-    else if (fact.reply instanceof Uint8Array) {
+    if (fact.type === "state") {
+      terms[fact.server] = fact.term;
+    } else if (fact.type === "arrived") {
+      arrivals.set(fact.call, terms[pathOf(fact.call).to]!);
+    } else if (fact.reply instanceof Uint8Array) {
       const { from, to, isClient } = pathOf(fact.call);
       const term = (decode(fact.call.request) as { term?: unknown } | null)?.term;
       const own = arrivals.get(fact.call) ?? 0;
@@ -70,8 +72,9 @@ function wrongIndex(journal: Journal): string {
       continue;
     }
     const index = fact.type === "applied" ? fact.msg.index : fact.index;
-    if (index === 0)
+    if (index === 0) {
       return "Log indices start at 1, not 0. A placeholder entry at log[0] keeps array positions and indices equal.";
+    }
     if (fact.type === "accepted") continue;
     const previous = lastApplied.get(server) ?? (restarted.has(server) ? index - 1 : 0);
     if (index <= previous) {

@@ -84,10 +84,14 @@ export class Roles {
     const isCampaign = this.#campaigns.some(
       (each) => each.candidate === server && each.term === term && each.at === at,
     );
-    if (term !== before.term && isCampaign)
+    if (term !== before.term && isCampaign) {
       Object.assign(standing, { role: "candidate", votedFor: server, votes: [server] });
-    if (isLeader) Object.assign(standing, { role: "leader", leader: server });
-    else if (standing.role === "leader") Object.assign(standing, { role: "follower", leader: null, votes: [] });
+    }
+    if (isLeader) {
+      Object.assign(standing, { role: "leader", leader: server });
+    } else if (standing.role === "leader") {
+      Object.assign(standing, { role: "follower", leader: null, votes: [] });
+    }
     this.#standings[server] = standing;
     return server;
   }
@@ -102,10 +106,13 @@ export class Roles {
     const { from, to } = pathOf(call);
     const standing = this.#standings[to];
     if (standing === undefined) return null;
-    if (this.#grants.has(call)) standing.votedFor = from;
-    else if (this.#fromLeaders.get(call) === standing.term && standing.role !== "leader") {
+    if (this.#grants.has(call)) {
+      standing.votedFor = from;
+    } else if (this.#fromLeaders.get(call) === standing.term && standing.role !== "leader") {
       Object.assign(standing, { role: "follower", leader: from, votes: [] });
-    } else return null;
+    } else {
+      return null;
+    }
     return to;
   }
 
@@ -125,8 +132,9 @@ function grantsOf(journal: Journal, requests: ReadonlyMap<ObservedCall, Campaign
   const replies = new Map<ObservedCall, { ballot: Ballot; leaves: Map<string, unknown> }>();
   for (const { call, reply } of ofType(journal, "replied")) {
     const ballot = requests.get(call)?.requests.get(call);
-    if (ballot && reply instanceof Uint8Array)
+    if (ballot && reply instanceof Uint8Array) {
       replies.set(call, { ballot, leaves: new Map(leavesOf(decode(reply), "")) });
+    }
   }
   const all = [...replies.values()];
   const holds = (path: string, what: "term" | "voter"): boolean =>

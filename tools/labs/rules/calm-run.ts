@@ -117,8 +117,11 @@ export class CalmRun {
 
   #onFollowerCall(call: Outgoing): void {
     if (!this.isCommitted) return call.lose();
-    if (call.method === this.names.methodOf("RequestVote")) this.lastVoteRequest ??= call;
-    else void this.#lab.spawn(() => this.#answerPreVote(call));
+    if (call.method === this.names.methodOf("RequestVote")) {
+      this.lastVoteRequest ??= call;
+    } else {
+      void this.#lab.spawn(() => this.#answerPreVote(call));
+    }
   }
 
   async #answerPreVote(call: Outgoing): Promise<void> {

@@ -79,8 +79,11 @@ const ignoresOldVotes: Rule = {
       script.voters = () => "hold";
       const { term } = (await campaign(script)).request;
       const old = script.held;
-      if (next === "candidate") await campaign(script);
-      else await append(script, newTerm(script));
+      if (next === "candidate") {
+        await campaign(script);
+      } else {
+        await append(script, newTerm(script));
+      }
       const newer = script.term;
       await script.release(old);
       script.check(script.term >= newer, `${script.name} went back from term ${newer} to term ${script.term}`);

@@ -101,8 +101,11 @@ const neverStepsBack: Rule = {
   async play(begin) {
     for (const source of ["entries", "a snapshot", "a snapshot, and a restart"]) {
       const script = begin();
-      if (source === "entries") await load(script, 4, LOG, { upTo: INDEX + 1, commit: INDEX + 1 });
-      else await install(script, INDEX + 1);
+      if (source === "entries") {
+        await load(script, 4, LOG, { upTo: INDEX + 1, commit: INDEX + 1 });
+      } else {
+        await install(script, INDEX + 1);
+      }
       await expectApplied(script, LOG, INDEX + 1);
       if (source === "a snapshot, and a restart") script.restart();
       // A late heartbeat must not lower commitIndex, on which the check of the snapshot may rely.
@@ -244,13 +247,16 @@ const sendsSnapshot: Rule = {
       if (source === "an earlier leader") {
         await script.send(snapshotRequest(script, 5, LONG_LOG, SNAPSHOT_INDEX));
         await load(script, 5, LONG_LOG, { after: SNAPSHOT_INDEX, commit: SNAPSHOT_INDEX });
-      } else await loadAndCompact(script);
+      } else {
+        await loadAndCompact(script);
+      }
       if (source === "snapshot(), and a restart") script.restart();
       const { term } = await leadWithSnapshot(script, [], () => "lose");
       const call = await awaitSnapshotCall(script);
       script.transcript.keepOnly(2);
-      if (call?.request.rpc !== "InstallSnapshot")
+      if (call?.request.rpc !== "InstallSnapshot") {
         return script.check(false, `${name} sent no InstallSnapshot to S2, whose log is empty`);
+      }
       const { lastIncludedIndex, lastIncludedTerm, data } = call.request;
       const lastTerm = termAt(LONG_LOG, SNAPSHOT_INDEX);
       script.check(

@@ -69,8 +69,9 @@ const sendsCommands: Rule = {
           );
         await script.until(ELECTION_LIMIT_MS, () => find()?.reply !== undefined);
         const request = find()?.request;
-        if (request?.rpc !== "AppendEntries")
+        if (request?.rpc !== "AppendEntries") {
           return script.check(false, `${name} has not sent the command to S${peer} in 5 s`);
+        }
         const offset = request.entries.findIndex(isCommand);
         const index = request.prevLogIndex + 1 + offset;
         const entryTerm = request.entries[offset]!.term;
@@ -286,7 +287,9 @@ const commitsOwnTermOnly: Rule = {
         const held = await holdFirstReplies(script);
         if (script.isLeader) leader.start();
         await script.release(held);
-      } else await script.until(APPLY_MS, () => leader.majorityIndex >= own.length);
+      } else {
+        await script.until(APPLY_MS, () => leader.majorityIndex >= own.length);
+      }
       await script.sleep(APPLY_MS);
       const { appliedIndex } = script.server;
       script.check(

@@ -100,8 +100,11 @@ export class Names {
     const fields: Record<string, unknown> = {};
     for (const [field, kind] of Object.entries(FIELDS[message])) {
       const value = (wire as Fields | null | undefined)?.[this.nameOf(message, field)];
-      if (KINDS[kind](value)) fields[field] = value;
-      else if (!this.#isOptional(message, field)) throw this.missing(message, field);
+      if (KINDS[kind](value)) {
+        fields[field] = value;
+      } else if (!this.#isOptional(message, field)) {
+        throw this.missing(message, field);
+      }
     }
     return fields;
   }

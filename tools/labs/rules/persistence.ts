@@ -46,8 +46,11 @@ const savesTermOfReply: Rule = {
   async play(begin) {
     for (const role of ["candidate", "leader"]) {
       const script = begin();
-      if (role === "leader") await elect(script, () => "hold");
-      else script.voters = () => "hold";
+      if (role === "leader") {
+        await elect(script, () => "hold");
+      } else {
+        script.voters = () => "hold";
+      }
       await script.until(ELECTION_LIMIT_MS, () => script.held.length > 0);
       const term = script.term + FAR_AHEAD;
       await script.release(script.held.slice(-1), { term, isAccepted: false });

@@ -118,8 +118,11 @@ export class Replica {
         this.#handling--;
         this.#setClock();
         onReply?.();
-        if (reply instanceof Uint8Array) resolve(decode(reply) as Fields);
-        else reject(new LabError(reply.message, undefined, { cause: reply }));
+        if (reply instanceof Uint8Array) {
+          resolve(decode(reply) as Fields);
+        } else {
+          reject(new LabError(reply.message, undefined, { cause: reply }));
+        }
       });
       this.#setClock();
     });
@@ -139,8 +142,11 @@ export class Replica {
 
   #setClock(): void {
     const isPaused = this.#isStopped || (this.#isFrozen && this.#handling === 0);
-    if (!isPaused) this.clock.resume();
-    else if (!this.clock.isPaused) this.clock.pause();
+    if (!isPaused) {
+      this.clock.resume();
+    } else if (!this.clock.isPaused) {
+      this.clock.pause();
+    }
   }
 
   #call(to: number, method: string, args: unknown): Promise<unknown> {
@@ -156,9 +162,11 @@ export class Replica {
       };
       // A server may make a call before makeRaft has returned.
       const state = (this.raft as Raft | undefined)?.getState();
-      if (++this.callCount > MAX_CALLS)
+      if (++this.callCount > MAX_CALLS) {
         this.#lab.fail(new LabError(`S${this.me} has made more than ${MAX_CALLS} calls`));
-      else if (!this.#isStopped) void this.#lab.spawn(() => this.#send(call, state));
+      } else if (!this.#isStopped) {
+        void this.#lab.spawn(() => this.#send(call, state));
+      }
     });
   }
 

@@ -201,8 +201,9 @@ export class Script {
       return this.preVotes === "answer" ? outgoing.answer(await this.#askPeer(outgoing, true)) : outgoing.lose();
     }
     const fate = isVote ? this.voters(to) : this.followers(to, request);
-    if (request === null)
+    if (request === null) {
       return fate === "answer" ? outgoing.answer(await this.#askPeer(outgoing, false)) : outgoing.lose();
+    }
     const call: Call = { to, atMs, request, disk: persister.copy() };
     this.calls.push(call);
     if (fate === "lose") return outgoing.lose();

@@ -35,8 +35,9 @@ const startsElection: Rule = {
       script.check(await script.until(ELECTION_LIMIT_MS, () => calls.length > 0), `${name} sent no RequestVote in 5 s`);
       const [first] = calls as [Call];
       const { request } = first;
-      if (request.rpc !== "RequestVote")
+      if (request.rpc !== "RequestVote") {
         return script.check(false, `${name} sent ${request.rpc} before any election`, first);
+      }
       script.check(
         request.term > term,
         `${name} was in term ${term}, and requested votes in term ${request.term}`,

@@ -62,8 +62,11 @@ export async function failController(lab: Lab, cluster: ShardCluster, comesBack:
   const config = await successor.query();
   const unfinished = `initController() did not finish the ${isJoin ? "join" : "leave"} of group ${group}`;
   check(config.number > number && isMember(config, group) === isJoin, unfinished, "recovers");
-  if (isJoin) await cluster.mustLeave(group, successor);
-  else groups.shutdown(group);
+  if (isJoin) {
+    await cluster.mustLeave(group, successor);
+  } else {
+    groups.shutdown(group);
+  }
   if (comesBack) {
     old.client.connect(true);
     await lab.sleep(100);

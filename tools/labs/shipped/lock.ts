@@ -17,8 +17,11 @@ export function makeLock(clerk: VersionedClerk, name: string, { runtime }: Runti
         // After ErrMaybe, this read tells whether the put was applied.
         const { value, version } = await clerk.get(name);
         if (value === id) return;
-        if (value !== "") await runtime.clock.sleep(POLL_MS);
-        else if ((await clerk.put(name, id, version)) === "OK") return;
+        if (value !== "") {
+          await runtime.clock.sleep(POLL_MS);
+        } else if ((await clerk.put(name, id, version)) === "OK") {
+          return;
+        }
       }
     },
     async release() {

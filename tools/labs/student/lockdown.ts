@@ -68,7 +68,10 @@ function freezeDeeply(roots: readonly unknown[]): void {
       for (const part of Object.values(descriptor)) found.add(part);
       if (object === Error && "value" in descriptor) Object.defineProperty(object, key, { writable: false });
     }
-    if (object === Error) Object.seal(object);
-    else Object.freeze(object);
+    if (object === Error) {
+      Object.seal(object);
+    } else {
+      Object.freeze(object);
+    }
   }
 }

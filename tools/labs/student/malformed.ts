@@ -49,8 +49,11 @@ function record(expected: string, isValid: (fields: Fields) => boolean): Watch {
 function awaited(watch: Watch): Watch {
   return (value, source) => {
     // The tester handles a rejection.
-    if (value instanceof Promise) value.then((result) => watch(result, source)).catch(() => {});
-    else if (!isObject(value) || !("then" in value)) watch(value, source);
+    if (value instanceof Promise) {
+      value.then((result) => watch(result, source)).catch(() => {});
+    } else if (!isObject(value) || !("then" in value)) {
+      watch(value, source);
+    }
     return value;
   };
 }
@@ -105,8 +108,9 @@ const APPLIED = record(
 );
 
 const NEXT_APPLIED: Watch = (step, source) => {
-  if (isObject(step) && !step["done"])
+  if (isObject(step) && !step["done"]) {
     APPLIED(step["value"], { ...source, phrase: `applyCh${source.owner} delivered` });
+  }
   return step;
 };
 

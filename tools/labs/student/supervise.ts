@@ -81,8 +81,11 @@ class Supervisor {
     if (ending.type === "stopped") return this.#end(this.#remaining(), "not graded", ending.why);
     const message =
       ending.type === "memory" ? "your code ran out of memory" : `your code ended the test process (${ending.how})`;
-    if (this.#isInTest) this.#end(this.#remaining().slice(0, 1), "failed", message);
-    else if (this.tests.length === before) this.#end(this.#remaining(), "failed", `${message} while it was loading`);
+    if (this.#isInTest) {
+      this.#end(this.#remaining().slice(0, 1), "failed", message);
+    } else if (this.tests.length === before) {
+      this.#end(this.#remaining(), "failed", `${message} while it was loading`);
+    }
     // Otherwise the process ended between two tests, for example while it wrote a page. That changes no verdict.
   }
 

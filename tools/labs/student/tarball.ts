@@ -78,8 +78,9 @@ function readTree(root: string, path: string): File[] {
 
 /** Returns the type declarations. A checkout generates them, because its incremental build has none or stale ones. */
 function declarationsOf(home: string): File[] {
-  if (!existsSync(join(home, DECLARATIONS_CONFIG)))
+  if (!existsSync(join(home, DECLARATIONS_CONFIG))) {
     return readTree(home, "dist").filter(([path]) => path.endsWith(".d.ts"));
+  }
   const folder = mkdtempSync(join(tmpdir(), "kvraft-types-"));
   try {
     const tsc = ["node_modules/typescript/bin/tsc", "-p", DECLARATIONS_CONFIG, "--noCheck"];

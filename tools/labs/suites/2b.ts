@@ -25,8 +25,9 @@ suite2B.test("basic agreement (2B)", async (lab) => {
   const servers = 3;
   const cluster = new RaftCluster(lab, { servers });
   for (let index = 1; index <= 3; index++) {
-    if (cluster.nCommitted(index).count > 0)
+    if (cluster.nCommitted(index).count > 0) {
       throw new LabError(`index ${index} was committed before start()`, "byMajority");
+    }
     const got = await cluster.one(index * 100, servers, false);
     if (got !== index) throw new LabError(`got index ${got}, expected ${index}`, "indices");
   }
@@ -233,8 +234,9 @@ async function rpcsOfAgreement(lab: Lab, cluster: RaftCluster): Promise<number |
     commands.push(command);
     const started = cluster.start(leader, command);
     if (!started.isLeader || started.term !== term) return null;
-    if (started.index !== first + i)
+    if (started.index !== first + i) {
       throw new LabError(`start() gave index ${started.index}, not ${first + i}`, "indices");
+    }
   }
   for (let i = 1; i < COUNTED + 1; i++) {
     const command = await cluster.wait(first + i, cluster.servers, term);
@@ -249,16 +251,18 @@ suite2B.test("RPC counts aren't too high (2B)", async (lab) => {
   const cluster = new RaftCluster(lab, { servers: 3 });
   await cluster.checkOneLeader();
   const elected = rpcs(cluster);
-  if (elected > 30 || elected < 1)
+  if (elected > 30 || elected < 1) {
     throw new LabError(`${elected} RPCs to elect the first leader, expected 1 to 30`, "thrifty");
+  }
   for (let attempt = 0; attempt < TRIES; attempt++) {
     if (attempt > 0) await lab.sleep(PAUSE_BEFORE_RETRY_MS);
     const used = await rpcsOfAgreement(lab, cluster);
     if (used === null) continue;
     // The limit is that of MIT's test.
     const limit = (COUNTED + 1 + 3) * 3;
-    if (used > limit)
+    if (used > limit) {
       throw new LabError(`${used} RPCs for ${COUNTED + 2} entries, expected at most ${limit}`, "thrifty");
+    }
     const before = rpcs(cluster);
     await lab.sleep(ELECTION_MS);
     const idle = rpcs(cluster) - before;

@@ -47,8 +47,9 @@ async function snapshotRounds(
     for (let left = batchSize(lab); left > 0; left--) cluster.start(sender, command());
     await cluster.one(command(), present, true);
     const { server, size } = cluster.largestLog();
-    if (size >= logBytes)
+    if (size >= logBytes) {
       throw new LabError(`the log of ${server} takes ${size} bytes, expected less than ${logBytes}`, "trims");
+    }
     if (crash) cluster.start1(victim);
     if (!disconnect && !crash) continue;
     cluster.connect(victim);

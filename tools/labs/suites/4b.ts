@@ -270,9 +270,13 @@ test("unreliable 3", UNRELIABLE, async (lab, cluster) => {
   const step = async (clerk: Clerk): Promise<void> => {
     const key = String(lab.random.int(0, 9));
     const choice = lab.random.next();
-    if (choice < 0.5) await clerk.append(key, randomText(lab.random, 5));
-    else if (choice < 0.55) await clerk.put(key, randomText(lab.random, 5));
-    else await clerk.get(key);
+    if (choice < 0.5) {
+      await clerk.append(key, randomText(lab.random, 5));
+    } else if (choice < 0.55) {
+      await clerk.put(key, randomText(lab.random, 5));
+    } else {
+      await clerk.get(key);
+    }
   };
   await withClients(lab, cluster, step, () => unreliableSchedule(lab, cluster));
   for (const key of cluster.values.keys()) await cluster.clerk.get(key);

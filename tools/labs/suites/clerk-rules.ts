@@ -120,8 +120,9 @@ function storeRule(suite: Suite, title: string, maxRaftState: number, body: (sto
     await returned(lab, "put(k)", clerk.put("k", "a"));
     const expect = async (value: string, after: string, broken: Promised = "exactlyOnce"): Promise<void> => {
       const found = await returned(lab, "get(k)", reader.get("k"));
-      if (found !== value)
+      if (found !== value) {
         throw new LabError(`after ${after}, get(k) returned "${found}", expected "${value}"`, broken);
+      }
     };
     await expect("a", 'put(k, "a")', "linearizable");
     await body({ lab, cluster, link, clerk, expect });
@@ -157,8 +158,9 @@ async function restartAll({ lab, cluster }: Store): Promise<void> {
 async function fillLog({ lab, cluster }: Store, maxRaftState: number): Promise<void> {
   const writer = cluster.makeClerk();
   const value = "x".repeat(100);
-  for (let bytes = 0; bytes < 4 * maxRaftState; bytes += value.length)
+  for (let bytes = 0; bytes < 4 * maxRaftState; bytes += value.length) {
     await returned(lab, "put(filler)", writer.put("filler", value));
+  }
 }
 
 /**
@@ -202,8 +204,9 @@ export async function plainCalls(lab: Lab): Promise<void> {
   const clerk = new KVCluster(lab, { servers: 3 }).makeClerk();
   const expect = async (key: string, expected: string, rule: string): Promise<void> => {
     const value = await returned(lab, `get(${key})`, clerk.get(key));
-    if (value !== expected)
+    if (value !== expected) {
       throw new LabError(`get(${key}) returned ${JSON.stringify(value)}, expected "${expected}": ${rule}`);
+    }
   };
   await expect("a", "", 'a missing key reads as ""');
   await returned(lab, "put(a)", clerk.put("a", "1"));

@@ -96,11 +96,12 @@ async function upToC(lab: Lab): Promise<Cast> {
   await untilStored(lab, cluster, s3, sizeOfS3);
   await lab.sleep(300);
   const { count } = cluster.nCommitted(2);
-  if (count > 0)
+  if (count > 0) {
     throw new LabError(
       `figure 8: an entry of an earlier term was committed by counting, on ${count} servers`,
       "ownTerm",
     );
+  }
   return { cluster, s1, s2: s1 === a ? b : a, s3, s4, s5 };
 }
 
@@ -110,8 +111,9 @@ async function figure8d({ cluster, s1, s2, s3, s4, s5 }: Cast): Promise<void> {
   cluster.start1(s5);
   cluster.connectOnly([s3, s4, s5]);
   const leader = await cluster.checkOneLeader();
-  if (leader !== s5)
+  if (leader !== s5) {
     throw new LabError(`figure 8 (d): server ${leader} was elected, whose log is out of date`, "upToDate");
+  }
   propose(cluster, s5, NEW, 3);
   await cluster.wait(3, 3);
   expectLog(cluster, 2, RIVAL);
@@ -130,8 +132,9 @@ async function figure8e({ cluster, s1, s2, s3, s4, s5 }: Cast): Promise<void> {
   cluster.start1(s5);
   cluster.connectOnly([s3, s4, s5]);
   const leader = await cluster.checkOneLeader();
-  if (leader !== s3)
+  if (leader !== s3) {
     throw new LabError(`figure 8 (e): server ${leader} was elected, whose log is out of date`, "upToDate");
+  }
   cluster.start1(s1);
   cluster.connect(s1);
   cluster.connect(s2);

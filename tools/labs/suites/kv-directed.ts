@@ -73,8 +73,9 @@ export function onePartitionTest<C extends Reader>(
     await lab.sleep(ELECTION_MS);
     // MIT's version of this test misses a get that never returns. This version waits for both the put and the get.
     for (let waited = 0; waited < timeoutMs && pending.some(({ done }) => !done); waited += 100) await lab.sleep(100);
-    for (const { name, done } of pending)
+    for (const { name, done } of pending) {
       if (!done) throw new LabError(`the ${name} did not complete after the heal`, "answers");
+    }
     await clerk.check("1", "15");
     lab.endStage();
   });
@@ -95,8 +96,9 @@ export function installSnapshotTest<C extends Reader>(suite: Suite, workload: Wo
     await lab.sleep(ELECTION_MS);
     await write(first, "b", "B");
     checkSizes(cluster, maxRaftState);
-    if (largest(cluster.persisters, "snapshotSize").size === 0)
+    if (largest(cluster.persisters, "snapshotSize").size === 0) {
       throw new LabError("no snapshot was taken, so server 2 would not need one", "trims");
+    }
 
     // Now it is needed for a majority, so it must take their snapshot.
     cluster.partition([0, 2], [1]);
@@ -132,7 +134,8 @@ export function snapshotSizeTest<C extends Reader>(suite: Suite, workload: Workl
     }
     checkSizes(cluster, maxRaftState);
     const { server, size } = largest(cluster.persisters, "snapshotSize");
-    if (size > maxSnapshotSize)
+    if (size > maxSnapshotSize) {
       throw new LabError(`a snapshot takes ${size} bytes on ${server}, expected at most ${maxSnapshotSize}`, "trims");
+    }
   });
 }

@@ -192,9 +192,10 @@ function contentionTest(clients: number, unreliable: boolean): void {
       if (lock.acquisitions > seen) {
         seen = lock.acquisitions;
         since = lab.clock.now();
+      } else if (lab.clock.now() - since > STALL_MS + 1000) {
+        // The extra second lets a release that hangs report itself first.
+        throw new LabError(lock.stalled(), "handsOver");
       }
-      // The extra second lets a release that hangs report itself first.
-      else if (lab.clock.now() - since > STALL_MS + 1000) throw new LabError(lock.stalled(), "handsOver");
     }
   });
 }

@@ -235,8 +235,9 @@ export class BareOperator implements Operator, ClusterObserver {
     for (const machine of cluster.machines) {
       const isNamed = (members: readonly Member[] | undefined): boolean =>
         members?.some(({ id }) => id === machine.number) ?? true;
-      if (newest.length === 0 || [this.#target.members, this.#committed.members, newest, ...known].some(isNamed))
+      if (newest.length === 0 || [this.#target.members, this.#committed.members, newest, ...known].some(isNamed)) {
         continue;
+      }
       machine.crash(false, "removed");
       machine.isRetired = true;
     }

@@ -12,8 +12,9 @@ export function startDns(dns: DnsPlan, network: LinkNetwork, machines: readonly 
   server.changesAddresses = changesAddresses;
   server.outcomeOf = (name) => {
     const nowMs = network.clock.now();
-    if (outage !== undefined && nowMs >= outage.atMs && nowMs < outage.atMs + outage.forMs)
+    if (outage !== undefined && nowMs >= outage.atMs && nowMs < outage.atMs + outage.forMs) {
       return { delayMs: outage.delayMs, ...(outage.fails && { code: "EAI_AGAIN" }) };
+    }
     const isRunning = machines.some(({ host, isOn }) => isOn && host.name === name);
     if (deadNameMs !== undefined && !isRunning) return { delayMs: deadNameMs, code: "ENOTFOUND" };
     return { delayMs: random.next() * lookupMs };

@@ -98,8 +98,9 @@ export class HookWatch {
   #onPaxosRelease({ server, effect, state }: ClusterEventOf<"paxosReleased">): void {
     if (effect.type !== "reply") return;
     const { message } = effect;
-    if (message.type === "prepareReply" && message.granted && !message.probe) this.#later("voteGranted", server);
-    else if (message.type === "acceptReply" && message.count > 0 && state.leader !== null) {
+    if (message.type === "prepareReply" && message.granted && !message.probe) {
+      this.#later("voteGranted", server);
+    } else if (message.type === "acceptReply" && message.count > 0 && state.leader !== null) {
       this.#onAppendStored(state.leader, state.term, message.first + message.count - 1, server);
     }
   }

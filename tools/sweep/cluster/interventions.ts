@@ -40,8 +40,11 @@ export class Interventions {
   constructor(sim: Reach) {
     this.#sim = sim;
     for (const intervention of sim.plan.interventions) {
-      if (isClusterAction(intervention)) this.#await(intervention);
-      else this.diversions.set(intervention.seq, diversionOf(intervention.action as MessageAction));
+      if (isClusterAction(intervention)) {
+        this.#await(intervention);
+      } else {
+        this.diversions.set(intervention.seq, diversionOf(intervention.action as MessageAction));
+      }
     }
   }
 
@@ -132,8 +135,11 @@ export class Interventions {
 
   #setSpeed(link: NetLink, slowness: Slowness | null): void {
     link.distanceMs += (slowness?.byMs ?? 0) - (this.#slow.get(link)?.byMs ?? 0);
-    if (slowness === null) this.#slow.delete(link);
-    else this.#slow.set(link, slowness);
+    if (slowness === null) {
+      this.#slow.delete(link);
+    } else {
+      this.#slow.set(link, slowness);
+    }
   }
 
   #linksOf(links: readonly Link[]): NetLink[] {

@@ -130,8 +130,11 @@ export class KvMachine extends Machine {
     this.process = process;
     this.#isStruck = false;
     this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
-    if (program === null) void this.#recover(process);
-    else void this.#runProgram(process, program);
+    if (program === null) {
+      void this.#recover(process);
+    } else {
+      void this.#runProgram(process, program);
+    }
   }
 
   async #runProgram(process: Process, program: Program): Promise<void> {
@@ -466,8 +469,9 @@ export class KvMachine extends Machine {
   /** Charges the simulated processor for applying an entry: a fixed time, and more for the size of its values. */
   #work(entryMs: number, entry: KvEntry): void {
     let length = 0;
-    for (const batch of batchesIn<WriteOp>(entry))
+    for (const batch of batchesIn<WriteOp>(entry)) {
       for (const slot of batch[BatchAt.slots]) length += slot === null ? 0 : lengthOf(slot);
+    }
     this.processor?.work(entryMs);
     this.processor?.code(length);
   }

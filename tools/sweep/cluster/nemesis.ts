@@ -135,8 +135,9 @@ export class Nemesis {
         this.#sim.fail("errorFate", `server ${leader.number} has transferred leadership, but still leads term ${term}`);
       },
       (error: { code?: string }) => {
-        if (!TRANSFER_CODES.has(error.code ?? ""))
+        if (!TRANSFER_CODES.has(error.code ?? "")) {
           this.#sim.failBy(`a leadership transfer by server ${leader.number}`, error);
+        }
       },
     );
     return NO_FAULT;

@@ -120,8 +120,11 @@ export class NodeOperator implements Operator {
       if (change.type === "wipe" && !isLost) return;
       if (change.type === "wipe") await this.#sim.clock.sleep(change.forMs);
       isMade = await this.#call(() => commands.replace(server, by), { joiner: cluster.machine(by), isNeeded: isLost });
-      if (isLost) await this.#rest(true);
-      else if (isMade && by !== server) this.#removed.add(incarnation);
+      if (isLost) {
+        await this.#rest(true);
+      } else if (isMade && by !== server) {
+        this.#removed.add(incarnation);
+      }
     }
     if (isMade) hub.emit("changeRequested", { change: { ...change, server } });
   }
@@ -150,8 +153,9 @@ export class NodeOperator implements Operator {
     const isSpared = has(machine.number) && members.filter(({ isVoter }) => isVoter).length > 2;
     if (!isSpared || (by !== machine.number && has(by)) || this.#incarnations >= MOST_INCARNATIONS) return false;
     // A successor that has left, and does not know it yet, could not be added.
-    if (by !== machine.number && !this.#sim.cluster.machine(by).isRetired && !this.#commands.isWaiting(by))
+    if (by !== machine.number && !this.#sim.cluster.machine(by).isRetired && !this.#commands.isWaiting(by)) {
       return false;
+    }
     machine.crash(true, "lost disk");
     machine.isRetired = true;
     this.#removed.delete(machine.incarnation);

@@ -114,9 +114,13 @@ export class SimulatedCluster implements ClusterState {
     if (plan.dns !== undefined) startDns(plan.dns, network, this.cluster.machines);
     this.#placeFarServers();
     this.interventions = new Interventions(this);
-    if (plan.members === undefined) this.operator = null;
-    else if (program === null) this.operator = new BareOperator(this, plan.members);
-    else this.operator = new NodeOperator(this, plan.members, program);
+    if (plan.members === undefined) {
+      this.operator = null;
+    } else if (program === null) {
+      this.operator = new BareOperator(this, plan.members);
+    } else {
+      this.operator = new NodeOperator(this, plan.members, program);
+    }
     for (const observer of observers) observer.begins?.(this);
   }
 
@@ -297,8 +301,9 @@ export class SimulatedCluster implements ClusterState {
    */
   #onHandlerError(message: NetMessage, error: Error): void {
     const cause = error.cause as { code?: string } | undefined;
-    if (cause?.code !== "KILLED" && cause?.code !== "BUSY")
+    if (cause?.code !== "KILLED" && cause?.code !== "BUSY") {
       this.failBy(`${message.to}, asked by ${message.from}`, error);
+    }
   }
 
   /** Detects an event storm: far more events in a simulated second than any healthy run has. */

@@ -138,8 +138,11 @@ export class Coverage implements ClusterObserver {
   }
 
   returned({ end }: ClusterEventOf<"returned">): void {
-    if (end.type === "info") this.mark("gaveUp");
-    else if (end.type === "fail" && !this.#mayRefuse) this.mark("gaveUpUnsent");
+    if (end.type === "info") {
+      this.mark("gaveUp");
+    } else if (end.type === "fail" && !this.#mayRefuse) {
+      this.mark("gaveUpUnsent");
+    }
   }
 
   reached({ mark }: ClusterEventOf<"reached">): void {
@@ -162,8 +165,9 @@ export class Coverage implements ClusterObserver {
     const seen = this.#at(server);
     const voters = committed.members.filter(({ isVoter }) => isVoter).length;
     // A Paxos leader is a candidate again by the time that it reports the commit.
-    if (seen.role !== "follower" && voters !== seen.voters)
+    if (seen.role !== "follower" && voters !== seen.voters) {
       this.mark(voters > seen.voters ? "voterAdded" : "voterRemoved");
+    }
     if (latest.generation < seen.generation) this.mark("changeUndone");
     Object.assign(seen, { voters, generation: latest.generation, isChanging: !isSameMembers(latest, committed) });
   }
@@ -175,8 +179,9 @@ export class Coverage implements ClusterObserver {
     if (entry[0] === EntryKind.end) this.mark("sessionEnded");
     if (entry[0] === EntryKind.batch) this.#requested(index, entry, answers);
     if (entry[0] !== EntryKind.bundle) return;
-    for (const [i, batch] of entry[BundleEntryAt.batches].entries())
+    for (const [i, batch] of entry[BundleEntryAt.batches].entries()) {
       this.#requested(index, batch, answers?.[i] as Results);
+    }
   }
 
   #requested(index: number, entry: Batch<unknown>, answers: Results): void {
@@ -186,8 +191,9 @@ export class Coverage implements ClusterObserver {
     const [, session, , firstSeq] = entry;
     const key = session * 8192 + firstSeq;
     const first = this.#requests.get(key);
-    if (first === undefined) this.#requests.set(key, index);
-    else if (first !== index && !this.#repeated.has(index)) {
+    if (first === undefined) {
+      this.#requests.set(key, index);
+    } else if (first !== index && !this.#repeated.has(index)) {
       this.#repeated.add(index);
       this.mark("duplicateSuppressed");
     }
@@ -246,8 +252,9 @@ export class Coverage implements ClusterObserver {
   /** Records the marks for the outcomes of reads and of a leadership transfer. */
   protected effectMarks(effects: readonly Effect[], input: Input, leaseReads: boolean): void {
     for (const { type, reads = [], ok = false } of effects) {
-      if (type === "readLost") this.mark("readLost");
-      else if (type === "transfer") {
+      if (type === "readLost") {
+        this.mark("readLost");
+      } else if (type === "transfer") {
         this.mark(ok ? "transferDone" : "transferFailed");
         if (ok) this.handOvers++;
       } else if (type === "readReady") {

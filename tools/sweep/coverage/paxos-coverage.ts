@@ -111,9 +111,13 @@ export class PaxosCoverage extends Coverage {
     const { role, term } = this.seenOf(server);
     if (state.role !== role || state.term !== term) this.#roleMarks(acceptor, event);
     this.hintMarks(server, state.earlyElection !== null);
-    if (input.type === "request") this.#requestMarks(input.message, event);
-    else if (input.type === "reply") this.#replyMarks(acceptor, input.from, input.message, event);
-    else if (input.type === "read" && state.commitIndex < state.recoveredTo) this.mark("readWaitedForPhase1");
+    if (input.type === "request") {
+      this.#requestMarks(input.message, event);
+    } else if (input.type === "reply") {
+      this.#replyMarks(acceptor, input.from, input.message, event);
+    } else if (input.type === "read" && state.commitIndex < state.recoveredTo) {
+      this.mark("readWaitedForPhase1");
+    }
     if (event.effects.length > 0) this.#logMarks(acceptor, event);
     if (state.learnFrom !== acceptor.learnFrom) {
       if (input.type === "unanswered" || (input.type === "reply" && input.message.type === "learnReply")) {
@@ -147,8 +151,9 @@ export class PaxosCoverage extends Coverage {
     for (let i = chosenBefore + 1; i <= recoveredTo; i++) {
       const entry = log.voteAt(i)?.entry;
       if (entry === undefined) continue;
-      if (entry.term === term && entry.type === EntryType.noop) this.mark("holeFilled");
-      else if (entry.term < term) {
+      if (entry.term === term && entry.type === EntryType.noop) {
+        this.mark("holeFilled");
+      } else if (entry.term < term) {
         this.mark("valueAdopted");
         if (entry.type === EntryType.members) this.mark("membersAdopted");
         if (votes.get(i)?.entry.term !== entry.term) this.mark("valueOfOthersAdopted");
@@ -182,11 +187,15 @@ export class PaxosCoverage extends Coverage {
     { log, membersIndex, term }: PaxosState,
     isWritten: boolean,
   ): void {
-    if (known < membersIndex) this.mark("promiseRefusedMembers");
-    else if (!granted && probe) {
+    if (known < membersIndex) {
+      this.mark("promiseRefusedMembers");
+    } else if (!granted && probe) {
       this.mark(ballot > term && from <= log.lastIncludedIndex ? "probeRefusedGone" : "probeRefused");
-    } else if (!granted) this.mark(ballot < term ? "promiseRefusedOld" : "promiseRefusedSticky");
-    else if (!probe && !isWritten) this.mark("promiseRepeated");
+    } else if (!granted) {
+      this.mark(ballot < term ? "promiseRefusedOld" : "promiseRefusedSticky");
+    } else if (!probe && !isWritten) {
+      this.mark("promiseRepeated");
+    }
     // `next` is the instance at which the votes continue in a further reply, or 0.
     if (next !== 0) this.mark("promiseInParts");
   }

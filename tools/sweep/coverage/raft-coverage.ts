@@ -71,9 +71,11 @@ export class RaftCoverage extends Coverage {
     const { role, term } = this.seenOf(server);
     if (state.role !== role || state.term !== term) this.#roleMarks(log, event);
     this.hintMarks(server, state.earlyElection !== null);
-    if (input.type === "request") this.#requestMarks(server, input.message, effects, state);
-    else if (input.type === "reply") this.#replyMarks(event);
-    else if (input.type === "read" && state.log.termAt(state.commitIndex) !== state.term) {
+    if (input.type === "request") {
+      this.#requestMarks(server, input.message, effects, state);
+    } else if (input.type === "reply") {
+      this.#replyMarks(event);
+    } else if (input.type === "read" && state.log.termAt(state.commitIndex) !== state.term) {
       this.mark("readWaitedForNoop");
     }
     if (effects.length > 0) this.#logMarks(log, event);
@@ -100,9 +102,11 @@ export class RaftCoverage extends Coverage {
 
   #requestMarks(server: number, message: RaftRequest, effects: readonly RaftEffect[], state: RaftState): void {
     if (message.type === "requestVote") return this.#voteMarks(message, effects, state);
-    if (message.term < state.term) this.mark("oldAppend");
-    else if (message.type === "installSnapshot") this.#chunkMarks(this.#at(server), message, effects);
-    else if (message.type === "appendEntries" && message.entries.length > 0) {
+    if (message.term < state.term) {
+      this.mark("oldAppend");
+    } else if (message.type === "installSnapshot") {
+      this.#chunkMarks(this.#at(server), message, effects);
+    } else if (message.type === "appendEntries" && message.entries.length > 0) {
       if (!effects.some((effect) => effect.type === "persist")) this.mark("repeatedAppend");
     }
   }
@@ -114,8 +118,11 @@ export class RaftCoverage extends Coverage {
   ): void {
     for (const effect of effects) {
       if (effect.type !== "reply" || effect.message.type !== "requestVoteReply" || effect.message.granted) continue;
-      if (!log.isUpToDate(message.lastLogIndex, message.lastLogTerm)) this.mark("voteRefusedLog");
-      else if (message.term > term) this.mark("voteRefusedSticky");
+      if (!log.isUpToDate(message.lastLogIndex, message.lastLogTerm)) {
+        this.mark("voteRefusedLog");
+      } else if (message.term > term) {
+        this.mark("voteRefusedSticky");
+      }
     }
   }
 
@@ -135,8 +142,9 @@ export class RaftCoverage extends Coverage {
     if (input.type !== "reply") return;
     const { message } = input;
     if (message.term < state.term) this.mark("oldReply");
-    if (message.type === "appendEntriesReply" && !message.success && this.seenOf(server).role === "leader")
+    if (message.type === "appendEntriesReply" && !message.success && this.seenOf(server).role === "leader") {
       this.mark("mismatch");
+    }
     const progress = state.progressOf(input.from);
     if (progress === undefined || message.type !== "appendEntriesReply") return;
     if (progress.state === "replicate" && progress.inflightMessages >= state.config.maxInflightMessages) {

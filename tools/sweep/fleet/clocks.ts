@@ -33,8 +33,9 @@ export class FleetClocks {
         Promise.all(lastingKeysOf(store).map((key) => clerk.put(key, "", { ttlMs: LASTING_TTL_MS }))),
       );
     }
-    for (const { atMs, forMs } of this.#plan.faults)
+    for (const { atMs, forMs } of this.#plan.faults) {
       fleet.calmAtMs = Math.max(fleet.calmAtMs, clock.now() + atMs + forMs);
+    }
     scheduleClockFaults(this.#plan, clock, fleet.pool.machines, (text) => fleet.note(`fault: ${text}`));
   }
 

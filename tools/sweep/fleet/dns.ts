@@ -11,8 +11,9 @@ export function startFleetDns(fleet: Fleet, dns: DnsPlan): void {
   const { outcomeOf } = server;
   server.outcomeOf = (name) => {
     const outcome = outcomeOf(name);
-    if (outcome.code !== undefined)
+    if (outcome.code !== undefined) {
       fleet.lookupFailsAtMs = Math.max(fleet.lookupFailsAtMs, clock.now() + outcome.delayMs);
+    }
     return outcome;
   };
   if (outage === undefined) return;

@@ -193,8 +193,11 @@ export class Fleet {
     const check = (): void => {
       const limitMs = LIVENESS_MS + LIVENESS_SYNCS * this.slowSyncMs;
       const leftMs = Math.max(this.calmAtMs, beganAtMs) + limitMs - clock.now();
-      if (leftMs > 0) timer = clock.setTimeout(check, leftMs);
-      else this.fail(rule, `${limitMs} ms after the last fault, ${describe()}`);
+      if (leftMs > 0) {
+        timer = clock.setTimeout(check, leftMs);
+      } else {
+        this.fail(rule, `${limitMs} ms after the last fault, ${describe()}`);
+      }
     };
     let timer = clock.setTimeout(check, LIVENESS_MS);
     return work.finally(() => clock.clearTimeout(timer));

@@ -111,8 +111,9 @@ export function checkFleetPlan(value: unknown): FleetPlan {
   if (needed > plan.machines) throw new InvalidArgumentError(`machines must be at least ${needed}, for all clusters`);
   for (const [i, { shards, groups, isHomeGroup, programs }] of plan.stores.entries()) {
     const hasGroups = isHomeGroup || groups.length > 0;
-    if (hasGroups !== shards > 0)
+    if (hasGroups !== shards > 0) {
       throw new InvalidArgumentError(`stores[${i}] needs both shards and groups, or neither`);
+    }
     if (shards > 0 && programs.some(({ api }) => api === "etcd")) {
       throw new InvalidArgumentError(`stores[${i}] is sharded, so its programs cannot use etcd's API`);
     }

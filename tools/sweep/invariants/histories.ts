@@ -57,7 +57,8 @@ export class Histories implements ClusterObserver {
     const { oldest } = store.view.history;
     const key = this.mayBeginAt(oldest) ? `${place}, from ${oldest}` : place;
     const hash = hashBytes(concatBytes(joinChunks(store.snapshotWith(Infinity))));
-    if (getOrMake(this.#hashes, key, () => hash) !== hash)
+    if (getOrMake(this.#hashes, key, () => hash) !== hash) {
       this.#fail(`server ${server} has a different history at ${place} than other servers`);
+    }
   }
 }

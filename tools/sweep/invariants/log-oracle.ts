@@ -119,8 +119,11 @@ export abstract class LogOracle implements ClusterObserver {
     this.#applied[server] = index;
     const hash = hashAnswers(answers);
     const known = this.#results[index];
-    if (known === undefined) this.#results[index] = hash;
-    else if (known !== hash) this.fail("stateEqual", `entry ${index} has another result on server ${server}`);
+    if (known === undefined) {
+      this.#results[index] = hash;
+    } else if (known !== hash) {
+      this.fail("stateEqual", `entry ${index} has another result on server ${server}`);
+    }
   }
 
   /** Only entries without a command may be skipped. */
@@ -175,8 +178,9 @@ export abstract class LogOracle implements ClusterObserver {
   #checkEqual(hashes: Map<number, number>, server: number, index: number, hash: number): void {
     const known = hashes.get(index) ?? hash;
     hashes.set(index, known);
-    if (known !== hash)
+    if (known !== hash) {
       this.fail("stateEqual", `server ${server} has a different state at ${index} than other servers`);
+    }
   }
 }
 

@@ -130,8 +130,11 @@ export class MemberOracle {
    */
   checkReads(server: number, seq: number, input: Input, effects: readonly Effect[], list: MemberList): void {
     const { began, replied } = this.#reads[server] as Reads;
-    if (input.type === "read") began.set(input.read as number, seq);
-    else if (input.type === "reply") replied[input.from as number] = seq;
+    if (input.type === "read") {
+      began.set(input.read as number, seq);
+    } else if (input.type === "reply") {
+      replied[input.from as number] = seq;
+    }
     if (began.size === 0) return;
     for (const { type, reads = [] } of effects) {
       if (type !== "readReady") continue;

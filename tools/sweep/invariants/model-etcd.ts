@@ -54,8 +54,9 @@ export function runTxn(state: EtcdState, txn: Branches): EtcdTxnResult | Failed 
   for (const step of flat(txn)) if (step[0] === StepKind.range) failure ??= failureOfRange(state, step);
 
   const runStep = (step: EtcdStep): StepResult => {
-    if (step[0] === StepKind.txn)
+    if (step[0] === StepKind.txn) {
       return run([step[TxnStepAt.compares], step[TxnStepAt.success], step[TxnStepAt.failure]]);
+    }
     if (step[0] === StepKind.range) {
       const rows = state.rows(step[RangeStepAt.revision]);
       return rows === null ? [state.revision(), null, false, 0] : [state.revision(), ...readRange(rows, step)];
@@ -71,8 +72,9 @@ export function runTxn(state: EtcdState, txn: Branches): EtcdTxnResult | Failed 
     const keepsLease = flags & PutFlag.ignoreLease;
     // An earlier step may have deleted the key or ended the lease.
     failure ??= failureOfPut(state, step);
-    if (failure === undefined)
+    if (failure === undefined) {
       state.put(key, keepsValue ? (row![EtcdRowAt.value] as Value) : value, keepsLease ? row![EtcdRowAt.lease] : lease);
+    }
     return [state.revision(), flags & PutFlag.prevKv ? (row ?? null) : null];
   };
   const run = (one: Branches): EtcdTxnResult => {

@@ -224,8 +224,9 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       case OpKind.etcdGrant:
       case OpKind.etcdRevoke: {
         // The first of these commands raises an empty store to revision 1, which changes no key.
-        if (this.revision === 0)
+        if (this.revision === 0) {
           this.revisions.push({ revision: 1, rules: this.rules, before: new Map(), after: new Map() });
+        }
         const result = this.#applyEtcd(op);
         this.onEtcd(op, result);
         return result;
@@ -335,8 +336,9 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const sum = BigInt(value) + BigInt(by);
     if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, index, 0];
     // The exported type of a refusal lacks this reason.
-    if (sum < (atLeast ?? sum) || sum > (atMost ?? sum))
+    if (sum < (atLeast ?? sum) || sum > (atMost ?? sum)) {
       return [OUT_OF_BOUNDS as number, index, Number(BigInt(value))] as Refusal;
+    }
     const result = this.items.has(key)
       ? this.#putLeased(key, String(sum), KEEP_LEASE)
       : this.#putLeased(key, String(sum), lease, ttlMs);
@@ -367,7 +369,9 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     if (item === null) {
       this.items.delete(key);
       this.#deletedVersion = Math.max(this.#deletedVersion, old?.version ?? 0);
-    } else this.items.set(key, item);
+    } else {
+      this.items.set(key, item);
+    }
     if (old !== undefined && old.lease !== item?.lease && this.leases.get(old.lease)?.isOwn === true) {
       if (![...this.items.values()].some(({ lease }) => lease === old.lease)) this.leases.delete(old.lease);
     }

@@ -198,8 +198,11 @@ export class Oracle extends LogOracle {
     if (state.role === "leader" && !state.config.leaseReads) {
       this.members.checkReads(server, seq, input, effects, this.#membersOf(server, state));
     }
-    if (state.role === "leader") this.#checkLeader(server, boot, state, input.type === "reply" ? input.from : -1);
-    else boot.leads = 0;
+    if (state.role === "leader") {
+      this.#checkLeader(server, boot, state, input.type === "reply" ? input.from : -1);
+    } else {
+      boot.leads = 0;
+    }
     this.checkAlarms(server, effects);
     const { lastIndex } = log;
     boot.lastIndex = lastIndex;
@@ -259,8 +262,11 @@ export class Oracle extends LogOracle {
   /** `from` is the follower whose reply the leader has just handled, or -1. */
   #checkLeader(server: number, boot: Boot, state: RaftState, from: number): void {
     const { term, log } = state;
-    if (boot.leads !== term) this.#checkNewLeader(server, state);
-    else if (log.lastIndex < boot.lastIndex) this.fail("leaderAppendOnly", `leader ${server} shortened its log`);
+    if (boot.leads !== term) {
+      this.#checkNewLeader(server, state);
+    } else if (log.lastIndex < boot.lastIndex) {
+      this.fail("leaderAppendOnly", `leader ${server} shortened its log`);
+    }
     boot.leads = term;
     if (from < 0) return;
     const { matchIndex = 0, nextIndex = 1 } = state.progressOf(from) ?? {};
@@ -377,8 +383,11 @@ export class Oracle extends LogOracle {
   /** Checks a message when it really leaves the server, which may be later than the step that produced it. */
   released({ server, effect, state }: ClusterEventOf<"released">): void {
     // Requests and replies are checked separately, because V8's inline caches handle four object shapes but not eight.
-    if (effect.type === "send") this.#checkRequest(server, effect.message);
-    else if (effect.type === "reply") this.#checkReply(server, effect.request, effect.message, state);
+    if (effect.type === "send") {
+      this.#checkRequest(server, effect.message);
+    } else if (effect.type === "reply") {
+      this.#checkReply(server, effect.request, effect.message, state);
+    }
   }
 
   #checkRequest(server: number, message: RaftRequest): void {

@@ -175,8 +175,9 @@ export class PaxosOracle extends LogOracle {
       if (this.chosen[i] !== undefined) continue;
       this.fail("stopSign", `ballot ${ballot} proposes members in instance ${instance} before ${i} is chosen`);
     }
-    if (entry.term === ballot)
+    if (entry.term === ballot) {
       this.members.checkChange(proposerOf(ballot), led.members, decodeMembers(entry.data), true);
+    }
   }
 
   /** Whether members are chosen in an instance after `from` and before `to`. */
@@ -249,8 +250,9 @@ export class PaxosOracle extends LogOracle {
     boot.term = term;
     this.checkAlarms(server, effects);
     if (input.type === "request") this.#checkAnswers(server, input.request, input.message, effects);
-    if (role !== "leader") boot.leads = 0;
-    else if (boot.leads !== term) {
+    if (role !== "leader") {
+      boot.leads = 0;
+    } else if (boot.leads !== term) {
       boot.leads = term;
       this.#checkNewLeader(server, state);
     }
@@ -368,8 +370,11 @@ export class PaxosOracle extends LogOracle {
   // ---- outgoing messages --------------------------------------------------------------------------------------------
 
   paxosReleased({ server, effect }: ClusterEventOf<"paxosReleased">): void {
-    if (effect.type === "send") this.#checkRequest(server, effect.message);
-    else if (effect.type === "reply") this.#checkReply(server, effect.request, effect.message);
+    if (effect.type === "send") {
+      this.#checkRequest(server, effect.message);
+    } else if (effect.type === "reply") {
+      this.#checkReply(server, effect.request, effect.message);
+    }
   }
 
   #checkRequest(server: number, message: PaxosRequest): void {

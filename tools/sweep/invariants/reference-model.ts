@@ -110,8 +110,9 @@ export class ReferenceModel extends FastClocks implements StoreModel {
       this.#fail("storeTruth", `server ${server} answers entry ${index} with ${show(answers)}, and not ${show(own)}`);
     }
     for (const [lease, { ttlMs }] of this.store.leases) {
-      if (!this.#grants.has(lease))
+      if (!this.#grants.has(lease)) {
         this.#grants.set(lease, { atMs: this.#calledAt(lease, ttlMs, index) ?? begunAtMs, ttlMs });
+      }
     }
     // From cluster version 2 on, a new leader continues each TTL instead of restarting it.
     const ledSince = op?.[0] === OpKind.expire ? 0 : (this.#terms.get(term) ?? 0);

@@ -153,8 +153,9 @@ function effectOf({ steps, seen }: Sale, items: ReadonlyMap<string, Known>): Eff
     switch (step.kind) {
       case "get": {
         const value = counter?.value ?? "";
-        if (seen.has(i) && seen.get(i) !== value)
+        if (seen.has(i) && seen.get(i) !== value) {
           effect.wrongRead ??= `has read ${key} = "${seen.get(i)}", not "${value}"`;
+        }
         break;
       }
       case "put":
@@ -166,8 +167,11 @@ function effectOf({ steps, seen }: Sale, items: ReadonlyMap<string, Known>): Eff
       case "increment": {
         const { by, atLeast = -Infinity, atMost = Infinity, ttlMs } = step;
         const value = Number(counter?.value ?? 0);
-        if (value + by < atLeast || value + by > atMost) bounds.push({ key, value });
-        else writes.set(key, { value: String(value + by), lease: counter?.lease ?? (ttlMs === undefined ? 0 : "new") });
+        if (value + by < atLeast || value + by > atMost) {
+          bounds.push({ key, value });
+        } else {
+          writes.set(key, { value: String(value + by), lease: counter?.lease ?? (ttlMs === undefined ? 0 : "new") });
+        }
       }
     }
   }

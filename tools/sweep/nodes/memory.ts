@@ -33,8 +33,11 @@ export function watchLimits(node: KvNode, heapsMib: Heaps, { clock }: Runtime, f
     const problem = limitProblem(node, heapsMib);
     polls = problem === last ? polls + 1 : 0;
     last = problem;
-    if (problem !== null && polls >= MAX_POLLS) fail(problem);
-    else clock.setTimeout(poll, POLL_MS);
+    if (problem !== null && polls >= MAX_POLLS) {
+      fail(problem);
+    } else {
+      clock.setTimeout(poll, POLL_MS);
+    }
   };
   clock.setTimeout(poll, POLL_MS);
 }

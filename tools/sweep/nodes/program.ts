@@ -62,8 +62,11 @@ export function nodeProgram(plan: Plan): Program {
       node.on("error", (error) => {
         // An initial member that is removed before its admission stops with this error instead of the `removed` event.
         const isOutsider = (error as { code?: string }).code === "NOT_A_MEMBER";
-        if (isOutsider && !join && removals.has(myid)) watch.removed();
-        else watch.failed(error);
+        if (isOutsider && !join && removals.has(myid)) {
+          watch.removed();
+        } else {
+          watch.failed(error);
+        }
       });
       node.on("removed", () => watch.removed());
       watchLimits(node, plan.heapsMib, process, (message) => watch.failed(new InvariantError(message)));

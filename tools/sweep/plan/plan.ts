@@ -292,8 +292,9 @@ export function checkPlan(value: unknown): Plan {
 
 /** Progress is guaranteed only to a majority, and a server cannot be both healed and left faulty. */
 function checkCore({ core: healed, servers }: GroupPlan, field: string): void {
-  if (healed.servers.length <= servers / 2)
+  if (healed.servers.length <= servers / 2) {
     throw new InvalidArgumentError(`${field}.servers is not a majority of ${servers}`);
+  }
   const named = [...healed.servers, ...healed.others.map((other) => other.server)];
   const twice = named.find((one, i) => named.indexOf(one) < i);
   if (twice !== undefined) throw new InvalidArgumentError(`${field} names server ${twice} twice`);
@@ -304,10 +305,12 @@ const NOT_SHARDED = ["nodes", "members", "clocks", "far", "electionTimeouts", "e
 function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNullable<Plan["shards"]>): void {
   const other = NOT_SHARDED.find((name) => name in whole);
   if (other !== undefined) throw new InvalidArgumentError(`${other} cannot be used with shards; remove one of them`);
-  if ((whole.expiryLoad?.downtime ?? whole.expiryLoad?.leaderMs) !== undefined)
+  if ((whole.expiryLoad?.downtime ?? whole.expiryLoad?.leaderMs) !== undefined) {
     throw new InvalidArgumentError("with shards, expiryLoad can have only bursts; remove its other fields");
-  if (whole.upgrades?.length !== 0)
+  }
+  if (whole.upgrades?.length !== 0) {
     throw new InvalidArgumentError("shards need the newest cluster version from the start; set upgrades to []");
+  }
   for (const [i, each] of groups.entries()) {
     const field = `shards.groups[${i}]`;
     checkServers({ core: each.core, faults: each.faults }, field, integer(0, each.servers - 1));
@@ -330,7 +333,10 @@ function checkServers(part: unknown, field: string, known: Check<number>, isServ
   if (typeof part === "number" && isServer) known(part, field);
   if (typeof part !== "object" || part === null) return;
   for (const [name, inner] of Object.entries(part)) {
-    if (Array.isArray(part)) checkServers(inner, `${field}[${name}]`, known, isServer);
-    else checkServers(inner, field === "" ? name : `${field}.${name}`, known, HOLDS_SERVERS.test(name));
+    if (Array.isArray(part)) {
+      checkServers(inner, `${field}[${name}]`, known, isServer);
+    } else {
+      checkServers(inner, field === "" ? name : `${field}.${name}`, known, HOLDS_SERVERS.test(name));
+    }
   }
 }

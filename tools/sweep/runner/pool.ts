@@ -115,9 +115,13 @@ class PoolWorker {
       if (this.#isOver) return;
       this.#assigned.shift();
       this.#options.onOutcome(outcome);
-      if (this.#options.isTimeUp?.()) this.#finish();
-      else if (this.#assigned.length === 0) this.#next();
-      else this.#watch();
+      if (this.#options.isTimeUp?.()) {
+        this.#finish();
+      } else if (this.#assigned.length === 0) {
+        this.#next();
+      } else {
+        this.#watch();
+      }
     });
     // One cause is an unhandled promise rejection in the run.
     worker.on("error", (error) => void this.#giveUp(INVARIANTS.error, String(error)));

@@ -61,8 +61,9 @@ export async function shrinkFleet(
     if (unlimited !== null) await adopt(unlimited);
     await reduce(plan.stores, (stores) => ({ ...plan, stores }));
     const { clocks, ...withoutClocks } = plan;
-    if (clocks !== undefined && !(await adopt(withoutClocks)))
+    if (clocks !== undefined && !(await adopt(withoutClocks))) {
       await reduce(clocks.faults, (faults) => ({ ...plan, clocks: { ...clocks, faults } }));
+    }
   }
   return { plan, outcome, runs, isDone: !isOver() };
 }

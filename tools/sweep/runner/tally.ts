@@ -37,8 +37,9 @@ export class Tally {
     if (!outcome.ok) this.failures.push(outcome);
     for (const [name, times] of Object.entries(outcome.coverage)) {
       const known = this.#coverage.get(name);
-      if (known === undefined) this.#coverage.set(name, { seeds: 1, times });
-      else {
+      if (known === undefined) {
+        this.#coverage.set(name, { seeds: 1, times });
+      } else {
         known.seeds++;
         known.times += times;
       }

@@ -43,8 +43,11 @@ export class CodeTally {
   add(code: RunCode): void {
     for (const [file, ran] of Object.entries(code)) {
       const known = this.#ran.get(file);
-      if (known === undefined) this.#ran.set(file, ran);
-      else for (let i = 0; i < ran.length; i++) (known[i] as number) |= ran[i] as number;
+      if (known === undefined) {
+        this.#ran.set(file, ran);
+      } else {
+        for (let i = 0; i < ran.length; i++) (known[i] as number) |= ran[i] as number;
+      }
     }
   }
 

@@ -30,8 +30,9 @@ export class BitFlipper {
     const request = listOf(args);
     const slots = listOf(request[RequestArgsAt.slots]);
     const command = firstIn(slots);
-    if (command[0] === ShardKind.install && command[InstallAt.checksum] !== undefined)
+    if (command[0] === ShardKind.install && command[InstallAt.checksum] !== undefined) {
       return send(request.with(RequestArgsAt.slots, slots.with(0, this.#damage("install", command, InstallAt.bytes))));
+    }
     const [queries] = request;
     const [queryKind] = firstIn(queries);
     if (queryKind !== ShardKind.export) return send(args);

@@ -30,8 +30,9 @@ export class Decisions {
     const map = store.slots.get(MAP_SHARD)?.store ?? store;
     for (const [, key] of op[TransactionAt.thenOps]) {
       const [value] = (key.startsWith(PLACEMENTS) && map.query(key)) || [];
-      if (value !== undefined)
+      if (value !== undefined) {
         this.#follow(Number(key.slice(PLACEMENTS.length)), JSON.parse(String(value)) as MoveRecord, clusterVersion);
+      }
     }
   }
 
@@ -50,10 +51,12 @@ export class Decisions {
     if (to === null) return;
     const known = this.recordOf(shard, epoch);
     const move = `shard ${shard}: the move from epoch ${epoch}`;
-    if (known !== undefined && known.phase !== "copying" && known.phase !== phase)
+    if (known !== undefined && known.phase !== "copying" && known.phase !== phase) {
       this.#fail(`${move} is ${phase}, after it was ${known.phase}`);
-    if (phase !== undefined && !supports(clusterVersion, "liveMoves"))
+    }
+    if (phase !== undefined && !supports(clusterVersion, "liveMoves")) {
       this.#fail(`${move} is live, although the map has cluster version ${clusterVersion}`);
+    }
     this.#records.set(`${shard} ${epoch}`, record);
   }
 }

@@ -352,8 +352,9 @@ function generateStrikes(random: Random): Strike[] {
     ]);
     // Late replies before the freeze leave writes in doubt at the old owner.
     const late = { kind: "late", atMs: 0, forMs: 100, rate: 0.3, ms: [200, 1000] } as const;
-    if (at === "recorded")
+    if (at === "recorded") {
       return { at, nth: random.int(1, 3), side: "source", snapshots: false, fault: pick(random, [late, late, fault]) };
+    }
     const side = pick(random, ["source", "target"] as const);
     return { at, nth: random.int(1, at === "part" ? 5 : 2), side, snapshots: chance(random, 0.5), fault };
   });

@@ -59,10 +59,14 @@ export class MoverProcess {
     const onEvent = ({ step, shard, epoch, from, to, problem }: MoveEvent): void => {
       if (!isAlive()) return;
       this.#store.note(`${this.#name}: shard ${shard} of epoch ${epoch} is ${step}${problem ? `: ${problem}` : ""}`);
-      if (step === "recorded" && from !== null)
+      if (step === "recorded" && from !== null) {
         this.#store.strike(step, this.#store.numberOf(from), this.#store.numberOf(to));
-      if (step !== "blocked") this.#reach(step);
-      else if (problem?.includes("has capacity for")) this.#store.mark("moveBlocked");
+      }
+      if (step !== "blocked") {
+        this.#reach(step);
+      } else if (problem?.includes("has capacity for")) {
+        this.#store.mark("moveBlocked");
+      }
     };
     const options = this.#store.optionsOf(this.#client, runtime, tap);
     const controller = new ShardController(options);
@@ -93,7 +97,10 @@ export class MoverProcess {
       return this.#process.die();
     }
     this.#store.mark("moverStalled");
-    if (kind === "sleeps") this.#process.sleep(forMs);
-    else this.#process.cutOff(forMs);
+    if (kind === "sleeps") {
+      this.#process.sleep(forMs);
+    } else {
+      this.#process.cutOff(forMs);
+    }
   }
 }

@@ -81,9 +81,12 @@ export class ShardOperator {
       // Group 0 holds the map, so it stays on.
       if (change.switchesOff === true && change.group > 0) this.#leaving.add(change.group);
       this.#config = leaveGroups(config, [name]);
-    } else this.#config = moveShard(config, change.shard, name);
-    if (!(await this.#controller.propose(this.#config)))
+    } else {
+      this.#config = moveShard(config, change.shard, name);
+    }
+    if (!(await this.#controller.propose(this.#config))) {
       store.home.fail("errorFate", `configuration ${this.#config.number} has lost, although it had no rival`);
+    }
   }
 
   /** Reads the map, and switches off the groups that have left. */
@@ -138,15 +141,18 @@ export class ShardOperator {
       for (const [number, { name }] of groups.entries()) {
         const copy = oracle.copiesOf(number).get(shard);
         if (name === owner?.name) {
-          if (copy?.state !== "serving" || copy.epoch !== epoch)
+          if (copy?.state !== "serving" || copy.epoch !== epoch) {
             return `the map has shard ${shard} in ${name} at epoch ${epoch}, but ${where}`;
-        } else if (members.has(name) && copy !== undefined && copy.state !== "gone")
+          }
+        } else if (members.has(name) && copy !== undefined && copy.state !== "gone") {
           return `${name} still holds shard ${shard}; ${where}`;
+        }
       }
     }
     const leftover = state.leftovers.find(({ group }) => members.has(group.name));
-    if (leftover !== undefined)
+    if (leftover !== undefined) {
       return `the map still lists shard ${leftover.shard} as left over in ${leftover.group.name}`;
+    }
     return state.current === state.config.number ? null : `configuration ${state.config.number} has not become current`;
   }
 }

@@ -113,9 +113,10 @@ export class ShardOracle {
   /** Follows one command, when the first replica has executed it. */
   onCommand(group: number, store: GroupStore, op: ShardCommand, context: ApplyContext, result: unknown): void {
     this.#executed.add(op);
-    if (op[0] === ShardKind.routed && op[RoutedAt.shard] !== MAP_SHARD)
+    if (op[0] === ShardKind.routed && op[RoutedAt.shard] !== MAP_SHARD) {
       this.#onWrite(group, store, op, context, result);
-    if (op[0] === ShardKind.install)
+    }
+    if (op[0] === ShardKind.install) {
       this.#onPart(
         group,
         op[InstallAt.shard],
@@ -123,6 +124,7 @@ export class ShardOracle {
         op[InstallAt.offset] + op[InstallAt.bytes].length,
         result,
       );
+    }
     this.#followSlots(group, store);
   }
 
@@ -142,7 +144,9 @@ export class ShardOracle {
       ledger.summaries.set(index, summarize(store));
       this.#markRetries(ledger, entry, results);
       this.#executed.clear();
-    } else this.#checkReplica(group, server, store, index, "has applied");
+    } else {
+      this.#checkReplica(group, server, store, index, "has applied");
+    }
     this.#markHistories(ledger, store);
   }
 
@@ -158,8 +162,9 @@ export class ShardOracle {
   onLeader(group: number): void {
     for (const [shard, { state, epoch }] of this.copiesOf(group)) {
       if (state === "arriving") this.#context.mark("targetLeaderChanged");
-      if (state !== "gone" && this.#groupWith(shard, epoch + 1, "arriving") >= 0)
+      if (state !== "gone" && this.#groupWith(shard, epoch + 1, "arriving") >= 0) {
         this.#context.mark("sourceLeaderChanged");
+      }
     }
   }
 
@@ -188,23 +193,26 @@ export class ShardOracle {
     if (model.store.items.size <= keys) return;
     let total = 0;
     for (const [each, slot] of store.slots) if (each !== MAP_SHARD) total += slot.store?.size ?? 0;
-    if (total > context.limits.keys)
+    if (total > context.limits.keys) {
       this.#context.fail(
         "shardLimits",
         `a write to shard ${shard} gives ${name} ${total} keys; its limit is ${context.limits.keys}`,
       );
+    }
   }
 
   /** Follows the install of a part that ends at the offset `end`. A result equal to `end` asks for the next part. */
   #onPart(group: number, shard: number, epoch: number, end: number, result: unknown): void {
     const copy = this.copiesOf(group).get(shard);
-    if (result === Outcome.superseded) this.#context.mark("attemptSuperseded");
-    else if (result === Outcome.damaged) {
-      if (!this.#context.hasDamagedParts())
+    if (result === Outcome.superseded) {
+      this.#context.mark("attemptSuperseded");
+    } else if (result === Outcome.damaged) {
+      if (!this.#context.hasDamagedParts()) {
         this.#failOwner(shard, `${groupName(group)} has received parts that are no snapshot`);
-    } else if (copy !== undefined && copy.epoch >= epoch && copy.state !== "arriving")
+      }
+    } else if (copy !== undefined && copy.epoch >= epoch && copy.state !== "arriving") {
       this.#context.mark("lateInstall");
-    else if (result === end && epoch > 1) {
+    } else if (result === end && epoch > 1) {
       if (copy?.state === "arriving") copy.parts++;
       this.#context.onStep("part", this.#groupWith(shard, epoch - 1, "serving", "frozen"), group);
     }
@@ -230,15 +238,20 @@ export class ShardOracle {
       if (state === "arriving" && known?.state === "arriving") this.#context.mark("attemptReplaced");
       if (state === "frozen") this.#context.onStep("frozen", group, this.#targetOf(shard, epoch));
       if (state === "gone" && known?.state === "installed") this.#context.mark("installedDropped");
-      if (epoch > 1 && known?.state !== "installed" && (state === "installed" || (state === "serving" && !isOwner)))
+      if (epoch > 1 && known?.state !== "installed" && (state === "installed" || (state === "serving" && !isOwner))) {
         this.#onInstalled(group, shard, epoch, known);
+      }
       if (state === "serving") {
-        if (epoch !== (isOwner ? resumedEpoch(model.epoch) : model.epoch + 1))
+        if (epoch !== (isOwner ? resumedEpoch(model.epoch) : model.epoch + 1)) {
           this.#failOwner(shard, `${name} begins to serve epoch ${epoch} after epoch ${model.epoch}`);
+        }
         this.#decisions.onServing(name, shard, model.epoch, isOwner);
         model.onInstalled(name, epoch, store as KvStore);
-        if (isOwner) this.#onResumed(known);
-        else if (epoch > 1) this.#onMoved(group, shard, epoch, known);
+        if (isOwner) {
+          this.#onResumed(known);
+        } else if (epoch > 1) {
+          this.#onMoved(group, shard, epoch, known);
+        }
       }
       this.#checkOwner(shard);
     }

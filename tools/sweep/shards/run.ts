@@ -146,21 +146,24 @@ export class ShardedRun {
     const [waiting] = load.open.values();
     const call = waiting && `client ${waiting.client} waits for ${waiting.operation.kind} ${waiting.operation.key}`;
     const behind = groups.find((group) => !isSettled(group));
-    if ((missing ?? call) === undefined && behind !== undefined)
+    if ((missing ?? call) === undefined && behind !== undefined) {
       return home.fail("convergence", `${late}, ${behind.name} has not converged`);
+    }
     home.fail("liveness", `${late}, ${missing ?? call ?? "a worker, a scan or the steady load has not finished"}`);
   }
 
   #judge({ groups, home }: ShardedStore, load: Load): void {
     for (const { isOff, name, sim } of groups) {
       const hashes = isOff ? [] : sim.core.servers.map((i) => hashBytes(sim.cluster.machine(i).stateBytes()));
-      if (new Set(hashes).size > 1)
+      if (new Set(hashes).size > 1) {
         return home.fail("stateEqual", `the healed servers of ${name} end in different states`);
+      }
     }
     for (const [shard, history] of this.#splitHistory(load.end()).entries()) {
       const { verdict, explanation } = checkLinearizable(history, { maxNodes: 1e8 });
-      if (verdict !== "linearizable")
+      if (verdict !== "linearizable") {
         home.fail(verdict === "unknown" ? "undecided" : "linearizable", `shard ${shard}: ${explanation}`);
+      }
     }
   }
 
@@ -189,8 +192,9 @@ export class ShardedRun {
     const violation = home?.violation ?? this.#violation;
     const coverage: Record<string, number> = {};
     for (const group of groups) {
-      for (const [name, count] of Object.entries(group.coverage.counts()))
+      for (const [name, count] of Object.entries(group.coverage.counts())) {
         coverage[name] = (coverage[name] ?? 0) + count;
+      }
     }
     return {
       seed: this.#plan.seed,

@@ -35,11 +35,12 @@ export async function runScans(store: ShardedStore, client: number, hurried: Pro
       const found = show(entries.filter(({ key }) => shardOf(key, plan.count) === shard));
       let at = revision;
       while (at <= model.store.revision && show(model.store.at(at, "")) !== found) at++;
-      if (at > model.store.revision)
+      if (at > model.store.revision) {
         home.fail(
           "lists",
           `a scan shows shard ${shard} as [${found}], which it was at no revision from ${revision} on`,
         );
+      }
     }
   }
   await clerk.close();

@@ -64,8 +64,9 @@ export class ShardModel implements StoreModel {
     if (revision !== undefined) this.#checkOnce(group, op);
     this.#compare(group, real, revision?.after.keys() ?? []);
     // Only a client reads the result of a write.
-    if (op[0] !== OpKind.expire && op[0] !== OpKind.checkpoint && showData(result) !== showData(expected))
+    if (op[0] !== OpKind.expire && op[0] !== OpKind.checkpoint && showData(result) !== showData(expected)) {
       this.#fail("storeTruth", `${group} answers ${showData(op)} with ${showData(result)}, not ${showData(expected)}`);
+    }
     for (const lease of due) if (!store.leases.has(lease)) this.#checkExpiry(group, lease);
     this.#followLeases(op);
   }
@@ -88,8 +89,9 @@ export class ShardModel implements StoreModel {
   /** Compares a replica's revision and these keys with the model. */
   #compare(group: string, real: KvStore, keys: Iterable<string>): void {
     const { items, revision } = this.store;
-    if (real.revision < revision)
+    if (real.revision < revision) {
       this.#fail("shardRevisions", `${group} has it at revision ${real.revision}, after ${revision}`);
+    }
     for (const key of keys) {
       const item = items.get(key);
       const stored = real.view.items.get(key);
@@ -103,8 +105,9 @@ export class ShardModel implements StoreModel {
         `${group} has ${theirs}, but the committed writes give ${own}`,
       );
     }
-    if (real.revision > revision)
+    if (real.revision > revision) {
       this.#fail("shardWrites", `${group} has it at revision ${real.revision}, but ${revision} were committed`);
+    }
   }
 
   /** Checks a write that has taken effect. Each planned write has a value of its own. */
@@ -115,18 +118,20 @@ export class ShardModel implements StoreModel {
       if (written === undefined) continue;
       const what = `"${written.operation.value}" to ${String(key)}`;
       const first = this.appliedBy.get(written);
-      if (first !== undefined)
+      if (first !== undefined) {
         this.#fail("shardWrites", `${group} applies ${what}, which ${first} has applied already`);
+      }
       this.appliedBy.set(written, group);
       // A transaction commits only after its reads, so it has no place in the order of its clerk's writes.
       if (op[0] === OpKind.transaction) continue;
       const stream = `${written.clerk} ${String(key)}`;
       const last = this.#lastWrites.get(stream);
-      if (last !== undefined && last.place > written.place)
+      if (last !== undefined && last.place > written.place) {
         this.#fail(
           "shardWrites",
           `${group} applies ${what} after "${last.operation.value}", which its client wrote later`,
         );
+      }
       this.#lastWrites.set(stream, written);
     }
   }

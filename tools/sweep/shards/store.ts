@@ -114,8 +114,9 @@ export class ShardedStore {
     this.#isCalm = true;
     for (const { nemesis, sim } of this.groups) {
       nemesis.stop();
-      if (sim.plan.kv.limits !== undefined)
+      if (sim.plan.kv.limits !== undefined) {
         for (const machine of sim.cluster.machines) machine.crash(false, "new limits");
+      }
       sim.settle(sim.core);
     }
   }
@@ -130,8 +131,11 @@ export class ShardedStore {
     this.oracle.setOff(number, isOff);
     for (const machine of group.sim.cluster.machines) {
       machine.isRetired = isOff;
-      if (isOff) machine.crash(true, "switched off");
-      else machine.start();
+      if (isOff) {
+        machine.crash(true, "switched off");
+      } else {
+        machine.start();
+      }
     }
   }
 
@@ -239,8 +243,11 @@ export class ShardedStore {
     /** The index of a snapshot that was restored before `startShardServer` returned. */
     let restoredAt: number | undefined;
     const onRestored = (index: number): void => {
-      if (server === undefined) restoredAt = index;
-      else if (machine.boot === boot) oracle.onRestored(group, number, server.group, index);
+      if (server === undefined) {
+        restoredAt = index;
+      } else if (machine.boot === boot) {
+        oracle.onRestored(group, number, server.group, index);
+      }
     };
     /** The commands of the present entry that this server has executed. */
     let commands = 0;
@@ -307,8 +314,9 @@ export class ShardedStore {
       const aimed =
         "servers" in fault ? { ...fault, servers: fault.servers.filter((one) => all.includes(one)) } : fault;
       // The timers keep the faults from interrupting the entry that is being applied.
-      for (const server of snapshots ? all : [])
+      for (const server of snapshots ? all : []) {
         sim.clock.setTimeout(() => nemesis.inject({ kind: "snapshot", atMs: 0, forMs: 0, server }), 0);
+      }
       sim.clock.setTimeout(() => nemesis.inject(aimed), fault.atMs);
     }
   }

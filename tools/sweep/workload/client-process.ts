@@ -71,10 +71,11 @@ export class ClientProcess {
     this.#sim.clock.setTimeout(() => {
       if (this.boot !== boot) return;
       const waiting = this.#wake();
-      for (const act of waiting)
+      for (const act of waiting) {
         this.#sim.clock.setTimeout(() => {
           if (this.boot === boot) act();
         }, 0);
+      }
     }, ms);
   }
 

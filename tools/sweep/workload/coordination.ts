@@ -81,8 +81,9 @@ export class Coordination implements WorkloadContext {
     if (queueLoad) this.#loads.push(new QueueLoad(this, queueLoad, Array.from({ length: queueLoad.clerks }, process)));
     if (watchLoad) this.#loads.push(new WatchLoad(this, watchLoad, process(), process()));
     if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(sim, host++, 1, wall)));
-    if (popularLoad)
+    if (popularLoad) {
       this.#loads.push(new PopularLoad(this, popularLoad, Array.from({ length: popularLoad.clerks }, process)));
+    }
     if (etcdLoad) this.#loads.push(new EtcdLoad(this, sim, etcdLoad, process(), host));
   }
 

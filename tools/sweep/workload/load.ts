@@ -204,8 +204,11 @@ class Client {
         continue;
       }
       const done = this.operate(operation);
-      if (operation.pipelined) this.#pipelined.push(done);
-      else await done;
+      if (operation.pipelined) {
+        this.#pipelined.push(done);
+      } else {
+        await done;
+      }
     }
     await Promise.all(this.#pipelined);
   }
@@ -360,11 +363,15 @@ class Client {
     const load = this.#load;
     open.isEnded = true;
     load.open.delete(open.id);
-    if (type === "ok") load.history.ok(open.token, result, open.revision);
-    else {
+    if (type === "ok") {
+      load.history.ok(open.token, result, open.revision);
+    } else {
       load.unanswered++;
-      if (type === "fail") load.history.fail(open.token);
-      else load.history.info(open.token, open.token.f === "txn" ? (open.steps ?? []) : undefined);
+      if (type === "fail") {
+        load.history.fail(open.token);
+      } else {
+        load.history.info(open.token, open.token.f === "txn" ? (open.steps ?? []) : undefined);
+      }
     }
     const end = load.history.events.at(-1)!;
     load.sim.hub.emit("returned", { id: open.id, client: this.#number, process: open.process, end });

@@ -99,8 +99,11 @@ export class PopularLoad implements ScaleLoad {
     } catch (error) {
       if (error instanceof TimeoutError && timeoutMs !== undefined) return null;
       // A read must never get the error of a write.
-      if (reading !== undefined) this.#all.failBy(name, error);
-      else if (!isRefusalOf(call, error)) this.#all.failByWrite(name, error, beganAtMs);
+      if (reading !== undefined) {
+        this.#all.failBy(name, error);
+      } else if (!isRefusalOf(call, error)) {
+        this.#all.failByWrite(name, error, beganAtMs);
+      }
       return null;
     } finally {
       this.#inFlight--;
@@ -117,14 +120,20 @@ export class PopularLoad implements ScaleLoad {
     if (kind === "touch") return clerk.touch(KEY, TTL_MS, options);
     if (kind === "delete") return clerk.delete(KEY, options);
     if (kind === "putIf") return (await clerk.putIf(KEY, value, version, options)).ok;
-    if (kind === "compare")
+    if (kind === "compare") {
       return (await clerk.compare([[KEY, "version", ">", 0]], [["put", KEY, value]], [], options)).ok;
+    }
 
-    if (kind === "append") await clerk.append(KEY, value, options);
-    else if (kind === "putFor") await clerk.put(KEY, value, { ...options, ttlMs: TTL_MS });
-    // At cluster version 1 an increment becomes a transaction, which has no place in its Clerk's order.
-    else if (kind === "increment" && store.rules >= 2) await clerk.increment(KEY, 1, options);
-    else await clerk.put(KEY, value, options);
+    if (kind === "append") {
+      await clerk.append(KEY, value, options);
+    } else if (kind === "putFor") {
+      await clerk.put(KEY, value, { ...options, ttlMs: TTL_MS });
+    } else if (kind === "increment" && store.rules >= 2) {
+      // At cluster version 1 an increment becomes a transaction, which has no place in its Clerk's order.
+      await clerk.increment(KEY, 1, options);
+    } else {
+      await clerk.put(KEY, value, options);
+    }
     return true;
   }
 
@@ -138,10 +147,12 @@ export class PopularLoad implements ScaleLoad {
         this.#checkRead(call, result, written, next === undefined ? Infinity : revisionBefore(next));
         continue;
       }
-      if (!(revisionBefore(call) >= began && revision <= ended))
+      if (!(revisionBefore(call) >= began && revision <= ended)) {
         this.#all.fail("storeTruth", `${name} reports revision ${revision}, but ran from ${began} to ${ended}`);
-      if (revisionBefore(call) < written)
+      }
+      if (revisionBefore(call) < written) {
         this.#all.fail("clerkOrder", `${name} has revision ${revision}, but an earlier write has ${written}`);
+      }
       written = revision;
     }
   }
@@ -153,10 +164,11 @@ export class PopularLoad implements ScaleLoad {
     const matching = Array.from({ length: ended - began + 1 }, (_, i) => began + i)
       .filter((at) => revision === undefined || at === revision)
       .filter((at) => JSON.stringify(expected(this.#model.store.at(at, KEY)[0])) === shown);
-    if (matching.length === 0)
+    if (matching.length === 0) {
       this.#all.fail("storeTruth", `${said}, which was not true while it ran, from revision ${began} to ${ended}`);
-    else if (!matching.some((at) => at >= first && at <= last))
+    } else if (!matching.some((at) => at >= first && at <= last)) {
       this.#all.fail("readOrder", `${said}, but its Clerk's writes allow only the revisions ${first} to ${last}`);
+    }
     if (first > began && last !== Infinity) this.#all.mark("readAmongWrites");
   }
 }

@@ -48,8 +48,9 @@ export class Watching {
         await watching;
         break;
       }
-      if (dies) this.#process.die();
-      else {
+      if (dies) {
+        this.#process.die();
+      } else {
         this.#over.abort();
         await watching;
       }
@@ -67,8 +68,11 @@ export class Watching {
 
   stop(by: "abort" | "return" = "abort"): void {
     this.#isOver = true;
-    if (by === "abort") this.#over.abort();
-    else this.#iterator?.return?.().catch((error: unknown) => this.#all.failBy(this.#name, error));
+    if (by === "abort") {
+      this.#over.abort();
+    } else {
+      this.#iterator?.return?.().catch((error: unknown) => this.#all.failBy(this.#name, error));
+    }
   }
 
   async #watch(): Promise<void> {
@@ -77,8 +81,11 @@ export class Watching {
     this.#over = new AbortController();
     const { signal } = this.#over;
     const from = this.#told + 1;
-    if (from === 0) this.#begunAt = this.#model.store.revision;
-    else if (from > 1) this.#all.mark("watchResumed");
+    if (from === 0) {
+      this.#begunAt = this.#model.store.revision;
+    } else if (from > 1) {
+      this.#all.mark("watchResumed");
+    }
     const options = { signal, ...(from > 0 && { from }), ...(hearsProgress && { progress: true }) };
     /** The shard's epoch when this watch received its last change. */
     let epoch: number | undefined;

@@ -42,8 +42,11 @@ export class Worker {
       const onError = (error: unknown): void => {
         if (isLimit(error, task)) return;
         const who = `worker ${this.#number}, ${task.kind}`;
-        if (task.kind === "list") this.#all.failBy(who, error);
-        else this.#all.failByWrite(who, error, sinceMs);
+        if (task.kind === "list") {
+          this.#all.failBy(who, error);
+        } else {
+          this.#all.failByWrite(who, error, sinceMs);
+        }
       };
       const copies = task.kind === "sale" ? task.atOnce : 1;
       const done = Promise.all(Array.from({ length: copies }, () => this.#carryOut(task).catch(onError)));
@@ -61,9 +64,13 @@ export class Worker {
     const { boot } = process;
     clock.setTimeout(() => {
       if (process.boot !== boot || isCalm()) return;
-      if (clientFault.kind === "dies") process.die();
-      else if (clientFault.kind === "sleeps") process.sleep(clientFault.forMs);
-      else process.cutOff(clientFault.forMs);
+      if (clientFault.kind === "dies") {
+        process.die();
+      } else if (clientFault.kind === "sleeps") {
+        process.sleep(clientFault.forMs);
+      } else {
+        process.cutOff(clientFault.forMs);
+      }
     }, clientFault.afterMs);
   }
 

@@ -148,8 +148,9 @@ test.each(["all calls", "writes"])("calls that have timed out hold no memory whi
     await runtime.clock.sleep(1000);
     const before = usedMb();
     const limits = { timeoutMs: 50 };
-    for (let i = 0; i < 60; i++)
+    for (let i = 0; i < 60; i++) {
       await Promise.allSettled([kv.get("k", limits), kv.put("k", new Uint8Array(5e5), limits)]);
+    }
     expect(usedMb() - before).toBeLessThan(5);
   }),
 );

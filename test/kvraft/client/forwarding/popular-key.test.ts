@@ -290,8 +290,9 @@ describe("a read between two writes", () => {
   test("fetches a large value once", () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {
       await clerk.put("k", "x".repeat(5000));
-      for (let i = 0; i < 10; i++)
+      for (let i = 0; i < 10; i++) {
         await Promise.all(times(2, () => Promise.all([clerk.append("k", "x"), clerk.get("k")])));
+      }
       const queries = tap.calls.filter(({ method }) => method.endsWith("Ask")).flatMap(({ args }) => args[0]);
       // Only the first probe is in vain.
       expect(queries).toHaveLength(21);

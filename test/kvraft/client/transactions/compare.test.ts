@@ -11,8 +11,9 @@ test.each(["<", ">"])("comparing a value with %s is false, and warns once", (rel
     await clerk.compare([["stock", "version", relation as "<", 0]], []);
     await clerk.compare([["stock", "value", "!=", "0"]], []);
     expect(warnings).toEqual([]);
-    for (const operand of ["0", "9"])
+    for (const operand of ["0", "9"]) {
       expect(await clerk.compare([["stock", "value", relation as "=", operand]], [])).toMatchObject({ ok: false });
+    }
     expect(warnings).toEqual([expect.stringContaining(`"stock" with "${relation}", which is always false`)]);
   }),
 );

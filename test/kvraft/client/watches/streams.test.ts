@@ -299,10 +299,11 @@ test("a lock waiter does not wait for the backlogs of other clients", { tags: "s
     const { clerk, runtime } = world;
     const held = await clerk.lock("door");
     let events = 0;
-    for (let i = 0; i < 40; i++)
+    for (let i = 0; i < 40; i++) {
       void open(otherClerk(world), "k")
         .next()
         .then(() => events++);
+    }
     const waiting = otherClerk(world).lock("door");
     await eventually(runtime, () => watchersIn(world) === 41);
     await Promise.all([clerk.put("k", new Uint8Array(MIB)), held.release()]);

@@ -36,8 +36,9 @@ export function bursts(seed: number, host: Program["host"]): Program {
     }
   }
   const ranges = namesOf("range");
-  for (const atMs of RANGE_READS_AT_MS)
+  for (const atMs of RANGE_READS_AT_MS) {
     calls.push({ atMs, method: pick(random, ranges), key: "a", value: "", awaits: 0 });
+  }
   return {
     seed,
     host,

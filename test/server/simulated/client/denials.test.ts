@@ -21,8 +21,9 @@ test(
       () => clerk.tryLock("b"),
       () => clerk.elect("b", "me"),
     ];
-    for (const call of calls)
+    for (const call of calls) {
       await expect(call()).rejects.toMatchObject({ code: "NOT_PERMITTED", maybeApplied: false });
+    }
     // The next write must go straight to the dead leader, so the client needs an idle session.
     await clerk.put("a/k", "x");
     await net.runtime.clock.sleep(100);

@@ -51,8 +51,9 @@ test.each(Object.entries(LEAVES))("%s ends each iterator at once, and frees its 
     const leaveWhileWaiting = async (name: string): Promise<void> => {
       const iterator = ITERATORS[name]!.open(world)[Symbol.asyncIterator]();
       let next = iterator.next();
-      for (; await Promise.race([next, clock.sleep(500)]); next = iterator.next())
+      for (; await Promise.race([next, clock.sleep(500)]); next = iterator.next()) {
         expect((await next).done, name).toBe(false);
+      }
       const ended = Promise.all([leave(iterator), next]).then(([, { done }]) => done);
       expect(await Promise.race([ended, clock.sleep(1)]), name).toBe(true);
     };

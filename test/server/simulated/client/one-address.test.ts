@@ -99,8 +99,9 @@ test(
       expected += [0, 1, 2, 3, 4].map((i) => `${id}${i}`).join("");
       // The crash comes after the write is in the leader's log, and before its reply.
       const { lastIndex } = cluster.node(leader).status().groups["kv"]!;
-      while (cluster.node(leader).status().groups["kv"]!.lastIndex === lastIndex)
+      while (cluster.node(leader).status().groups["kv"]!.lastIndex === lastIndex) {
         await cluster.runtime.clock.sleep(0.1);
+      }
       cluster.crash(id);
       await Promise.all(appends);
       await cluster.start(id);

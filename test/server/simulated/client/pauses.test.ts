@@ -73,8 +73,9 @@ const INTERNAL = [
 /** Returns the names of an object's methods and getters, also of inherited ones, and of the functions in its fields. */
 function methodsOf(object: object): string[] {
   const names = Object.keys(object).filter((name) => typeof object[name] === "function");
-  for (let each = Object.getPrototypeOf(object); each !== Object.prototype; each = Object.getPrototypeOf(each))
+  for (let each = Object.getPrototypeOf(object); each !== Object.prototype; each = Object.getPrototypeOf(each)) {
     names.push(...Object.getOwnPropertyNames(each));
+  }
   return [...new Set(names)].filter((name) => name !== "constructor");
 }
 

@@ -57,16 +57,20 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
         await cluster.runtime.clock.sleep(500);
         cluster.crash(id);
         await cluster.runtime.clock.sleep(100);
-        for (const node of cluster.running)
+        for (const node of cluster.running) {
           for (const group of groups) expect([null, id]).not.toContain(node.leaderOf(group));
+        }
       },
       { settings: { groups: ["kv", "a", "b"] } },
     ));
 
   test.each(["loses power", "freezes"])("the followers of a leader that %s wait for their election timeout", (fault) =>
     story(async (cluster, { clerk, id }) => {
-      if (fault === "freezes") cluster.machine(id).pause();
-      else cluster.crash(id, true);
+      if (fault === "freezes") {
+        cluster.machine(id).pause();
+      } else {
+        cluster.crash(id, true);
+      }
       expect(await msOf(cluster, clerk.put("k", "v"))).toBeGreaterThan(400);
     }),
   );

@@ -37,8 +37,9 @@ test("a client of a group that is not open is told of isOpen, and of nothing tha
     const submit = (name: string) => new Client({ name, servers, runtime: net.runtime }).submit(1);
     await expect(submit("sum/Group")).rejects.toMatchObject(failure("UNKNOWN_SERVICE", "groupSettings.sum.isOpen"));
     await expect(submit("sum")).rejects.toMatchObject(failure("UNKNOWN_SERVICE", '"ledger/Group"'));
-    for (const name of ["users/Group", "sum/Raft", "sum/Replica"])
+    for (const name of ["users/Group", "sum/Raft", "sum/Replica"]) {
       await expect(submit(name)).rejects.toMatchObject(failure("UNKNOWN_SERVICE", "known services: none"));
+    }
   }));
 
 test.each([

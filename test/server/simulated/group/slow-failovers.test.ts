@@ -26,8 +26,11 @@ async function failOver({ cluster, client, clock, leader, others, slowDown }, sy
     clock.setTimeout(watch, syncMs / 2);
   };
   watch();
-  if (end === "crash") cluster.crash(leader);
-  else await cluster.node(leader).close();
+  if (end === "crash") {
+    cluster.crash(leader);
+  } else {
+    await cluster.node(leader).close();
+  }
   await client.clerk.put("k", "later", LONG);
   await clock.sleep(5000);
   return { isContested: campaigns.size > 1, isLockLost: lock.signal.aborted };
@@ -39,8 +42,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     ["stop", 1100],
   ])("a %s with syncs of %i ms costs one campaign and no lock", async (end, syncMs) => {
     const runs = [];
-    for (const seed of seedsOf(6))
+    for (const seed of seedsOf(6)) {
       runs.push(await withCluster({ settings: { engine } }, (world) => failOver(world, syncMs, end), seed));
+    }
     // As in an idle cluster, two election timers may fire within one round trip.
     const uncontested = runs.filter(({ isContested }) => !isContested);
     expect(uncontested.length).toBeGreaterThanOrEqual((2 / 3) * runs.length);

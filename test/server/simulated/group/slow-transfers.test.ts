@@ -40,8 +40,11 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         const [target] = others;
         if (load === "loaded") void world.keepWriting();
         await LAGS[lag](world);
-        if (caller === "node") await cluster.node(leader).transferLeadership("kv", target);
-        else await client.transferLeadership(target, LONG);
+        if (caller === "node") {
+          await cluster.node(leader).transferLeadership("kv", target);
+        } else {
+          await client.transferLeadership(target, LONG);
+        }
         await clock.sleep(15_000);
         expect((await cluster.leader()).id).toBe(target);
       }),
@@ -97,8 +100,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         await (reason === "close" ? cluster.node(1).close() : client.transferLeadership(undefined, LONG));
         return (await cluster.leader("kv", [2, 3])).id;
       };
-    for (const reason of ["close", "transfer"])
+    for (const reason of ["close", "transfer"]) {
       expect(await onEngine(pickOn(reason), { preferredLeaders: row.preferredLeaders })).toBe(row.successor);
+    }
   });
 
   test("a leader that is removed does not hand over to the slow node", () =>

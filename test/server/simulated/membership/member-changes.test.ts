@@ -167,8 +167,9 @@ test("a node that leads during its own replacement does not take its successor's
     const successor = { ...cluster.addressOf(4), id };
     await cluster.join(4, { myid: id });
     for (const node of cluster.running) {
-      for (const group of ["kv", "users"])
+      for (const group of ["kv", "users"]) {
         vi.spyOn(node.groupOf(group).raft, "changeMembers").mockReturnValue(new Promise(() => {}));
+      }
     }
     await client.members.replace(id, successor, { wait: false });
     await leader.groupOf("users").raft.transferLeadership(id);

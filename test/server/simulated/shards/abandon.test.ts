@@ -327,8 +327,9 @@ test(
       [client, "west", { from: [backup] }, failure("INVALID_ARGUMENT", /need abandon/)],
       [client, "wets", ABANDON, failure("INVALID_ARGUMENT", /there is no group "wets"/)],
     ];
-    for (const [{ shards }, name, options, error] of refusals)
+    for (const [{ shards }, name, options, error] of refusals) {
       await expect(shards.leave(name, options)).rejects.toMatchObject(error);
+    }
     expect(await stateOf(client)).toMatchObject({ config, placements: [{ epoch: 2 }, { epoch: 2 }, {}, {}] });
     await nodes.stop(1);
     await expect(client.shards.leave("west", ABANDON)).rejects.toThrow(/map cannot be abandoned.*--shard-dirs/);

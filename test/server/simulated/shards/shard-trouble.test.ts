@@ -66,8 +66,11 @@ describe("a sharded store of whole nodes in trouble", () => {
       const admitting = () => nodes.log.find((line) => line.includes("begin to admit"));
       await nodes.machines.until(() => admitting() !== undefined);
       const id = Number.parseInt(admitting()!, 10);
-      if (how === "crashes") nodes.machines.crash(id);
-      else await nodes.machines.node(id).close();
+      if (how === "crashes") {
+        nodes.machines.crash(id);
+      } else {
+        await nodes.machines.node(id).close();
+      }
       expect((await joined).moves).toHaveLength(SHARDS);
     })(),
   );

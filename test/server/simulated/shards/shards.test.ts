@@ -97,8 +97,9 @@ describe("a sharded store of whole nodes", () => {
         ["x", 8, {}, "UNAVAILABLE", /group x at s7:7000 does not reply/],
         ["x", 2, {}, "INVALID_ARGUMENT", /already a server of group "east"/],
         ["east", 7, other, "GROUP_IN_USE", /belongs to the group with shard/],
-      ] as const)
+      ] as const) {
         await expect(shards.join(name, nodes.addresses([id]), options)).rejects.toMatchObject(failure(code, message));
+      }
       await expect(shards.join("x", "s7")).rejects.toMatchObject(failure("INVALID_ARGUMENT", /^servers\[0\]/));
       await expect(nodes.connect([4]).shards.init()).rejects.toMatchObject({ code: "GROUP_IN_USE" });
       await expect(nodes.connect([5]).shards.init()).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
@@ -151,10 +152,12 @@ describe("a sharded store of whole nodes", () => {
       await client.shards.move(0, "home");
       expect(await client.shards.where(`${folderIn(0)}/k`)).toMatchObject({ shard: 0, owner: { name: "home" } });
 
-      for (const clerk of [early, nodes.connect([1]).clerk, nodes.machines.node(1).clerk])
+      for (const clerk of [early, nodes.connect([1]).clerk, nodes.machines.node(1).clerk]) {
         for (const shard of ALL_SHARDS) expect(await clerk.get(`${folderIn(shard)}/k`)).toBe(`v${shard}`);
-      for (const clerk of [nodes.connect([3]).clerk, nodes.machines.node(3).clerk])
+      }
+      for (const clerk of [nodes.connect([3]).clerk, nodes.machines.node(3).clerk]) {
         await expect(clerk.get("a")).rejects.toMatchObject(failure("SHARDED", new RegExp(`"west".*${home![0]}`)));
+      }
       expect(nodes.log).toContain("1: shard 0 now belongs to group west");
       await client.close();
       for (const id of [1, 2, 3]) await nodes.machines.node(id).close();

@@ -220,8 +220,9 @@ test("a snapshot that was sent to a follower frees its space once it is supersed
 /** Node 1 is the group "source". The other nodes are the group "target", and hold the map. */
 async function sharded(net: NodeCluster, targets: number[]) {
   const at = (id: number) => `${net.addressOf(id).host}:${net.addressOf(id).port}`;
-  for (const ids of [[1], targets])
+  for (const ids of [[1], targets]) {
     await Promise.all(ids.map((id) => net.start(id, { nodes: ids.map((each) => net.addressOf(each)) })));
+  }
   const client = net.connect({ nodes: targets.map(at) });
   await client.shards.init({ count: 2 });
   await client.shards.join("source", [at(1)]);
@@ -510,11 +511,12 @@ test("on a tight disk, a state machine that cannot take a snapshot stops its gro
       limit(net);
       await net.start(1, { stateMachines: { own: { apply, snapshot, restore() {} } } });
       const submitAll = async (count: number, bytes: number) => {
-        for (let i = 0; i < count; i++)
+        for (let i = 0; i < count; i++) {
           await net
             .node(1)
             .rsm("own")
             .submit([i % 50, "v".repeat(bytes)], LIMIT);
+        }
       };
       await submitAll(100, 10_000);
       await sleep(net, 2000);

@@ -21,8 +21,9 @@ const WRITES = 60_000;
 const SHORT_HISTORY = { maxHistoryBytes: 100_000 };
 
 async function write(clerk: Clerk, count = WRITES, keys = 100): Promise<void> {
-  for (let done = 0; done < count; done += 1000)
+  for (let done = 0; done < count; done += 1000) {
     await Promise.all(Array.from({ length: 1000 }, (_, i) => clerk.increment(`n${(done + i) % keys}`)));
+  }
 }
 
 function snapshotsOf(net: NodeCluster, id: number) {

@@ -57,8 +57,9 @@ class Probe {
 
   get residentBytes(): number {
     let bytes = 0;
-    for (let i = this.log.lastIncludedIndex + 1; i <= this.log.lastIndex; i++)
+    for (let i = this.log.lastIncludedIndex + 1; i <= this.log.lastIndex; i++) {
       if (this.log.typeAt(i) !== undefined && !isPaged(this.log.entryAt(i))) bytes += this.log.sizeAt(i);
+    }
     return bytes;
   }
 }

@@ -176,8 +176,9 @@ test.each([
     const collected: number[] = [];
     const collect = () => collected.push((clock.now() - startMs) / 1000);
     const release = new MemoryRelease({ ...runtime, [Internal.collectGarbage]: collect });
-    for (let second = 0; second < 120; second++, await clock.sleep(1000))
+    for (let second = 0; second < 120; second++, await clock.sleep(1000)) {
       release.check((mebibytes[second] ?? mebibytes.at(-1)!) * MIB);
+    }
     expect(collected).toEqual(seconds);
   }),
 );

@@ -168,8 +168,9 @@ test("a directory that is ambiguous, incomplete or damaged is refused", async ()
   expect(await contentsOf(backupFromDirectory(dataDir))).toEqual({ k: "v" });
   expect(await failureOf(backupFromDirectory(dataDir, { signal: AbortSignal.abort() }))).toMatch(/^ABORTED/);
   const kv = join(dataDir, "node-1", "kv");
-  for (const name of readdirSync(kv))
+  for (const name of readdirSync(kv)) {
     writeFileSync(join(kv, name), "not a log, but long enough to have a header".repeat(9));
+  }
   expect(await failureOf(backupFromDirectory(dataDir))).toMatch(/^CORRUPT_LOG/);
   rmSync(kv, { recursive: true });
   expect(await failureOf(backupFromDirectory(dataDir))).toMatch(/^WRONG_DIRECTORY .* lost the log of group "kv"/);

@@ -68,8 +68,9 @@ let caught = 0;
 for (const { name, source } of chosen) {
   const fate = await fateOf(source);
   if (fate === "caught") caught++;
-  if (fate !== (explained.includes(name) ? "survived" : "caught"))
+  if (fate !== (explained.includes(name) ? "survived" : "caught")) {
     complain(`${fate}, but ${fate === "caught" ? "listed" : "not explained"} in survivors.ts: ${name}`);
+  }
 }
 console.log(`${ALL_RULES.length} rule tests caught ${caught} of ${chosen.length} mutants. Explained survivors:`);
 for (const [reason, names] of Object.entries(SURVIVORS)) {

@@ -78,7 +78,7 @@ const NO_OP: Edit = [
 ];
 
 const PRE_VOTE_RPC: Edit[] = [
-  ["this.electionAt) this.startElection();", "this.electionAt) this.startPreVote();"],
+  ["this.electionAt) {\n        this.startElection();", "this.electionAt) {\n        this.startPreVote();"],
   [
     "      RequestVote: (",
     "PreVote: (args) => ({ isWilling: args.term >= this.currentTerm && this.isUpToDate(args) }), RequestVote: (",

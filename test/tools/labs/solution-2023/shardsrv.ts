@@ -116,8 +116,11 @@ class Server implements KVServer {
     for (const [i, shard] of this.shards.entries()) {
       const from = this.config.shards[i];
       if (from === next.shards[i]) continue;
-      if (from === group) shard.state = "leaving";
-      else if (next.shards[i] === group) shard.state = from === null ? "served" : "arriving";
+      if (from === group) {
+        shard.state = "leaving";
+      } else if (next.shards[i] === group) {
+        shard.state = from === null ? "served" : "arriving";
+      }
     }
     this.config = next;
   }

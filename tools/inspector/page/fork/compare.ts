@@ -37,8 +37,11 @@ export class Comparison {
 
   /** Switches between the original and the fork. */
   toggle(): void {
-    if (this.#fork === null) say("there is no fork yet: press k");
-    else this.#show(this.#isForkShown ? this.#original : this.#fork.loaded);
+    if (this.#fork === null) {
+      say("there is no fork yet: press k");
+    } else {
+      this.#show(this.#isForkShown ? this.#original : this.#fork.loaded);
+    }
   }
 
   /** Switches between showing one timeline and showing both. */

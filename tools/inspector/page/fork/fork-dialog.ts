@@ -96,8 +96,11 @@ function serverParts(app: App, start: (change: Change) => void): HTMLElement[] {
       el("label", {}, "for ", cutMs, " ms"),
       button("Partition", () => {
         const chosen = side.flatMap(({ checked }, id) => (checked ? [id] : []));
-        if (chosen.length === 0 || chosen.length === side.length) say("both sides need a server");
-        else start(partition(run, cursor, chosen, Number(cutMs.value)));
+        if (chosen.length === 0 || chosen.length === side.length) {
+          say("both sides need a server");
+        } else {
+          start(partition(run, cursor, chosen, Number(cutMs.value)));
+        }
       }),
     ),
   ];

@@ -20,12 +20,18 @@ export function showDetails(
   selection: Selection | null,
   actions: Actions,
 ): void {
-  if (selection?.type === "message") showMessage(box, run, selection.message, actions);
-  else if (selection?.type === "operation") showOperation(box, run, selection, actions);
-  else if (run.length === 0) fill(box, paragraph("hint", "Nothing happened in this run."));
-  // The panel of hints already shows the text of the failure, so this one stays empty.
-  else if (run.record.outcome.hints && run.marks.violation.includes(cursor)) fill(box);
-  else showEvent(box, run, cursor);
+  if (selection?.type === "message") {
+    showMessage(box, run, selection.message, actions);
+  } else if (selection?.type === "operation") {
+    showOperation(box, run, selection, actions);
+  } else if (run.length === 0) {
+    fill(box, paragraph("hint", "Nothing happened in this run."));
+  } else if (run.record.outcome.hints && run.marks.violation.includes(cursor)) {
+    // The panel of hints already shows the text of the failure, so this one stays empty.
+    fill(box);
+  } else {
+    showEvent(box, run, cursor);
+  }
 }
 
 function showEvent(box: HTMLElement, run: Run, cursor: number): void {

@@ -69,8 +69,11 @@ export class EventList {
   #row(run: Run, row: number): HTMLElement {
     const event = this.#listed[row] as number;
     const classes = ["row", toneOf(run, event)];
-    if (event === this.#cursor) classes.push("at");
-    else if (event > this.#cursor) classes.push("later");
+    if (event === this.#cursor) {
+      classes.push("at");
+    } else if (event > this.#cursor) {
+      classes.push("later");
+    }
     if (this.#marked.has(event)) classes.push("marked");
     const text = eventText(run, event);
     const place = { "data-event": String(event), style: `top:${row * rowHeightOf(run)}px` };

@@ -64,12 +64,14 @@ export function showStores(table: HTMLElement, run: Run, all: readonly ServerSta
     const cells = shown.map(([key, newest]) => storeCell(state.isUp ? state.store.get(key) : undefined, newest));
     return isFolded ? el("tr", {}, el("th", {}, "Store"), ...cells) : rowOf(server, state, cells);
   });
-  if (shown.length === 0)
+  if (shown.length === 0) {
     fill(
       table,
       el("caption", {}, running.length === 0 ? "No server is running." : "The store is empty at this moment."),
     );
-  else fill(table, el("thead", {}, head), el("tbody", {}, ...rows));
+  } else {
+    fill(table, el("thead", {}, head), el("tbody", {}, ...rows));
+  }
 }
 
 function storeCell(stored: Stored | undefined, newest: number): HTMLElement {

@@ -80,8 +80,9 @@ export class Guide {
   }
 
   #moving(): HTMLElement {
-    if (this.#step >= this.#lesson.steps.length)
+    if (this.#step >= this.#lesson.steps.length) {
       return el("p", {}, "That was the lesson. Now try it yourself: press a server.");
+    }
     return el("p", { class: "hint" }, this.#step === 0 ? this.#lesson.summary : "Watch …");
   }
 

@@ -83,8 +83,9 @@ export class Panel {
 function rowOf(run: Run, server: ServerState, id: number, indices: readonly number[], plan: Plan): HTMLElement {
   const cells = indices.map((index) => {
     if (index < 1 || index > server.lastIndex) return el("td", {});
-    if (index <= server.snapshotIndex)
+    if (index <= server.snapshotIndex) {
       return el("td", {}, el("i", { class: "entry snapshot", title: "in the snapshot" }));
+    }
     const entry = server.log[index - server.snapshotIndex - 1] as number;
     const term = run.entryTerm(entry);
     const text = run.entryText(entry);

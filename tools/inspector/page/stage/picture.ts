@@ -87,8 +87,11 @@ export class Picture {
     const states = take.loaded.states.at(event);
     const standings = states.map((_, server) => standingOf(states, server));
     for (const [i, figure] of this.#servers.entries()) {
-      if (sharding === undefined) this.#server(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
-      else showGroup(figure, i, states[i] as ServerState, take.loaded.run);
+      if (sharding === undefined) {
+        this.#server(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
+      } else {
+        showGroup(figure, i, states[i] as ServerState, take.loaded.run);
+      }
     }
     for (const { group, link } of this.#links) {
       this.#link(group, link, take, ms);

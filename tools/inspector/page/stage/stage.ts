@@ -152,8 +152,11 @@ export class Stage {
     const moment = this.#moment();
     if (moment === null || actions.length === 0) return;
     try {
-      if (message === null) await this.#show.act(moment.event, actions);
-      else await this.#show.divert(moment.event, message.sent, actions[0] as Action);
+      if (message === null) {
+        await this.#show.act(moment.event, actions);
+      } else {
+        await this.#show.divert(moment.event, message.sent, actions[0] as Action);
+      }
       // The lesson's captions no longer match the changed run.
       this.#leaveLesson();
       this.#play();
@@ -222,8 +225,11 @@ export class Stage {
   }
 
   async #undo(): Promise<void> {
-    if (this.#show.canUndo) await this.#show.undo();
-    else say("You have done nothing yet.");
+    if (this.#show.canUndo) {
+      await this.#show.undo();
+    } else {
+      say("You have done nothing yet.");
+    }
   }
 
   async #share(): Promise<void> {

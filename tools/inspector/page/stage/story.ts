@@ -179,8 +179,9 @@ class Narrator {
       if (known.role === RoleCode.candidate) return `S${number} hears from no leader. It asks for votes in ${inTerm}.`;
       if (was === RoleCode.leader) return `S${number} hears of ${inTerm}, and no longer leads.`;
     }
-    if (step.v !== undefined && step.v >= 0 && step.v !== number)
+    if (step.v !== undefined && step.v >= 0 && step.v !== number) {
       return `S${number} votes for S${step.v} in ${inTerm}.`;
+    }
     if (cut !== null) return cut;
     if (step.c === undefined || step.c <= this.#committed) return null;
     this.#committed = step.c;

@@ -92,17 +92,21 @@ export class Watch implements ClusterObserver {
     this.#look(atMs);
     if (action.type !== "slow") return;
     const slow = new Set(this.#slow.last);
-    if (action.byMs > 0) slow.add(action.server);
-    else slow.delete(action.server);
+    if (action.byMs > 0) {
+      slow.add(action.server);
+    } else {
+      slow.delete(action.server);
+    }
     this.#slow.set(atMs, slow);
   }
 
   /** Records which servers reach which at this time. */
   #look(ms: number): void {
-    if (this.#cluster !== null)
+    if (this.#cluster !== null) {
       this.#links.set(
         ms,
         this.#cluster.look().map(({ reaches }) => reaches),
       );
+    }
   }
 }

@@ -55,8 +55,9 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
     surface.line(color, 1.2, [x, top, right, top, right, bottom, x, bottom, x, top], 1, dashes);
   } else {
     surface.box(color, x, top, width, thickness, role === RoleCode.follower ? 0.75 : 1);
-    if (role === RoleCode.leader && width > 48)
+    if (role === RoleCode.leader && width > 48) {
       surface.text(theme["on-term"], "600 9px", `term ${termNumber(term)}`, Math.max(x, 68) + 5, y + 0.5);
+    }
   }
 }
 

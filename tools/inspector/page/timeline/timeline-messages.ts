@@ -49,8 +49,11 @@ function drawArrow(surface: Surface, scene: Scene, message: Message, thickness: 
   const x2 = x1 + dx;
   const y2 = y1 + dy;
   surface.line(color, thickness, [x1, y1, x2, y2], alpha, message.request === null ? [] : [4, 3]);
-  if (isLost) surface.cross(color, 1.6, x2, y2, 3 + thickness, alpha);
-  else if (ends.length > 0) drawHead(surface.context, x2, y2, Math.atan2(dy, dx), 4 + thickness * 1.3);
+  if (isLost) {
+    surface.cross(color, 1.6, x2, y2, 3 + thickness, alpha);
+  } else if (ends.length > 0) {
+    drawHead(surface.context, x2, y2, Math.atan2(dy, dx), 4 + thickness * 1.3);
+  }
 }
 
 /** Draws an arrowhead in the colour of the last line that was drawn. */

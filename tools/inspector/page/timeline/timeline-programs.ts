@@ -36,8 +36,9 @@ export function drawProgramNames(surface: Surface, { loaded, lanes, theme }: Sce
     surface.box(theme.dim, 0, top + height - 1, surface.width, 1, 0.4);
     surface.tag(theme.raised, theme.text, nameOf(loaded.run, clientActor(client)), 0, top + 1, 4);
     if (writes !== null) surface.text(theme.dim, "11px", "TCP", GUTTER - 6, lanes.rowY(client, TCP_ROW), "right");
-    if (output.length > 0)
+    if (output.length > 0) {
       surface.text(theme.dim, "11px", "output", GUTTER - 6, lanes.rowY(client, OUTPUT_ROW), "right");
+    }
   }
 }
 

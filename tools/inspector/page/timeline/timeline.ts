@@ -25,8 +25,11 @@ export function drawTimeline(surface: Surface, scene: Scene): void {
   context.rect(GUTTER, AXIS_HEIGHT, width - GUTTER, lanes.height - AXIS_HEIGHT);
   context.clip();
   if (!lanes.areServersFolded) drawServers(surface, scene);
-  if (scene.loaded.run.hasPrograms) drawPrograms(surface, scene);
-  else drawClients(surface, scene);
+  if (scene.loaded.run.hasPrograms) {
+    drawPrograms(surface, scene);
+  } else {
+    drawClients(surface, scene);
+  }
   drawMessages(surface, scene);
   drawMarks(surface, scene);
   drawFaultLabels(surface, scene);
@@ -81,8 +84,11 @@ function drawMarks(surface: Surface, { theme, viewport, loaded, hits, divergence
     const x = xOf(event);
     surface.line(theme.bad, 1.5, [x, AXIS_HEIGHT, x, lanes.height]);
     if (run.kind[event] !== EventKind.violation || x < GUTTER || x > surface.width) continue;
-    if (run.hasPrograms) surface.tag(theme.bad, theme.background, "failure", x, lanes.height - 18, x);
-    else surface.tag(theme.bad, theme.background, "violation", x, lanes.height - 18, GUTTER);
+    if (run.hasPrograms) {
+      surface.tag(theme.bad, theme.background, "failure", x, lanes.height - 18, x);
+    } else {
+      surface.tag(theme.bad, theme.background, "violation", x, lanes.height - 18, GUTTER);
+    }
   }
   if (divergence !== null && divergence < run.length) {
     const x = xOf(divergence);

@@ -176,8 +176,11 @@ function placeOperations(run: Run, operations: readonly Operation[]): IntervalIn
   const rows: Operation[][] = [];
   for (const operation of operations) {
     const free = rows.find((row) => (row.at(-1)?.returned ?? Infinity) < operation.invoked) ?? rows[maxRows - 1];
-    if (free === undefined) rows.push([operation]);
-    else free.push(operation);
+    if (free === undefined) {
+      rows.push([operation]);
+    } else {
+      free.push(operation);
+    }
   }
   return rows.map((row) => new IntervalIndex(row, startOf, endOf));
 }

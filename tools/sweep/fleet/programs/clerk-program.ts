@@ -103,8 +103,9 @@ export class ClerkProgram extends Program {
    */
   #excuse(error: unknown, sinceMs: number, restores = this.#restores, wasLost = false): false {
     const isRestored = wasLost || restores < this.store.restores;
-    if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error)))
+    if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error))) {
       return false;
+    }
     if ((this.store.hasFullDisks || this.store.mayDiverge) && codeOf(error) === "COMPACTED") return false;
     if (codeOf(error) === "DISK_FULL" && this.mayLackSpace(sinceMs)) return false;
     if (this.store.shardMap.haveGroupsLeft && codeOf(error) === "GROUP_LEFT") return false;

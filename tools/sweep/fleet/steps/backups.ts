@@ -106,8 +106,9 @@ export const restore: Step = {
     store.shardMap.haveGroupsLeft ||= !store.groups.every(isKept);
     const machines = taken.sites.map((_, i) => [pool.take(random, i === 0 ? kept : undefined)]);
     for (const own of machines) {
-      for (let more = pick(random, [0, 0, 1, 2, 2]); more > 0 && pool.free.length > 1; more--)
+      for (let more = pick(random, [0, 0, 1, 2, 2]); more > 0 && pool.free.length > 1; more--) {
         own.push(pool.take(random));
+      }
     }
     if (kept === undefined) programs.stop(store);
     const sites = await restoreTo(context, store, taken, { trial: false, machines });

@@ -113,8 +113,9 @@ async function addDespiteConflict(site: Site, context: StepContext, canary: Cana
   const mend = async (): Promise<void> => {
     const [right] = canary.rightVoters;
     const replicas = site.voters.map((voter) => fleet.pool.machineOf(voter).node?.groupOf("kv").integrity.status());
-    if (right !== undefined && replicas.some((each) => each?.comparison?.verdict === "conflict"))
+    if (right !== undefined && replicas.some((each) => each?.comparison?.verdict === "conflict")) {
       await lead(fleet, right);
+    }
   };
   poll(fleet.clock, { intervalMs: BRIEFLY.timeoutMs, signal: added.signal }, mend).catch(ignore);
   await add.run(site, context).finally(() => added.abort());

@@ -32,8 +32,9 @@ export const moveFiles: Step = {
     );
     const before = position();
     await fleet.clock.sleep(random.int(0, MAX_AWAY_MS));
-    if (!hasCrashed() && (position() !== before || before.includes("leader")))
+    if (!hasCrashed() && (position() !== before || before.includes("leader"))) {
       fleet.fail("goneFilesNoticed", `${nameOf(member)} was ${before}, and is ${position()}`);
+    }
 
     fleet.note(`the directory of ${nameOf(member)} returns`);
     machine.moveFilesBack();

@@ -21,7 +21,9 @@ function rollOut({ fleet, random }: StepContext, secrets: Secrets): Promise<void
       if (chance(random, 0.2)) {
         machine.crash(false);
         machine.start();
-      } else machine.node.reload(secrets);
+      } else {
+        machine.node.reload(secrets);
+      }
       onStep();
       await fleet.clock.sleep(random.int(0, 300), signal);
     }
@@ -39,8 +41,9 @@ async function rollOutWithout(context: StepContext, secrets: Secrets, { name, me
   await rollOut(context, secrets);
   await fleet.clock.sleep(ABSENCE_MS);
   const hasty = store.home.members.find((member) => saysRemovable(fleet, member));
-  if (hasty !== undefined)
+  if (hasty !== undefined) {
     fleet.fail("adviceIsSafe", `${nameOf(hasty)} calls the previous secret removable, but group ${name} needs it`);
+  }
   for (const member of members) fleet.pool.start(member);
 }
 
@@ -63,8 +66,11 @@ export const rotateSecret: Step = {
     const secret = `the secret of the nodes from ${fleet.clock.now()} ms on`;
     const groups = fleet.sites.filter((site) => !isHome(site));
     const both = { secret, previousSecret };
-    if (groups.length > 0 && chance(random, 0.5)) await rollOutWithout(context, both, pick(random, groups));
-    else await rollOut(context, both);
+    if (groups.length > 0 && chance(random, 0.5)) {
+      await rollOutWithout(context, both, pick(random, groups));
+    } else {
+      await rollOut(context, both);
+    }
     fleet.secret = secret;
     await fleet.until("usersAgree", () => whyKeepPrevious(fleet));
     fleet.note("remove the previous secret");

@@ -92,12 +92,14 @@ export class Judge {
         return show(isServed && isTxn ? this.#asServed(branchesOf(op), result) : result);
       });
       const at = expected.indexOf(show(reply));
-      if (at >= 0) this.#applied[this.#applied.indexOf(candidates[at]!)] = null;
-      else
+      if (at >= 0) {
+        this.#applied[this.#applied.indexOf(candidates[at]!)] = null;
+      } else {
         this.#all.fail(
           "etcdWrites",
           `${shown} returns ${show(reply)}, and not ${expected[0] ?? "before it is applied"}`,
         );
+      }
     };
   }
 

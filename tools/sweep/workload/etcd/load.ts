@@ -135,8 +135,11 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
     const reply = await attempt(front, () => (isServed ? front.serve(op) : front.replica.write(op)));
     if (reply === null) return;
     check(reply);
-    if (reply instanceof EtcdError) this.#all.mark("etcdWriteFailed");
-    else front.answered = Math.max(front.answered, typeof reply === "number" ? reply : reply[0]);
+    if (reply instanceof EtcdError) {
+      this.#all.mark("etcdWriteFailed");
+    } else {
+      front.answered = Math.max(front.answered, typeof reply === "number" ? reply : reply[0]);
+    }
   }
 
   /** Returns whether the read got a reply. A serializable read need only see the writes that its front has answered. */

@@ -102,8 +102,9 @@ export class EtcdWatcher {
       pause: () => {},
       resume: () => {},
       end: (error) => {
-        if (!(error instanceof EtcdError && error.status === Status.unavailable))
+        if (!(error instanceof EtcdError && error.status === Status.unavailable)) {
           this.#all.failBy(this.#name, error ?? "ends");
+        }
         close();
       },
     };
