@@ -155,14 +155,14 @@ export class Upgrader {
     const answers = reports.filter((report) => report !== null);
 
     // The other groups adopt a version that this one chooses, so the poll must have covered their members too.
-    const choosesVersion = this.#agreed(answers, peers.length).cluster > this.#adoptedVersion();
+    const choosesVersion = this.#agreed(answers, peers.length).cluster > this.#adoptedVersion(answers, peers.length);
     const mustWait = choosesVersion && members !== undefined && (await view[Internal.hasUnpolledMembers]?.(members));
     // A server that was added during the poll has not been asked, so the next poll decides.
     if (members !== undefined && !isSameList(members, log.members().latest)) return;
 
     const now = inForce();
     const agreed = this.#agreed(answers, peers.length);
-    const next = mustWait ? { ...agreed, cluster: this.#adoptedVersion() } : agreed;
+    const next = mustWait ? { ...agreed, cluster: this.#adoptedVersion(answers, peers.length) } : agreed;
     if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
   }
 
@@ -175,12 +175,20 @@ export class Upgrader {
       : null;
   }
 
-  /** Returns the cluster version that needs no poll, because this group or another with its members has reached it. */
-  #adoptedVersion(): number {
+  /** Returns the cluster version that this group need not choose, because it or another group has reached it. */
+  #adoptedVersion(others: readonly VersionReport[], asked: number): number {
     const { inForce, log, view } = this.#options;
     const members = log.members?.().latest;
     const reached = members && view[Internal.versionReachedWith]?.(members);
-    return Math.max(inForce().cluster, reached ?? view.reachedVersion());
+    const adopted = Math.max(inForce().cluster, reached ?? view.reachedVersion());
+    const hasMajority = 2 * (others.length + 1) > asked + 1;
+    if (inForce().rules >= FIRST_RULES || !hasMajority) return adopted;
+
+    // An added group may begin with a member that the other groups have removed. It would serve at version 1 until it
+    // has removed that member too. So its first entry takes their version, as far as the answering majority supports
+    // it.
+    const supported = others.map(([, max = FIRST_CLUSTER_VERSION]) => max);
+    return Math.max(adopted, Math.min(view.reachedVersion(), ...supported));
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */
@@ -195,7 +203,7 @@ export class Upgrader {
     const cluster = mayChoose ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
     return {
-      cluster: Math.max(Math.min(cluster, this.#goal), this.#adoptedVersion()),
+      cluster: Math.max(Math.min(cluster, this.#goal), this.#adoptedVersion(others, asked)),
       rules: Math.max(rules, inForce().rules, FIRST_RULES),
     };
   }

@@ -7,16 +7,17 @@
 // - No group chooses a version while another has a member that it has not polled. A group that has stopped or is being
 //   dropped does not count, because it may never remove that member.
 // - A group adopts a version only from one that has all its members. So a stopped group that is started again first
-//   removes the old node, whose vote it may need for that.
+//   removes the old node, whose vote it may need for that. Only a group's first version needs less: the support of a
+//   majority.
 
-import type { MemberList } from "../../consensus/index.js";
+import type { Member, MemberList } from "../../consensus/index.js";
 import { Internal } from "../../runtime/index.js";
 import { supports, type ClusterView } from "../../service/internal.js";
 import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { committedViews } from "../monitoring/group-views.js";
 import { majorityOf } from "../monitoring/health.js";
-import { mayBe } from "../protocol/standing.js";
+import { namesExactly } from "../protocol/standing.js";
 import { allGroups, type Sample } from "../protocol/status.js";
 
 /**
@@ -42,8 +43,8 @@ export function clusterViewOf(
       [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&
       !connections().some(isOldPeer),
     reachedVersion: () => highestVersionOf([...groups.values()]),
-    [Internal.versionReachedWith]: (members) =>
-      highestVersionOf([...groups.values()].filter((group) => hasAll(group, members))),
+    [Internal.versionReachedWith]: ({ members }) =>
+      highestVersionOf([...groups.values()].filter(({ raft }) => hasAll(raft.members().latest, members))),
     [Internal.hasUnpolledMembers]: async (polled) => {
       // Until the members first change, all groups have the same ones.
       if ([...groups.values()].every(({ raft }) => raft.members().latest.generation === 0)) return false;
@@ -59,19 +60,19 @@ function highestVersionOf(groups: readonly Group[]): number {
   return Math.max(1, ...groups.map(({ service }) => service.versions.cluster));
 }
 
-function hasAll({ raft }: Group, { members }: MemberList): boolean {
-  const own = raft.members().latest.members;
-  return members.every((member) => own.some((each) => mayBe(each, member)));
+/**
+ * Whether `list` has all these members. An unknown incarnation matches no known one, because a new node may have
+ * replaced an old one under its id.
+ */
+function hasAll(list: MemberList, members: readonly Member[]): boolean {
+  return members.every((member) => namesExactly(list, member));
 }
 
 /** Whether a running group has a member that `polled` lacks. */
 function hasUnpolledMembers(samples: readonly Sample[], polled: MemberList): boolean {
   const running = committedViews(samples).filter(({ name }) => isRunByMajority(name, samples, polled));
   const members = running.flatMap((view) => [...view.members, ...(view.status.membersInEffect?.members ?? [])]);
-  // An unknown incarnation matches no known one here, because a new node may have replaced an old one under its id.
-  return members.some(
-    ({ id, incarnation }) => !polled.members.some((each) => each.id === id && each.incarnation === incarnation),
-  );
+  return !hasAll(polled, members);
 }
 
 /** Whether a majority of these members' voters runs the group. A node that sends no status is assumed to run it. */

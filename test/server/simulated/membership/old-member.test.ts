@@ -134,4 +134,64 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       expect([idsIn(net, 2, "more"), groupOn(net, 2, "more").clusterVersion]).toEqual([[2], CLUSTER_VERSION]);
     }),
   );
+
+  test(
+    "a restarted group does not take an old node for the one that has replaced it under its id",
+    story(2, async (net) => {
+      holdMembers(net, "more");
+      await net.join(3, { myid: OLD });
+      await net.connect().members.replace(OLD, { ...net.addressOf(3), id: OLD }, { wait: false });
+      await wait(net);
+      net.node(2).groupOf("more").fail(new Error("a typo"));
+      await wait(net);
+      expect(groupOn(net, 2, "kv").clusterVersion).toBe(CLUSTER_VERSION);
+
+      await restart(net, 2);
+      const release = holdMembers(net, "more", [2]);
+      await (await net.leader("more")).transferLeadership("more", 2);
+      await wait(net);
+      expect(groupOn(net, 2, "more")).toMatchObject({ role: "leader", clusterVersion: OLD_VERSION });
+
+      release();
+      await wait(net);
+      expect(groupOn(net, 2, "more").clusterVersion).toBe(CLUSTER_VERSION);
+    }),
+  );
+
+  describe("an added group that begins with the founders, of which the old node has been removed", () => {
+    const ADDED = { groups: ["kv", "more", "added"] };
+
+    // The group begins with the founders because a majority may have run it: node 2 has, and the old node is down.
+    const addedStory = (tell: (net: NodeCluster) => Promise<void>) =>
+      story(3, async (net) => {
+        net.crash(OLD);
+        await restart(net, 2, ADDED);
+        await removeOld(net);
+        expect(groupOn(net, 2, "kv").clusterVersion).toBe(CLUSTER_VERSION);
+        await tell(net);
+      });
+
+    test(
+      "serves its first call at the cluster's version",
+      addedStory(async (net) => {
+        await restart(net, 3, ADDED);
+        holdMembers(net, "added", [2, 3]);
+        const leader = await net.leader("added");
+        expect(await leader.clerkOf("added").increment("n", 1, { ttlMs: 60_000 })).toBe(1);
+        expect(idsIn(net, leader.id, "added")).toEqual([1, 2, 3]);
+        expect(groupOn(net, leader.id, "added").clusterVersion).toBe(CLUSTER_VERSION);
+      }),
+    );
+
+    test(
+      "begins at the old version if it needs the old node's vote",
+      addedStory(async (net) => {
+        // The long election timeout lets node 2 lead, and so write the first entry.
+        await net.start(OLD, { ...ADDED, maxClusterVersion: OLD_VERSION, electionTimeout: 10_000 });
+        await net.until(() => groupOn(net, 2, "added").role === "leader");
+        await wait(net);
+        expect(groupOn(net, 2, "added").clusterVersion).toBe(OLD_VERSION);
+      }),
+    );
+  });
 });
