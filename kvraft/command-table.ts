@@ -3,6 +3,9 @@
 // row.
 //
 // A command is a tuple that begins with its kind. `SINCE` maps a feature to the cluster version that introduced it.
+//
+// `Facts` describes the columns, and `COMMANDS` has the rows. The rest of the code reads the table through the
+// functions below it: `addsData(op)`, for example, looks up the row of `op` and calls that row's `addsData`.
 
 import { isCount } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
@@ -39,20 +42,25 @@ interface Facts<Op> {
   readonly usesLease: (op: Op) => boolean;
   /** Whether it may give a key a TTL. A lock's lease, or a lease that a client grants, does not count. */
   readonly setsTtl: (op: Op) => boolean;
-  /** Whether a lock, an election or a lease may wait for it. The leader never holds it back to let expiry catch up. */
+  /**
+   * Whether a lock, an election or a lease may depend on it. A leader that is late with expiring keys throttles the
+   * writes that add TTLs (server/ttl-throttle.ts), but never these commands.
+   */
   readonly servesLock: (op: Op) => boolean;
   /** Whether its work is bounded by its own size, so that the store may apply it without pausing: the fast path. */
   readonly isQuick: boolean | ((op: Op) => boolean);
   /** Whether its result is a few numbers. See `Host.hasSmallResult`. */
   readonly hasSmallResult: (op: Op) => boolean;
-  /** The position of the leader's timestamp (stamps.ts), if it may have one. */
+  /**
+   * The position of the timestamp that the leader may append (stamps.ts), or null if this kind never gets one. It is
+   * one past the last field that the command's type declares.
+   */
   readonly stampAt: number | null;
 }
 
 type Place = "alone" | "transaction" | "shard";
 const ANYWHERE = ["alone", "transaction", "shard"] as const;
-/** The places of a command that cannot be a step of a transaction. */
-const NO_STEP = ["alone", "shard"] as const;
+const OUTSIDE_TRANSACTIONS = ["alone", "shard"] as const;
 
 const always = (): boolean => true;
 const never = (): boolean => false;
@@ -64,7 +72,7 @@ const writesKey = (op: Command): Touched => ({ read: [], write: [op[OpAt.key] as
 const MAX_V1_TTL_MS = 2 ** 31 - 1;
 const versionForTtl = (ttlMs: number): number => (ttlMs > MAX_V1_TTL_MS ? SINCE.generalTtls : 1);
 
-/** A transaction's result has a number for each write. */
+/** A transaction's result has a number for each step, so it counts as small only up to this many steps. */
 const MAX_SMALL_STEPS = 16;
 
 // The groups of facts that several rows share.
@@ -87,9 +95,15 @@ const PUT = {
   setsTtl: (op: TransactionOp) => ttlOfPut(op) !== undefined,
 };
 const SIMPLE = { ...ONE_KEY, ...NO_TTL, places: ANYWHERE, minVersion: fromTheStart };
-const OF_LEASE = { ...NO_KEY, ...NO_TTL, places: NO_STEP, servesLock: always, hasSmallResult: always };
+const LEASE_COMMAND = {
+  ...NO_KEY,
+  ...NO_TTL,
+  places: OUTSIDE_TRANSACTIONS,
+  servesLock: always,
+  hasSmallResult: always,
+};
 /** The commands that only a leader proposes. No client may send them. */
-const OF_LEADER = {
+const LEADER_COMMAND = {
   ...NO_KEY,
   ...NO_TTL,
   places: [],
@@ -98,15 +112,15 @@ const OF_LEADER = {
   servesLock: never,
   hasSmallResult: never,
 };
-const OF_ETCD = {
+const ETCD_COMMAND = {
   ...NO_TTL,
   // No shard takes them, because etcd's API has one revision for all keys.
   places: ["alone"] as const,
   isValid: isEtcdOp,
   keysAt: [],
   minVersion: () => SINCE.etcdApi,
-  // A node checks the permissions of its etcd clients itself. Any other caller needs the right to every key, which is
-  // what the empty prefix means.
+  // These commands normally come from a node that serves etcd's API, and has already checked its client's permissions.
+  // A caller that sends one directly needs the right to every key, which is what the empty prefix means.
   touches: () => ({ read: [""], write: [""] }),
   // etcd's clients build their locks from plain transactions.
   servesLock: always,
@@ -123,7 +137,9 @@ const INCREMENT = {
 };
 const isBound = (bound: unknown): boolean => bound === null || Number.isSafeInteger(bound);
 
-type Table = { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind], 0>]: Facts<CommandOf<Kind>> };
+/** Every `OpKind` but the deprecated `read`, which is not a write. */
+type WriteKind = Exclude<(typeof OpKind)[keyof typeof OpKind], typeof OpKind.read>;
+type Table = { readonly [Kind in WriteKind]: Facts<CommandOf<Kind>> };
 
 const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
   [OpKind.put]: {
@@ -155,7 +171,7 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
     isQuick: false,
   },
   [OpKind.transaction]: {
-    places: NO_STEP,
+    places: OUTSIDE_TRANSACTIONS,
     isValid: ([, conditions, ...branches]) =>
       branches.length === 2 && areConditions(conditions) && branches.every(isBranch),
     keysAt: [],
@@ -174,7 +190,7 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
     stampAt: TransactionAt.otherwiseOps + 1,
   },
   [OpKind.putFor]: {
-    places: NO_STEP,
+    places: OUTSIDE_TRANSACTIONS,
     isValid: (op) =>
       op.length <= 6 && isValue(op[PutForAt.value]) && isPositive(op[PutForAt.lease]) && isTtl(op[PutForAt.ttlMs]),
     keysAt: [PutForAt.key, PutForAt.queue],
@@ -190,7 +206,7 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
   },
   [OpKind.increment]: {
     ...INCREMENT,
-    places: NO_STEP,
+    places: OUTSIDE_TRANSACTIONS,
     isValid: (op) =>
       (op.length === 3 || endsWithNewLease(op, IncrementAt.lease)) && Number.isSafeInteger(op[IncrementAt.by]),
     minVersion: (op) => (op[IncrementAt.ttlMs] === undefined ? SINCE.increment : SINCE.ttlCalls),
@@ -205,7 +221,8 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
       Number.isSafeInteger(op[IncrementStepAt.by]) &&
       isBound(op[IncrementStepAt.atLeast]) &&
       isBound(op[IncrementStepAt.atMost]),
-    // Alone, this kind can only be a command of a subclass of `KvStore`. So the transaction asks for the version.
+    // A user's subclass of `KvStore` may use the same number for a command of its own, which must not need a newer
+    // cluster version. So the version of an increment step is not here, but in `minVersionOfStep`.
     minVersion: fromTheStart,
     setsTtl: (op) => op[IncrementStepAt.ttlMs] !== undefined,
     isQuick: false,
@@ -213,7 +230,7 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
   },
   [OpKind.touch]: {
     ...ONE_KEY,
-    places: NO_STEP,
+    places: OUTSIDE_TRANSACTIONS,
     isValid: (op) => endsWithNewLease(op, TouchAt.lease),
     minVersion: () => SINCE.ttlCalls,
     addsData: always,
@@ -222,35 +239,40 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
     stampAt: TouchAt.ttlMs + 1,
   },
   [OpKind.grant]: {
-    ...OF_LEASE,
+    ...LEASE_COMMAND,
     isValid: (op) => op.length === 3 && isPositive(op[GrantAt.lease]) && isTtl(op[GrantAt.ttlMs]),
     minVersion: (op) => versionForTtl(op[GrantAt.ttlMs]),
     addsData: always,
   },
   [OpKind.revoke]: {
-    ...OF_LEASE,
+    ...LEASE_COMMAND,
     isValid: (op) => op.length === 2 && isPositive(op[RevokeAt.lease]),
     minVersion: fromTheStart,
     addsData: never,
     usesLease: always,
   },
   [OpKind.expire]: {
-    ...OF_LEADER,
+    ...LEADER_COMMAND,
     minVersion: (op) => (op[ExpireAt.ifEmpty] === true ? SINCE.expireIfEmpty : SINCE.leaseClock),
   },
-  [OpKind.checkpoint]: { ...OF_LEADER, minVersion: () => SINCE.leaseClock, stampAt: CheckpointAt.renewed + 1 },
-  [OpKind.etcdTxn]: { ...OF_ETCD, addsData: (op) => hasPut(branchesOf(op)), isQuick: isEtcdPut },
-  [OpKind.etcdGrant]: { ...OF_ETCD, addsData: always },
-  [OpKind.etcdRevoke]: { ...OF_ETCD, addsData: never },
-  [OpKind.compact]: { ...OF_ETCD, addsData: never },
+  [OpKind.checkpoint]: { ...LEADER_COMMAND, minVersion: () => SINCE.leaseClock, stampAt: CheckpointAt.renewed + 1 },
+  [OpKind.etcdTxn]: { ...ETCD_COMMAND, addsData: (op) => hasPut(branchesOf(op)), isQuick: isEtcdPut },
+  [OpKind.etcdGrant]: { ...ETCD_COMMAND, addsData: always },
+  [OpKind.etcdRevoke]: { ...ETCD_COMMAND, addsData: never },
+  [OpKind.compact]: { ...ETCD_COMMAND, addsData: never },
 };
 
-/** The commands of shards/, and those that a subclass of `KvStore` adds, which may have any shape. */
-const OF_OTHERS: Facts<Command> = {
-  ...OF_LEADER,
+/**
+ * The row for all kinds that are not in the table: the commands of shards/, and those that a subclass of `KvStore`
+ * adds. They may have any shape. `isCommandFor` rejects them, so a server that accepts them has its own validation.
+ */
+const FOREIGN_COMMAND: Facts<Command> = {
+  ...LEADER_COMMAND,
   minVersion: (op) => (isShardKind(op[0]) ? SINCE.shards : 1),
   touches: writesKey,
 };
+
+// ---- reading the table ----------------------------------------------------------------------------------------------
 
 /** Whether a kind belongs to shards/. A kind with a row in this table never does, however high its number is. */
 export function isShardKind(kind: number): boolean {
@@ -258,8 +280,8 @@ export function isShardKind(kind: number): boolean {
 }
 
 export function factsOf(op: Command): Facts<Command> {
-  if (typeof op[0] !== "number") return OF_OTHERS;
-  return (COMMANDS[op[0]] as Facts<Command> | undefined) ?? OF_OTHERS;
+  if (typeof op[0] !== "number") return FOREIGN_COMMAND;
+  return (COMMANDS[op[0]] as Facts<Command> | undefined) ?? FOREIGN_COMMAND;
 }
 
 /** Validates a command that a client has sent in this place. */
@@ -292,6 +314,8 @@ export function ttlsIn(op: Command | null): number {
   return op?.[0] === OpKind.transaction ? stepsIn(op).filter(setsTtl).length : Number(setsTtl(op));
 }
 
+// ---- transactions, whose facts follow from their steps --------------------------------------------------------------
+
 const isBranch = (branch: unknown): boolean => isListOf(branch, (step) => isCommandFor("transaction", step));
 
 /** Whether a list of a transaction is longer than cluster version 5 allows. */
@@ -314,6 +338,7 @@ export function stepsIn([, , then, otherwise]: CommandOf<typeof OpKind.transacti
   return [...then, ...otherwise];
 }
 
+/** Whether an etcd transaction has a put in either branch, at any depth. */
 function hasPut([, success, failure]: Branches): boolean {
   return [...success, ...failure].some((step) =>
     step[0] === StepKind.txn ? hasPut(branchesOf(step)) : step[0] === StepKind.put,

@@ -11,9 +11,14 @@ export function minVersionOfQuery(query: Query): number {
   return query[0] === QueryKind.list && query[ListQueryAt.flags] !== undefined ? SINCE.listFlags : 0;
 }
 
-/** Lets a client hold back the calls that the cluster version does not allow yet. "Rules" means that version. */
+/**
+ * Tells a client (service/client/) which version each call needs, so that it holds back the calls that the cluster does
+ * not allow yet. The client is generic over state machines, and its name for a state machine's version is `rules`.
+ */
 export const VERSION_GATE = {
   minRules: minClusterVersion,
+  // This key is a symbol, because the check of queries is not part of the public API.
   [Internal.minQueryRules]: minVersionOfQuery,
+  // The store has no version of its own, so the numbers above are cluster versions.
   followsClusterVersion: true,
 } as const;

@@ -3,6 +3,12 @@
 // They are sent and stored as positional tuples of numbers and strings, because a small cluster may limit its log to a
 // few thousand bytes. The numeric kinds are part of the log format and never change their meaning. The constant beside
 // each type, such as `PutAt`, names its positions: `op[PutAt.value]`.
+//
+// Terms:
+// - The *cluster version* is the feature level that all nodes support. A feature is used only from its version on.
+// - A key's TTL is a lease that is *dedicated* to that key and ends with it. Any other lease can hold many keys.
+// - A *wait queue* is the set of keys under the prefix of a lock or a periodic job, one key for each contender. The
+//   oldest keys hold the lock.
 
 import { EtcdKind, type EtcdOp, type EtcdTxnResult, type Failed, type Int64 } from "./etcd-commands.js";
 import type { SharedLeaseRow, SizeRow, SurveyPage } from "./survey.js";
@@ -45,13 +51,14 @@ export const OpKind = {
   touch: 18,
 } as const;
 
-/** The kinds of shards/protocol.ts begin here. A new kind of the store may take any number that is not one of those. */
+/** The lowest kind in shards/protocol.ts. The store's own kinds may be higher too; see `isShardKind`. */
 export const FIRST_SHARD_KIND = 20;
 
 /**
- * A write to one key or a range of keys, which can stand alone or be part of a transaction. With `ttlMs`, `lease` is
- * the id of a new lease that is dedicated to the key. That form, and a putIf with any lease, need cluster version 2.
- * `KEEP_LEASE` needs version 3.
+ * A write to one key or a range of keys, which can stand alone or be part of a transaction. A put or putIf may end in:
+ * - `lease` alone, which attaches the key to an existing lease. In a putIf, this needs cluster version 2.
+ * - `lease` and `ttlMs`, which gives the key a TTL. `lease` is then a new id. This needs cluster version 2.
+ * - `KEEP_LEASE`, which needs cluster version 3.
  */
 export type SimpleOp =
   | readonly [kind: typeof OpKind.put, key: string, value: Value, lease?: number, ttlMs?: number]
@@ -87,8 +94,8 @@ export type Field = (typeof Field)[keyof typeof Field];
 export const RANGE = 4;
 /**
  * The condition that a range has not changed since `revision`, from cluster version 2 on: it still has `count` keys,
- * and none of them was modified later. An inserted key fails the test of revisions. A delete without an insert fails
- * the test of the count.
+ * and none of them was modified later. That detects every change: an inserted key has a later revision, and a delete
+ * without an insert lowers the count.
  */
 export type RangeCondition = readonly [
   prefix: string,
@@ -106,7 +113,10 @@ export type Relation = "=" | "!=" | "<" | ">";
 export type TransactionOp = SimpleOp | readonly [kind: typeof OpKind.get, key: string];
 export const GetAt = { key: 1 } as const;
 
-/** The kind of an `IncrementStep`. It is not in `OpKind`, because programs switch over the exported kinds. */
+/**
+ * The kind of an `IncrementStep`. It is not in `OpKind`, which is public: a new member would break the exhaustive
+ * `switch` statements of users.
+ */
 export const INCREMENT_STEP = 19;
 /**
  * An increment within a transaction, from cluster version 5 on. It acts like the command, but is refused if the sum
@@ -122,7 +132,10 @@ export type IncrementStep = readonly [
   ttlMs?: number,
 ];
 export const IncrementStepAt = { key: 1, by: 2, atLeast: 3, atMost: 4, lease: 5, ttlMs: 6 } as const;
-/** All that a branch of a transaction can hold. The exported `WriteOp` names only the `TransactionOp`s. */
+/**
+ * Anything that a branch of a transaction can hold. `TransactionOp` is the public subset, which leaves out the internal
+ * `IncrementStep`.
+ */
 export type TransactionStep = TransactionOp | IncrementStep;
 
 /** A command of the key/value store, in the form in which it is sent and stored in the log. */
@@ -146,10 +159,10 @@ export type WriteOp =
    */
   | readonly [kind: typeof OpKind.increment, key: string, by: number, lease?: number, ttlMs?: number]
   | readonly [kind: typeof OpKind.touch, key: string, lease: number, ttlMs: number]
-  /** If `queue` is given, the result also counts the other keys in the wait queue with that prefix. */
+  /** A lock's contender sets `queue` to the lock's prefix. The result then counts the other keys in that wait queue. */
   | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, queue?: string];
 
-/** Every write but a transaction and a lease operation begins with its key, or with the prefix of its keys. */
+/** The position of the key or prefix in any write that has one. Transactions, grants, revokes and etcd's have none. */
 export const OpAt = { key: 1 } as const;
 export const RevokeAt = { lease: 1 } as const;
 export const TransactionAt = { conditions: 1, thenOps: 2, otherwiseOps: 3 } as const;
@@ -160,8 +173,9 @@ export const PutForAt = { key: 1, value: 2, lease: 3, ttlMs: 4, queue: 5 } as co
 
 /** Writes that the leader proposes without a client request. `term` is that leader's term. */
 export type LeaderOp =
-  /** With `ifEmpty`, which needs cluster version 3, a lease that has keys stays. */
+  /** Ends leases. With `ifEmpty`, which needs cluster version 3, it ends only those that have no keys. */
   | readonly [kind: typeof OpKind.expire, term: number, leases: readonly Int64[], ifEmpty?: true]
+  /** Advances the lease clock to `clockMs`. `renewed` has the leases whose first keep-alive in this term it logs. */
   | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly Int64[]];
 
 export const ExpireAt = { term: 1, leases: 2, ifEmpty: 3 } as const;
@@ -232,7 +246,7 @@ export type TransactionResult = readonly [
 export const TransactionResultAt = { isTrue: 0, revision: 1, results: 2 } as const;
 
 /**
- * The result of an operation within a transaction:
+ * The number that reports what a `SimpleOp` did. A transaction's result has one for each such write.
  * - put, append: the new version.
  * - delete: the deleted version, or 0 if the key was absent.
  * - putIf: the new version, or on a mismatch the negated stored version (0 if the key is absent).
@@ -262,7 +276,9 @@ interface WriteResults {
   [OpKind.etcdRevoke]: number | Failed;
 }
 
+/** Matches a putFor whose last element is a string, which can only be its optional `queue`. */
 type PutInQueue = readonly [kind: typeof OpKind.putFor, ...fields: unknown[], queue: string];
+/** The result of one particular write, if the store does not refuse it. */
 export type ResultOf<Op extends WriteOp> = Op extends PutInQueue ? RevisionAndEffect : WriteResults[Op[0]];
 
 /**
@@ -316,7 +332,10 @@ export type Query =
    * not change.
    */
   | readonly [kind: typeof QueryKind.renewLease, lease: Int64]
-  /** These two return a page of a survey; see survey.ts. Release 0.2.0 takes them for malformed. */
+  /**
+   * `sizes` returns a page of the sizes of keys, and `leases` a page of the leases, for the command line (survey.ts). A
+   * server of release 0.2.0 does not know these kinds, and rejects them as malformed.
+   */
   | readonly [kind: typeof QueryKind.sizes, prefix: string, cursor: string]
   | readonly [kind: typeof QueryKind.leases, prefix: string, cursor: string | number]
   /**
@@ -340,6 +359,7 @@ export const EntryQueryAt = { key: 1, at: 2 } as const;
 /** Returns the revision at or from which a query reads, or 0 if it names none. */
 export function revisionOf(query: Query): number {
   if (typeof query === "string" || query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return 0;
+  // `changes` has its `from` at the position where `entry` has its `at`. The remaining kinds end before that position.
   return query[0] === QueryKind.list ? query[ListQueryAt.at] : (query[EntryQueryAt.at] ?? 0);
 }
 
@@ -347,25 +367,30 @@ export function revisionOf(query: Query): number {
 export type ReadResult = readonly [value: Value, version: number] | null;
 export const ReadResultAt = { value: 0, version: 1 } as const;
 /**
- * From cluster version 2 on, a key with a lease also has that lease's TTL, and its id unless it is dedicated to the
- * key.
+ * The result of the query `entry`. From cluster version 2 on, a key with a lease also has that lease's TTL, and its id
+ * unless it is dedicated to the key. These two follow the row here. Only a list, which has many rows, puts them inside
+ * each row.
  */
 export type EntryResult = readonly [revision: number, row: TimedKeyValue | null, ttlMs?: number, lease?: number];
-/**
- * One page of a list, and the revision at which it was read. From cluster version 2 on, a full page at the latest
- * revision also has the number of keys in the whole span (0 means unknown). A server of that version sets `isByteOrder`
- * if a bound or the page's last key `dependsOnOrder`, so that a client notices when the order changes between two
- * pages. After release 0.7.0, a keys-only page with a limit of 1 counts as full.
- */
+/** One page of a list, and the revision at which it was read. */
 export type ListResult = readonly [
   revision: number,
   rows: readonly TimedKeyValue[],
   hasMore: boolean,
+  /**
+   * The number of keys in the whole span, or 0 if it is unknown. From cluster version 2 on, a full page at the latest
+   * revision has it. Releases after 0.7.0 also send it with a keys-only page whose limit is 1.
+   */
   total?: number,
+  /**
+   * Says that the keys are in the byte order of cluster version 2, so that a client notices an upgrade between two
+   * pages. The server sets it if the order matters for a bound or for the page's last key (`dependsOnOrder` in
+   * keys.ts).
+   */
   isByteOrder?: true,
   /**
-   * The last recall (a notice that a diverged replica may have served wrong data), and the last revision that it
-   * covers.
+   * The last recall: a notice that a diverged replica may have served wrong data up to `revision`. A later recall has a
+   * higher `index`, so a client notices a recall between two pages.
    */
   recall?: readonly [index: number, revision: number],
 ];
@@ -376,7 +401,10 @@ export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
 /** One page of changes. `next` is the revision to request next. */
 export type ChangesResult = readonly [next: number, changes: readonly RevisionRow[]];
 export const ChangesResultAt = { next: 0, changes: 1 } as const;
-/** The result of `changes` from revision 0. stream-protocol.ts describes the optional fields. */
+/**
+ * The result of a *probe*: the query `changes` from revision 0, by which a client learns where a new watch starts. A
+ * leader that serves watch streams sets `hasStreams` to 1. See `HAS_STREAMS` in stream-protocol.ts.
+ */
 type ProbeResult = readonly [next: number, changes: readonly [], hasStreams?: number, clusterVersion?: number];
 /** The result if the requested revision has been compacted: the oldest available revision. */
 export type Compacted = readonly [oldest: number];
@@ -397,12 +425,18 @@ interface QueryResults {
   [QueryKind.leases]: SurveyPage<SharedLeaseRow>;
 }
 
-/** The results of the queries that name revision 0, which is never compacted. */
+/**
+ * The results of `entry` and `changes` with revision 0. That means "the latest", so the result is never `Compacted`.
+ */
 interface LatestResults {
   [QueryKind.entry]: EntryResult;
   [QueryKind.changes]: ProbeResult;
 }
 
+/**
+ * The result of one particular query. A query for the latest revision (0) is looked up in `LatestResults`, any other
+ * tuple in `QueryResults`, and a bare key gives a `ReadResult`.
+ */
 export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestResults, string, 0]
   ? LatestResults[Q[0]]
   : Q extends Exclude<Query, string>
@@ -413,9 +447,9 @@ export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestRes
 
 /** Maximum elements in each list of a transaction: its conditions, and the steps of either branch. */
 export const MAX_TRANSACTION_OPS = 10_000;
-/** That maximum below cluster version 6. */
+/** The lower limit that applies in place of `MAX_TRANSACTION_OPS` below cluster version 6. */
 export const MAX_SMALL_TRANSACTION_OPS = 1024;
-/** Maximum range conditions in one transaction. Each costs a step per block of keys in its range. */
+/** Maximum range conditions in one transaction. They are limited because each costs more the larger its range is. */
 export const MAX_TRANSACTION_RANGES = 128;
 export const MAX_TRANSACTION_BYTES = 16 << 20;
 /**
@@ -467,7 +501,10 @@ export const LOCKS = "locks/";
 /** The prefix of the keys of periodic jobs (`Clerk.every`): each job's wait queue and its last completed period. */
 export const JOBS = "every/";
 
-/** Whether a key may belong to a wait queue. Replicas count their heap by this. */
+/**
+ * Whether a key may belong to a wait queue. Such a key counts as more memory toward the store's limit, so all replicas
+ * must agree on the answer.
+ */
 export function isQueueKey(key: string): boolean {
   return key.startsWith(LOCKS) || key.startsWith(JOBS);
 }

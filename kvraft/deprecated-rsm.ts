@@ -87,10 +87,12 @@ const START_OPTIONS = [
   "engine",
 ];
 
+/** Adapts the `Rsm` class to a state machine whose snapshot is in one piece: a single `Uint8Array`, and not chunks. */
 class OnePieceRsm<C, R> implements Rsm<C, R> {
   readonly #core: RsmCore<C, R>;
   readonly #machine: OnePieceStateMachine<C, R>;
   readonly #runtime: Runtime;
+  /** No snapshot is taken while the log is smaller than this. */
   readonly #dueBytes: number;
   /** The smallest size of the log since the last snapshot. */
   #baseBytes = 0;
@@ -120,6 +122,8 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
 
   submit(command: C, options?: CallOptions): Promise<R> {
     if (options === undefined) return this.#core.submit(command);
+
+    // The call fails at once if its options are invalid, the server has failed, or the options rule out any wait.
     const refused = invalidOptions("submit", options, CALL_OPTIONS) ?? this.#core.failure ?? refusal("submit", options);
     if (refused !== undefined) return Promise.reject(refused);
     return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));
@@ -182,6 +186,7 @@ export function makeRsm<C, R>(passed: RsmOptions<C, R>): Rsm<C, R> {
   checkOptions("makeRsm", passed, MAKE_OPTIONS);
   const { log, snapshot, ...options } = passed;
   // The caller's log is already running, so `Rsm` gets no peers, and a stub storage that returns only the snapshot.
+  // The snapshot's index and metadata (`about`) are placeholders, because the caller passes only its bytes.
   const stored = snapshot && { index: 0, about: [], data: new SnapshotBlob([snapshot]) };
   const persister: Pick<Storage, "load"> = { load: () => ({ head: null, rows: [], snapshot: stored }) };
   const running = { servers: [], me: 0, persister: persister as SnapshotStorage, engine: () => log as FullLog };

@@ -15,7 +15,8 @@ export type ApplyContext = service.LogPosition;
 export const LeadershipLostError = service.LeadershipLostError;
 /** @deprecated Import it from "kvraft/service". */
 export type LeadershipLostError = service.LeadershipLostError;
-// "kvraft" exports this class too. A module with `export *` from both keeps the name only if they share the binding.
+// This is a re-export and not a new constant, because "kvraft" exports the class too. If a user's module has `export *`
+// from both entry points, JavaScript drops a name that refers to two different bindings.
 export {
   /** @deprecated Import it from "kvraft/service". */
   OverloadedError,

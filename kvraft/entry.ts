@@ -14,8 +14,8 @@ export interface Entry {
   /** The store revision that last modified the key. */
   readonly modified: number;
   /**
-   * The lease that the key was put with. Pass it to `put` to keep the key attached. Only `entry()` reports it, from
-   * cluster version 2 on, and a list with `withTtl`.
+   * The lease that the key was put with. Pass it to `put` to keep the key attached. Only `entry()` and a list with
+   * `withTtl` report it. `entry()` does so from cluster version 2 on.
    */
   readonly lease?: { readonly id: number };
   /** The full TTL of the key or of its lease. It is reported like `lease`. */
@@ -38,20 +38,22 @@ export interface Changes {
   readonly changes: Change[];
 }
 
+/** Converts a row, with the TTL and the lease that a list may have put inside it. */
 export function entryOf(row: TimedKeyValue): Entry;
 export function entryOf(row: TimedKeyValue | null): Entry | null;
 export function entryOf(row: TimedKeyValue | null): Entry | null {
   if (row === null) return null;
   const [key, value, version, created, modified, remainingMs, ttlMs, id] = row;
   const entry = { key, value: value ?? "", version, created, modified };
-  return remainingMs === undefined ? entry : withLease({ ...entry, remainingMs }, ttlMs, id);
+  return remainingMs === undefined ? entry : addLeaseFields({ ...entry, remainingMs }, ttlMs, id);
 }
 
+/** Converts the result of the query `entry`, which has the TTL and the lease after the row instead of inside it. */
 export function entryWithLease([, row, ttlMs, id]: EntryResult): Entry | null {
-  return row && withLease(entryOf(row), ttlMs, id);
+  return row && addLeaseFields(entryOf(row), ttlMs, id);
 }
 
-function withLease(entry: Entry, ttlMs: number | undefined, id: number | undefined): Entry {
+function addLeaseFields(entry: Entry, ttlMs: number | undefined, id: number | undefined): Entry {
   if (ttlMs === undefined) return entry;
   return id === undefined ? { ...entry, ttlMs } : { ...entry, ttlMs, lease: { id } };
 }

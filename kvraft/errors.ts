@@ -118,6 +118,7 @@ export class CompactedError extends KvraftError {
   readonly oldest: number;
 
   constructor(call: string, wanted: number, oldest: number) {
+    // A restore from a backup drops the history too, and no setting prevents that.
     super(
       "COMPACTED",
       `${call}: revision ${wanted} has been compacted (oldest available: ${oldest}); list the keys again. Unless the cluster was restored, a larger maxHistoryBytes helps`,
@@ -134,6 +135,7 @@ export class RecalledError extends CompactedError {
   static override kvraftName = "RecalledError";
 
   constructor(call: string, oldest: number) {
+    // The base class uses its second argument only in its message, which is replaced here.
     super(call, oldest - 1, oldest);
     this.message = `${call}: a replica has diverged, so the keys that were read so far may be wrong; discard them, and start again`;
   }
@@ -165,7 +167,10 @@ export class LeaseEndedError extends KvraftError {
   }
 }
 
-/** A call on a sharded store touches more than one folder, so nothing was done. Code `CROSS_FOLDER`. */
+/**
+ * A call on a sharded store touches more than one folder, so nothing was done. A folder is the part of a key that
+ * decides its shard, such as "acme" in "acme/orders/7". Code `CROSS_FOLDER`.
+ */
 export class CrossFolderError extends errorOf("CROSS_FOLDER") {
   static kvraftName = "CrossFolderError";
 }

@@ -29,6 +29,7 @@ export function isLeaseId(id: unknown): boolean {
 
 /** Whether a key is a `ByteString`: a string with one character for each byte. */
 const isBytes = (key: unknown): boolean => typeof key === "string" && !/[\u0100-\uffff]/.test(key);
+/** Whether a value is an integer from 0 to `max`. An enum that begins at 0 is checked against its last member. */
 const isUpTo = (value: unknown, max: number): boolean => isCount(value) && value <= max;
 
 export function isEtcdOp(op: readonly unknown[]): boolean {
@@ -49,6 +50,7 @@ export function isEtcdOp(op: readonly unknown[]): boolean {
   }
 }
 
+/** `seen.steps` counts the comparisons and steps of the outermost transaction and all nested ones. */
 function isTxn(txn: readonly unknown[], depth: number, seen: { steps: number }): boolean {
   const isListOf = (list: unknown, isElement: (element: readonly unknown[]) => boolean): boolean =>
     Array.isArray(list) &&
@@ -76,11 +78,11 @@ function isSimpleStep(step: readonly unknown[]): boolean {
   if (!isBytes(step[StepAt.key])) return false;
   switch (step[0]) {
     case StepKind.range: {
-      const isSorted =
+      const isSortValid =
         isUpTo(step[RangeStepAt.sortOrder], SortOrder.descend) &&
         isUpTo(step[RangeStepAt.sortTarget], SortTarget.value);
       const areCounts = step.slice(3).every(isCount) && isUpTo(step[RangeStepAt.flags], MAX_RANGE_FLAGS);
-      return step.length === 12 && isBytes(step[RangeStepAt.rangeEnd]) && isSorted && areCounts;
+      return step.length === 12 && isBytes(step[RangeStepAt.rangeEnd]) && isSortValid && areCounts;
     }
     case StepKind.put:
       return (

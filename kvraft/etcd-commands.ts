@@ -1,6 +1,9 @@
 // The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction,
 // and leases with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the
 // log format.
+//
+// A transaction that goes through the log is *logged*, and every server runs it in `apply`. A *local read* does not
+// enter the log: one server answers it from its own replica.
 
 import type { StoredValue } from "./store/items/stored-value.js";
 import type { Value } from "./values.js";
@@ -16,8 +19,8 @@ export type Int64 = number | bigint;
 
 /**
  * A key with etcd's metadata. Its `version` is 1 at each creation, unlike the Clerk's. The value is a string if it is
- * valid UTF-8, and "" in a keys-only range. A local read leaves long text in its stored form; the result of a write is
- * plain data.
+ * valid UTF-8, and "" in a keys-only range. In the result of a local read, long text may still be encoded as the store
+ * keeps it (store/items/stored-value.ts). The result of a write has only ordinary strings and bytes.
  */
 export type EtcdRow = readonly [
   key: ByteString,
@@ -100,12 +103,13 @@ export type Branches = readonly [
 export const BranchesAt = { compares: 0, success: 1, failure: 2 } as const;
 
 export type EtcdOp =
-  /** Returns an `EtcdTxnResult`. It also raises the revision of an empty store from 0 to 1. */
+  /** Returns an `EtcdTxnResult`. It also raises an empty store from revision 0 to 1, because etcd's begin at 1. */
   | readonly [kind: typeof EtcdKind.etcdTxn, ...Branches]
   /** Moves the replicated compaction mark. Returns the store's revision. */
   | readonly [kind: typeof EtcdKind.compact, revision: number]
   /**
-   * Returns the store's revision. `owner` is the user for which a node grants the lease, or "" for the cluster's owner.
+   * Returns the store's revision. `owner` is the user for which a node grants the lease. It is "" for the operator who
+   * uses the nodes' secret.
    */
   | readonly [kind: typeof EtcdKind.etcdGrant, lease: Int64, ttlMs: number, owner: string]
   /** Returns the store's revision. */
@@ -137,8 +141,8 @@ export function isEtcdPut(op: readonly [kind: number, ...Branches]): op is EtcdP
 // Each step's result starts with the store's revision after that step.
 
 /**
- * `rows` is null for a range at an earlier revision inside a logged transaction. Servers may differ in their history,
- * so `apply` never reads it, and the caller reads that range afterwards.
+ * `rows` is null for a range at an earlier revision inside a logged transaction. Servers keep different amounts of
+ * history, so `apply` must not depend on the history. The caller reads that range afterwards instead.
  */
 export type RangeResult = readonly [revision: number, rows: readonly EtcdRow[] | null, more: boolean, count: number];
 export const RangeResultAt = { revision: 0, rows: 1, more: 2, count: 3 } as const;

@@ -13,6 +13,7 @@ export function endsWithLease(op: readonly unknown[], at: number): boolean {
   return op.length === at || endsWithNewLease(op, at);
 }
 
+/** Whether a write has exactly two fields from index `at` on: the id of a new lease, and its TTL. */
 export function endsWithNewLease(op: readonly unknown[], at: number): boolean {
   return op.length === at + 2 && isPositive(op[at]) && isTtl(op[at + 1]);
 }
@@ -31,6 +32,8 @@ function isCondition(condition: unknown): boolean {
   const [key, field, relation, operand] = condition as unknown[];
   if (!isText(key) || !RELATIONS.includes(relation)) return false;
   if (field === Field.value) return isValue(operand) || operand === null;
+
+  // The fields before `value` are the numeric ones: the version and the two revisions.
   return isCount(field) && field < Field.value && isCount(operand);
 }
 
