@@ -10,26 +10,39 @@ export function isWriteOp(op: unknown): boolean {
   return isCommandFor("alone", op);
 }
 
+const ALL_LIST_FLAGS = ListFlag.reverse | ListFlag.withTtl;
+
+/** Validates a query from a client. stream-protocol.ts validates the queries of watch streams. */
 export function isQuery(query: unknown): boolean {
   if (!Array.isArray(query)) return typeof query === "string";
-  const [kind, key, ...rest] = query as unknown[];
+
+  const [kind, keyOrLease, ...rest] = query as unknown[];
   if (kind === QueryKind.readIndex) return query.length === 1;
-  if (kind === QueryKind.renewLease || kind === QueryKind.leaseTtl) return rest.length === 0 && isLeaseId(key);
-  if (typeof key !== "string") return false;
+  if (kind === QueryKind.renewLease || kind === QueryKind.leaseTtl) return rest.length === 0 && isLeaseId(keyOrLease);
+
+  // All other kinds begin with a key or a prefix.
+  if (typeof keyOrLease !== "string") return false;
   switch (kind) {
     case QueryKind.entry:
-    case QueryKind.changes:
-      return rest.length === 1 && isCount(rest[0]);
-    case QueryKind.sizes:
-    case QueryKind.leases:
-      return rest.length === 1 && (typeof rest[0] === "string" || (kind === QueryKind.leases && isCount(rest[0])));
+    case QueryKind.changes: {
+      const revision = rest[0];
+      return rest.length === 1 && isCount(revision);
+    }
+    case QueryKind.sizes: {
+      const cursor = rest[0];
+      return rest.length === 1 && typeof cursor === "string";
+    }
+    case QueryKind.leases: {
+      const cursor = rest[0];
+      return rest.length === 1 && (typeof cursor === "string" || isCount(cursor));
+    }
     case QueryKind.list: {
       const [from, to, limit, keysOnly, at, flags] = rest;
       const isSpan = typeof from === "string" && typeof to === "string";
-      const hasFlags = rest.length === 6 && isCount(flags) && flags <= (ListFlag.reverse | ListFlag.withTtl);
-      return (
-        (rest.length === 5 || hasFlags) && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at)
-      );
+      const endsBeforeFlags = rest.length === 5;
+      const endsWithFlags = rest.length === 6 && isCount(flags) && flags <= ALL_LIST_FLAGS;
+      const hasValidEnd = endsBeforeFlags || endsWithFlags;
+      return hasValidEnd && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at);
     }
     default:
       return false;

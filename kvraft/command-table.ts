@@ -16,7 +16,13 @@ import { MAX_SMALL_TRANSACTION_OPS, PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt,
 import type { LeaderOp, Touched, TransactionOp, WriteOp } from "./commands.js";
 import { isEtcdOp } from "./etcd-checks.js";
 import { branchesOf, isEtcdPut, StepKind, type Branches } from "./etcd-commands.js";
-import { areConditions, endsWithLease, endsWithNewLease, isListOf, isPositive } from "./field-checks.js";
+import {
+  areConditions,
+  endsWithOptionalLease,
+  endsWithNewLease,
+  isTransactionList,
+  isPositive,
+} from "./field-checks.js";
 import { isText, isTtl, isValue } from "./values.js";
 
 type Command = WriteOp | LeaderOp | TransactionOp;
@@ -86,10 +92,16 @@ const ONE_KEY = {
 const NO_KEY = { keysAt: [], touches: noKeys, isQuick: false };
 const NO_TTL = { usesLease: never, setsTtl: never, stampAt: null };
 
+function minVersionOfPut(op: TransactionOp): number {
+  if (keepsLease(op)) return SINCE.ttlCalls;
+  // Version 1 allows four elements: a put with an existing lease, or a putIf without any lease.
+  return op.length > 4 ? SINCE.generalTtls : 1;
+}
+
 const PUT = {
   ...ONE_KEY,
   places: ANYWHERE,
-  minVersion: (op: TransactionOp) => (keepsLease(op) ? SINCE.ttlCalls : op.length > 4 ? SINCE.generalTtls : 1),
+  minVersion: minVersionOfPut,
   addsData: always,
   usesLease: (op: TransactionOp) => leaseOfPut(op) !== undefined,
   setsTtl: (op: TransactionOp) => ttlOfPut(op) !== undefined,
@@ -144,12 +156,13 @@ type Table = { readonly [Kind in WriteKind]: Facts<CommandOf<Kind>> };
 const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
   [OpKind.put]: {
     ...PUT,
-    isValid: (op) => endsWithLease(op, PutAt.lease) && isValue(op[PutAt.value]),
+    isValid: (op) => endsWithOptionalLease(op, PutAt.lease) && isValue(op[PutAt.value]),
     stampAt: PutAt.ttlMs + 1,
   },
   [OpKind.putIf]: {
     ...PUT,
-    isValid: (op) => endsWithLease(op, PutIfAt.lease) && isValue(op[PutIfAt.value]) && isCount(op[PutIfAt.version]),
+    isValid: (op) =>
+      endsWithOptionalLease(op, PutIfAt.lease) && isValue(op[PutIfAt.value]) && isCount(op[PutIfAt.version]),
     stampAt: PutIfAt.ttlMs + 1,
   },
   [OpKind.append]: { ...SIMPLE, isValid: (op) => op.length === 3 && isText(op[AppendAt.text]), addsData: always },
@@ -195,7 +208,10 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
       op.length <= 6 && isValue(op[PutForAt.value]) && isPositive(op[PutForAt.lease]) && isTtl(op[PutForAt.ttlMs]),
     keysAt: [PutForAt.key, PutForAt.queue],
     minVersion: (op) => versionForTtl(op[PutForAt.ttlMs]),
-    touches: ([, key, , , , queue]) => ({ read: queue === undefined ? [] : [queue], write: [key] }),
+    touches: (op) => {
+      const queue = op[PutForAt.queue];
+      return { read: queue === undefined ? [] : [queue], write: [op[PutForAt.key]] };
+    },
     addsData: always,
     usesLease: never,
     setsTtl: (op) => op[PutForAt.queue] === undefined,
@@ -216,11 +232,15 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
   [INCREMENT_STEP]: {
     ...INCREMENT,
     places: ["transaction"],
-    isValid: (op) =>
-      (op.length === IncrementStepAt.lease || endsWithNewLease(op, IncrementStepAt.lease)) &&
-      Number.isSafeInteger(op[IncrementStepAt.by]) &&
-      isBound(op[IncrementStepAt.atLeast]) &&
-      isBound(op[IncrementStepAt.atMost]),
+    isValid: (op) => {
+      const endsBeforeLease = op.length === IncrementStepAt.lease;
+      return (
+        (endsBeforeLease || endsWithNewLease(op, IncrementStepAt.lease)) &&
+        Number.isSafeInteger(op[IncrementStepAt.by]) &&
+        isBound(op[IncrementStepAt.atLeast]) &&
+        isBound(op[IncrementStepAt.atMost])
+      );
+    },
     // A user's subclass of `KvStore` may use the same number for a command of its own, which must not need a newer
     // cluster version. So the version of an increment step is not here, but in `minVersionOfStep`.
     minVersion: fromTheStart,
@@ -316,12 +336,17 @@ export function ttlsIn(op: Command | null): number {
 
 // ---- transactions, whose facts follow from their steps --------------------------------------------------------------
 
-const isBranch = (branch: unknown): boolean => isListOf(branch, (step) => isCommandFor("transaction", step));
+/** Returns the steps of both branches. */
+export function stepsIn([, , then, otherwise]: CommandOf<typeof OpKind.transaction>): TransactionOp[] {
+  return [...then, ...otherwise];
+}
 
 /** Whether a list of a transaction is longer than cluster version 5 allows. */
 export function isLargeTransaction([, conditions, then, otherwise]: CommandOf<typeof OpKind.transaction>): boolean {
   return Math.max(conditions.length, then.length, otherwise.length) > MAX_SMALL_TRANSACTION_OPS;
 }
+
+const isBranch = (branch: unknown): boolean => isTransactionList(branch, (step) => isCommandFor("transaction", step));
 
 function minVersionOfTransaction(op: CommandOf<typeof OpKind.transaction>): number {
   let version: number = op[TransactionAt.conditions].some(isRange) ? SINCE.rangeConditions : 1;
@@ -331,11 +356,6 @@ function minVersionOfTransaction(op: CommandOf<typeof OpKind.transaction>): numb
 
 function minVersionOfStep(step: TransactionStep): number {
   return step[0] === INCREMENT_STEP ? SINCE.incrementSteps : minClusterVersion(step);
-}
-
-/** Returns the steps of both branches. */
-export function stepsIn([, , then, otherwise]: CommandOf<typeof OpKind.transaction>): TransactionOp[] {
-  return [...then, ...otherwise];
 }
 
 /** Whether an etcd transaction has a put in either branch, at any depth. */

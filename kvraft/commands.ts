@@ -469,7 +469,8 @@ export function leaseOfPut(op: WriteOp | TransactionStep): number | undefined {
 /** Returns the TTL of a put, putIf or `IncrementStep` that grants a dedicated lease. */
 export function ttlOfPut(op: TransactionStep): number | undefined {
   if (op[0] === INCREMENT_STEP) return op[IncrementStepAt.ttlMs];
-  return op[0] === OpKind.put ? op[PutAt.ttlMs] : op[0] === OpKind.putIf ? op[PutIfAt.ttlMs] : undefined;
+  if (op[0] === OpKind.put) return op[PutAt.ttlMs];
+  return op[0] === OpKind.putIf ? op[PutIfAt.ttlMs] : undefined;
 }
 
 /** Whether a put or putIf leaves the key's TTL or lease as it is. */
@@ -479,7 +480,8 @@ export function keepsLease(op: WriteOp | TransactionStep): boolean {
 
 function leaseFieldOf(op: WriteOp | TransactionStep): number | undefined {
   if (op[0] === INCREMENT_STEP) return op[IncrementStepAt.lease];
-  return op[0] === OpKind.put ? op[PutAt.lease] : op[0] === OpKind.putIf ? op[PutIfAt.lease] : undefined;
+  if (op[0] === OpKind.put) return op[PutAt.lease];
+  return op[0] === OpKind.putIf ? op[PutIfAt.lease] : undefined;
 }
 
 /**

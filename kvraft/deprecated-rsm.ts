@@ -123,7 +123,8 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
   submit(command: C, options?: CallOptions): Promise<R> {
     if (options === undefined) return this.#core.submit(command);
 
-    // The call fails at once if its options are invalid, the server has failed, or the options rule out any wait.
+    // The call fails at once if its options are invalid, the server has failed, or `refusal` finds a timeout of 0 or
+    // an aborted signal.
     const refused = invalidOptions("submit", options, CALL_OPTIONS) ?? this.#core.failure ?? refusal("submit", options);
     if (refused !== undefined) return Promise.reject(refused);
     return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));
@@ -145,9 +146,12 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
 
   #apply(command: C, position: LogPosition): R {
     const result = this.#machine.apply(command, position);
+
     const bytes = this.log.stateSize();
     this.#baseBytes = Math.min(this.#baseBytes, bytes);
-    if (bytes >= Math.max(this.#dueBytes, this.#baseBytes + this.#dueBytes / 2)) this.#compact(position.index);
+    const isLarge = bytes >= this.#dueBytes;
+    const hasGrownSinceSnapshot = bytes >= this.#baseBytes + this.#dueBytes / 2;
+    if (isLarge && hasGrownSinceSnapshot) this.#compact(position.index);
     return result;
   }
 

@@ -14,12 +14,21 @@ import {
   StepAt,
   TxnStepAt,
 } from "./etcd-commands.js";
-import { SortOrder, SortTarget, StepKind } from "./etcd-commands.js";
+import {
+  CompactAt,
+  EtcdGrantAt,
+  EtcdRevokeAt,
+  PutFlag,
+  RangeFlag,
+  SortOrder,
+  SortTarget,
+  StepKind,
+} from "./etcd-commands.js";
 import { isText, isTtl, isValue } from "./values.js";
 
 const MAX_OWNER_LENGTH = 64;
-const MAX_RANGE_FLAGS = 3;
-const MAX_PUT_FLAGS = 7;
+const ALL_RANGE_FLAGS = RangeFlag.keysOnly | RangeFlag.countOnly;
+const ALL_PUT_FLAGS = PutFlag.prevKv | PutFlag.ignoreValue | PutFlag.ignoreLease;
 
 /** Whether a value is an int64 in the one form that the store uses: a bigint only if it is not a safe integer. */
 export function isLeaseId(id: unknown): boolean {
@@ -33,18 +42,19 @@ const isBytes = (key: unknown): boolean => typeof key === "string" && !/[\u0100-
 const isUpTo = (value: unknown, max: number): boolean => isCount(value) && value <= max;
 
 export function isEtcdOp(op: readonly unknown[]): boolean {
-  const [kind, first, ttlMs, owner] = op;
-  switch (kind) {
+  switch (op[0]) {
     case EtcdKind.etcdTxn:
       return isTxn(op, 1, { steps: 0 });
     case EtcdKind.compact:
-      return op.length === 2 && isCount(first);
+      return op.length === 2 && isCount(op[CompactAt.revision]);
     case EtcdKind.etcdGrant: {
+      const lease = op[EtcdGrantAt.lease];
+      const owner = op[EtcdGrantAt.owner];
       const isOwner = isText(owner) && owner.length <= MAX_OWNER_LENGTH;
-      return op.length === 4 && isLeaseId(first) && first !== 0 && isTtl(ttlMs) && isOwner;
+      return op.length === 4 && isLeaseId(lease) && lease !== 0 && isTtl(op[EtcdGrantAt.ttlMs]) && isOwner;
     }
     case EtcdKind.etcdRevoke:
-      return op.length === 2 && isLeaseId(first);
+      return op.length === 2 && isLeaseId(op[EtcdRevokeAt.lease]);
     default:
       return false;
   }
@@ -52,10 +62,11 @@ export function isEtcdOp(op: readonly unknown[]): boolean {
 
 /** `seen.steps` counts the comparisons and steps of the outermost transaction and all nested ones. */
 function isTxn(txn: readonly unknown[], depth: number, seen: { steps: number }): boolean {
-  const isListOf = (list: unknown, isElement: (element: readonly unknown[]) => boolean): boolean =>
-    Array.isArray(list) &&
-    (seen.steps += list.length) <= MAX_TXN_STEPS &&
-    list.every((element) => Array.isArray(element) && isElement(element));
+  const isListOf = (list: unknown, isElement: (element: readonly unknown[]) => boolean): boolean => {
+    if (!Array.isArray(list)) return false;
+    seen.steps += list.length;
+    return seen.steps <= MAX_TXN_STEPS && list.every((element) => Array.isArray(element) && isElement(element));
+  };
   const isStep = (step: readonly unknown[]): boolean =>
     step[0] === StepKind.txn ? depth < MAX_TXN_DEPTH && isTxn(step, depth + 1, seen) : isSimpleStep(step);
   return (
@@ -81,7 +92,9 @@ function isSimpleStep(step: readonly unknown[]): boolean {
       const isSortValid =
         isUpTo(step[RangeStepAt.sortOrder], SortOrder.descend) &&
         isUpTo(step[RangeStepAt.sortTarget], SortTarget.value);
-      const areCounts = step.slice(3).every(isCount) && isUpTo(step[RangeStepAt.flags], MAX_RANGE_FLAGS);
+      // All fields from `limit` on are numbers.
+      const areCounts =
+        step.slice(RangeStepAt.limit).every(isCount) && isUpTo(step[RangeStepAt.flags], ALL_RANGE_FLAGS);
       return step.length === 12 && isBytes(step[RangeStepAt.rangeEnd]) && isSortValid && areCounts;
     }
     case StepKind.put:
@@ -89,7 +102,7 @@ function isSimpleStep(step: readonly unknown[]): boolean {
         step.length === 5 &&
         isValue(step[PutStepAt.value]) &&
         isLeaseId(step[PutStepAt.lease]) &&
-        isUpTo(step[PutStepAt.flags], MAX_PUT_FLAGS)
+        isUpTo(step[PutStepAt.flags], ALL_PUT_FLAGS)
       );
     case StepKind.delete:
       return (

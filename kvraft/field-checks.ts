@@ -8,7 +8,7 @@ import { isText, isTtl, isValue } from "./values.js";
 const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
 
 /** Whether a write ends at index `at`, or has only a lease and an optional TTL from there on. */
-export function endsWithLease(op: readonly unknown[], at: number): boolean {
+export function endsWithOptionalLease(op: readonly unknown[], at: number): boolean {
   if (op.length === at + 1) return op[at] === KEEP_LEASE || isPositive(op[at]);
   return op.length === at || endsWithNewLease(op, at);
 }
@@ -19,7 +19,9 @@ export function endsWithNewLease(op: readonly unknown[], at: number): boolean {
 }
 
 export function areConditions(list: unknown): boolean {
-  return isListOf(list, isCondition) && (list as RangeCondition[]).filter(isRange).length <= MAX_TRANSACTION_RANGES;
+  return (
+    isTransactionList(list, isCondition) && (list as RangeCondition[]).filter(isRange).length <= MAX_TRANSACTION_RANGES
+  );
 }
 
 function isCondition(condition: unknown): boolean {
@@ -37,7 +39,8 @@ function isCondition(condition: unknown): boolean {
   return isCount(field) && field < Field.value && isCount(operand);
 }
 
-export const isListOf = (list: unknown, isElement: (value: unknown) => boolean): boolean =>
+/** Validates one list of a transaction, which is its conditions or a branch: the length, and each element. */
+export const isTransactionList = (list: unknown, isElement: (value: unknown) => boolean): boolean =>
   Array.isArray(list) && list.length <= MAX_TRANSACTION_OPS && list.every(isElement);
 
 export const isPositive = (value: unknown): boolean => isCount(value) && value > 0;

@@ -1,67 +1,13 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
-export { Clerks } from "./client/clerks.js";
-export type { MethodCall, CallFacts, Dispatch, Method } from "./client/call-table.js";
-export { withDefaultTimeout } from "./client/default-timeout.js";
-export { fakeTimeGate } from "./client/fake-time-gate.js";
-export { type LeaderOp, type Touched, touchedByQuery } from "./commands.js";
-export type { KvGuard } from "./server/lease-guard.js";
-export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
-export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
-export { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf } from "./store/items/items.js";
-export {
-  INCREMENT_STEP,
-  IncrementStepAt,
-  OUT_OF_BOUNDS,
-  type IncrementStep,
-  type TransactionStep,
-} from "./commands.js";
-export { isRefusal, JOBS } from "./commands.js";
-export { oldFormat } from "./store/snapshots/old-format.js";
-export { highestNumberOf, rebasedSnapshot } from "./store/snapshots/rebase.js";
-export { OpKind, QueryKind, type LeaseTtlResult } from "./commands.js";
-export { addsData, isCommandFor, isShardKind, minClusterVersion, setsTtl, touchedByWrite } from "./command-table.js";
-export { minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
-export { remainingOf, type StoreClient } from "./client/calls.js";
-export * from "./etcd-commands.js";
-export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";
-export { boundsOfRange, etcdRowOf } from "./store/etcd/ranges.js";
-export { byNumber, sortRefs } from "./store/etcd/merge-sort.js";
-export { bytesOf, heapBytesOf } from "./store/items/footprint.js";
-export { isShort } from "./store/items/item-record.js";
-export { borrowValue, ItemRefs, lazyItemBefore } from "./store/item-refs.js";
-export { NumberList } from "./store/number-list.js";
-export { PackedMap } from "./store/packed-map.js";
-export { MAX_TTL_MS } from "./values.js";
-export { fromByteString, toByteString } from "./keys.js";
-export { Dispatcher, type WatchGroup } from "./store/watches/dispatcher.js";
-export { UNBOUNDED, type Range } from "./store/watches/range-tree.js";
-export type { Changeset, Removal } from "./store/history/changeset.js";
-export { itemBeforeAppend, pastOf, type Past, type PastChanges } from "./store/history/change-log.js";
-export type { Retention } from "./store/history/retention.js";
-export type { Item } from "./store/items/items.js";
-export { fromStored, undecoded } from "./store/items/stored-value.js";
-export type { StoreListener } from "./store/kv-store.js";
-export { sizeOf } from "./client/arguments.js";
-export { KV_SERVICE } from "./service-name.js";
-export { ClerkFacade, facadeOf } from "./client/facade.js";
-export { Surveyor } from "./client/surveyor.js";
-export { isQuery, isWriteOp } from "./command-checks.js";
-export { KEEP_LEASE, leaseOfPut, ListFlag, LOCKS, RANGE, ttlOfPut } from "./commands.js";
-export { awaitEntry, readValue, unwrappedFacadeOf } from "./client/shortcuts.js";
-export { fromJson } from "./client/values.js";
-export { show as showKey } from "./errors.js";
-export { withLeases, withOwners } from "./server/lease-guard.js";
-export { KVServer as KVServerBase, maxReplyBytesOf, OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/server.js";
-export { maxBytesOf, savedHistoryOf } from "./server/server.js";
-export { StoreHost } from "./server/store-host.js";
-export { StreamHub, withStreams } from "./server/stream-hub.js";
-export type { WriteContext } from "./store/refusals.js";
-export { RestoredState } from "./store/snapshots/restored-state.js";
-export { encodeChunks, FORMAT, type SnapshotHeader } from "./store/snapshots/store-snapshot.js";
-export { Pending, type TimedLeaseRow } from "./store/leases/leases.js";
-export { isStreamQuery, StreamKind, type StreamQuery } from "./stream-protocol.js";
+
+// ---- commands, queries and their wire format ------------------------------------------------------------------------
+
+export { INCREMENT_STEP, JOBS, KEEP_LEASE, ListFlag, LOCKS, OUT_OF_BOUNDS, RANGE } from "./commands.js";
+export { isRefusal, leaseOfPut, touchedByQuery, ttlOfPut } from "./commands.js";
+export type { IncrementStep, LeaderOp, LeaseTtlResult, Touched, TransactionStep } from "./commands.js";
+// The positions of the fields in each tuple.
 export {
   AppendAt,
   ChangesQueryAt,
@@ -73,6 +19,7 @@ export {
   GetAt,
   GrantAt,
   IncrementAt,
+  IncrementStepAt,
   LeaseTtlQueryAt,
   LeaseTtlResultAt,
   ListQueryAt,
@@ -88,12 +35,71 @@ export {
   TransactionAt,
   TransactionResultAt,
 } from "./commands.js";
-export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
-export { prefixEnd } from "./keys.js";
+export { isQuery, isWriteOp } from "./command-checks.js";
+export { addsData, isCommandFor, isShardKind, minClusterVersion, setsTtl, touchedByWrite } from "./command-table.js";
+export { minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
+export { RecalledError, show as showKey } from "./errors.js";
+export * from "./etcd-commands.js";
+export { fromByteString, prefixEnd, toByteString } from "./keys.js";
+export { KV_SERVICE } from "./service-name.js";
+export { isStreamQuery, StreamKind, SubscribeQueryAt, WatchQueryAt, type StreamQuery } from "./stream-protocol.js";
+export { MAX_TTL_MS } from "./values.js";
+
+// ---- the client -----------------------------------------------------------------------------------------------------
+
+export { sizeOf } from "./client/arguments.js";
+export type { MethodCall, CallFacts, Dispatch, Method } from "./client/call-table.js";
+export { remainingOf, type StoreClient } from "./client/calls.js";
+export { Clerks } from "./client/clerks.js";
+export { withDefaultTimeout } from "./client/default-timeout.js";
+export { ClerkFacade, facadeOf } from "./client/facade.js";
+export { fakeTimeGate } from "./client/fake-time-gate.js";
 export { isLocalLeaseId } from "./client/ids.js";
-export { DEFAULT_TTL_MS } from "./client/leases/lease.js";
-export { SnapshotDigest } from "./store/snapshots/snapshot-digest.js";
-export { RecalledError } from "./errors.js";
 export { wasAborted } from "./client/leases/checked-signal.js";
+export { DEFAULT_TTL_MS } from "./client/leases/lease.js";
+export { awaitEntry, readValue, unwrappedFacadeOf } from "./client/shortcuts.js";
+export { Surveyor } from "./client/surveyor.js";
+export { fromJson } from "./client/values.js";
+
+// ---- the server -----------------------------------------------------------------------------------------------------
+
 export type { RenewalRecord } from "./server/lease-expiry.js";
-export type { Granted } from "./store/leases/leases.js";
+export { withLeases, withOwners, type KvGuard } from "./server/lease-guard.js";
+// index.ts exports `KVServer` only as a type, so the class that subclasses extend needs another name.
+export { KVServer as KVServerBase, OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/server.js";
+export { DEFAULT_HISTORY_BYTES, maxBytesOf, maxReplyBytesOf, savedHistoryOf } from "./server/server.js";
+export { StoreHost } from "./server/store-host.js";
+export { STREAM_TIMEOUT_MS, StreamHub, withStreams } from "./server/stream-hub.js";
+
+// ---- the store ------------------------------------------------------------------------------------------------------
+
+export type { StoreListener } from "./store/kv-store.js";
+export { Pending, type Granted, type TimedLeaseRow } from "./store/leases/leases.js";
+export { NumberList } from "./store/number-list.js";
+export { PackedMap } from "./store/packed-map.js";
+export type { WriteContext } from "./store/refusals.js";
+
+// Stored keys and values, and their memory.
+export { borrowValue, ItemRefs, lazyItemBefore } from "./store/item-refs.js";
+export { bytesOf, heapBytesOf } from "./store/items/footprint.js";
+export { isShort } from "./store/items/item-record.js";
+export { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./store/items/items.js";
+export { fromStored, undecoded } from "./store/items/stored-value.js";
+
+// Reading and sorting ranges for etcd's API.
+export { byNumber, sortRefs } from "./store/etcd/merge-sort.js";
+export { boundsOfRange, etcdRowOf } from "./store/etcd/ranges.js";
+export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";
+
+// The history and watches.
+export { itemBeforeAppend, pastOf, type Past, type PastChanges } from "./store/history/change-log.js";
+export type { Changeset, Removal } from "./store/history/changeset.js";
+export type { Retention } from "./store/history/retention.js";
+export { Dispatcher, type WatchGroup } from "./store/watches/dispatcher.js";
+export { UNBOUNDED, type Range } from "./store/watches/range-tree.js";
+
+// Snapshots.
+export { highestNumberOf, rebasedSnapshot } from "./store/snapshots/rebase.js";
+export { RestoredState } from "./store/snapshots/restored-state.js";
+export { SnapshotDigest } from "./store/snapshots/snapshot-digest.js";
+export { encodeChunks, FORMAT, type SnapshotHeader } from "./store/snapshots/store-snapshot.js";
