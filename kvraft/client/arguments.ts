@@ -17,7 +17,10 @@ import { checkSurplus } from "../surplus-arguments.js";
 /** Only strings of this length or more are worth measuring as UTF-8. */
 const LONG_TEXT = 1024;
 
-/** Estimates the bytes of the strings and byte arrays in a command or query. */
+/**
+ * Estimates the size in bytes of a command or query. Strings and byte arrays count with their length. The numbers in a
+ * tuple are ignored, and any other value, such as a flag or null, counts as 8 bytes.
+ */
 export function sizeOf(what: unknown): number {
   if (typeof what === "string") return what.length < LONG_TEXT ? what.length : utf8Length(what);
   if (isBytes(what)) return what.length;
@@ -35,6 +38,10 @@ export function checkFlag(name: string, flag: unknown): void {
   if (typeof flag !== "boolean") throw mustBe(name, "true or false", flag);
 }
 
+/**
+ * Throws unless `key` is a well-formed string. To check other text, such as a value or a lock's name, pass `what` and
+ * `wanted` for the message "a WHAT must be WANTED".
+ */
 export function checkKey(key: unknown, what = "key", wanted = "a string"): void {
   if (isText(key)) return;
   const found = typeof key === "string" ? "one with a lone surrogate, which UTF-8 cannot encode" : typeof key;
@@ -45,22 +52,25 @@ export function checkValue(value: unknown): void {
   if (!isBytes(value)) checkKey(value, "value", "a string or a Uint8Array");
 }
 
-const KEY = [...CALL_OPTIONS, "onRevision"];
-const LIFETIME = ["ttlMs", "lease", "keepTtl"];
+const KEY_OPTIONS = [...CALL_OPTIONS, "onRevision"];
+const LIFETIME_OPTIONS = ["ttlMs", "lease", "keepTtl"];
 export const BOUNDS = ["from", "after", "before"] as const;
-const RANGE = ["limit", ...BOUNDS, "reverse", "keysOnly"];
+const RANGE_OPTIONS = ["limit", ...BOUNDS, "reverse", "keysOnly"];
 
-/** The names of the options that each kind of call takes. */
+/**
+ * The known option names of each kind of call. `key` is for plain calls on one key, such as `get`. A "step" is an
+ * operation inside a transaction or a `compare`, such as `tx.put`, which has no timeout or signal of its own.
+ */
 export const Known = {
   call: CALL_OPTIONS,
-  key: KEY,
-  put: [...KEY, ...LIFETIME],
-  putStep: LIFETIME,
-  increment: [...KEY, "ttlMs"],
-  transaction: [...KEY, "endAtReturn"],
-  list: [...KEY, ...RANGE, "at", "withTtl"],
-  listStep: RANGE,
-  deleteRange: [...KEY, ...BOUNDS],
+  key: KEY_OPTIONS,
+  put: [...KEY_OPTIONS, ...LIFETIME_OPTIONS],
+  putStep: LIFETIME_OPTIONS,
+  increment: [...KEY_OPTIONS, "ttlMs"],
+  transaction: [...KEY_OPTIONS, "endAtReturn"],
+  list: [...KEY_OPTIONS, ...RANGE_OPTIONS, "at", "withTtl"],
+  listStep: RANGE_OPTIONS,
+  deleteRange: [...KEY_OPTIONS, ...BOUNDS],
   deleteRangeStep: BOUNDS,
   lease: [...CALL_OPTIONS, "ttlMs"],
   openLease: [...CALL_OPTIONS, "ttlMs", "folder"],
@@ -85,6 +95,7 @@ export function checkArguments(
   checkCallback("onRevision", (options as { onRevision?: unknown }).onRevision);
 }
 
+/** Whether the argument is the name of a process signal, such as "SIGTERM". */
 export function isSignalName(argument: unknown): boolean {
   return typeof argument === "string" && /^SIG[A-Z0-9]+$/.test(argument);
 }

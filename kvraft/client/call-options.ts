@@ -18,17 +18,20 @@ export interface RangeOptions {
   /** Maximum number of entries. 0 and `Infinity` mean no limit, which is the default. */
   readonly limit?: number;
   /**
-   * Begins at this key, a string. Like every bound, it is a whole key, with the prefix. A program's own options may use
-   * the name for another type, which is then no bound. `listOptions` checks the type.
+   * Starts the range at this key (inclusive). Like every bound, it is a whole key, including the prefix.
+   *
+   * Pass a string. The type is `any` so that an options type of your own can extend this one and use `from` for
+   * something else; a value that is not a string is ignored. Wrap the options in `listOptions` to have the type
+   * checked.
    */
-  // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
+  // oxlint-disable-next-line typescript/no-explicit-any -- programs extend this type with a `from` of their own
   readonly from?: any;
-  /** Begins behind this key. To get the next page, pass the last key of the previous page. */
+  /** Starts the range after this key (exclusive). To get the next page, pass the last key of the previous page. */
   readonly after?: string;
-  /** Ends ahead of this key. */
+  /** Ends the range before this key (exclusive). */
   readonly before?: string;
   /** If `true`, returns the keys in descending order; see `ListOptions.reverse`. */
-  // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
+  // oxlint-disable-next-line typescript/no-explicit-any -- programs extend this type with a `reverse` of their own
   readonly reverse?: any;
   /** Omits the values: each entry's `value` is `""`. */
   readonly keysOnly?: boolean;
@@ -38,7 +41,7 @@ export interface RangeOptions {
 export interface DeleteBounds {
   /** Deletes only this key and greater ones. */
   from?: string;
-  /** Deletes only keys greater than this one. It must not be empty, and excludes `from`. */
+  /** Deletes only keys greater than this one. It must not be empty, and cannot be combined with the option `from`. */
   after?: string;
   /** Deletes only keys less than this one. */
   before?: string;
@@ -75,9 +78,9 @@ export interface PutOptions extends KvCallOptions, Lifetime {}
 /** Options of `Clerk.transaction`. */
 export interface TransactionOptions extends KvCallOptions {
   /**
-   * Ends each attempt when the function returns, so that a later write throws. Set it if the function abandons
-   * branches, with `Promise.race` or by catching the error of a `Promise.all`. By default, the commit waits for pending
-   * reads, and includes the writes that directly follow them.
+   * Ends each attempt when the function returns, so that a later write throws. Set it if the function abandons async
+   * work that uses `tx`, such as the losers of a `Promise.race` or the rest of a failed `Promise.all`. By default, the
+   * commit waits for pending reads, and includes the writes that directly follow them.
    */
   readonly endAtReturn?: boolean | undefined;
 }

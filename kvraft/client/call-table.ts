@@ -13,6 +13,7 @@ import { isArrayCallback } from "../surplus-arguments.js";
 import { checkArguments, isSignalName, Known, refuseListener, refuseWork } from "./arguments.js";
 import type { Clerk } from "./contract.js";
 
+/** One row of the table: what interceptors need to know about a method. */
 export interface CallFacts {
   /**
    * The position of the options, which are the last parameter. If the position is null, the method checks its own
@@ -21,18 +22,25 @@ export interface CallFacts {
   readonly optionsAt: number | null;
   /** The names of its options. */
   readonly known: readonly string[];
-  /** Default: a promise. */
+  /** What the method returns. Undefined means a promise. */
   readonly returns?: "iterable" | "job";
   /** The method waits for other programs, and so has no default timeout. */
   readonly waits?: true;
-  /** A call can be pending while none of its requests is in flight. */
+  /**
+   * The method consists of several requests, as a transaction does. Its call can therefore be pending while no request
+   * is in flight.
+   */
   readonly isComposite?: true;
   /** The method returns a lock, or runs a function under one. */
   readonly lock?: "returns" | "runs";
-  /** If the method reports changes of keys, the field of its items that programs usually read. */
+  /**
+   * Set for `watch` and `follow`. It names the main field of the items that they yield, such as "changes", so that an
+   * error message can show an example loop.
+   */
   readonly yields?: string;
   /** The arguments may hold bytes, which an interceptor must copy if it defers the call. */
   readonly takesBytes?: true;
+  /** The method closes the Clerk. */
   readonly closes?: true;
 }
 
@@ -83,7 +91,7 @@ export interface MethodCall {
   readonly isInternal: boolean;
   /** Whether the call belongs to an operation that `close` waits for. See `ClerkFacade.keepOpen`. */
   readonly isAdmitted?: true;
-  /** A shortcut (shortcuts.ts) that runs in place of the method. */
+  /** If set, this function runs in place of the method, after the interceptors. shortcuts.ts uses it. */
   readonly run?: Method;
 }
 
@@ -104,31 +112,35 @@ export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
 }
 
 /**
- * Checks the names in a call's options, and that no argument follows them. The options are then an object or undefined.
+ * The interceptor that checks the names in a call's options, and that no argument follows them. Later interceptors can
+ * rely on the options being an object or undefined.
  */
 export function checkCall(call: MethodCall, next: Dispatch): unknown {
   const { optionsAt, returns } = call.facts;
   if (optionsAt === null || call.args.length <= optionsAt) return next(call);
   try {
     dropCallbackArguments(call);
-    checkFrom(optionsAt, call);
+    normalizeAndCheckOptions(optionsAt, call);
   } catch (error) {
     if (returns !== undefined) throw error;
     return Promise.reject(error);
   }
-  if (returns !== undefined || !isRefused(call.args[optionsAt] as CallOptions | undefined)) return next(call);
+  if (returns !== undefined || !failsBeforeStart(call.args[optionsAt] as CallOptions | undefined)) return next(call);
   return Promise.resolve(next(call)).catch(rejectAtCaller);
 }
 
 /**
- * Whether a call fails before it starts. The Clerk's own frames fill the stack trace of such an error, so
- * `rejectAtCaller` gives it a new trace that shows the caller.
+ * Whether a call's timeout is 0 or its signal is already aborted. The Clerk's own frames fill the stack trace of such
+ * an error, so `rejectAtCaller` gives it a new trace that shows the caller.
  */
-function isRefused(options: CallOptions | undefined): boolean {
+function failsBeforeStart(options: CallOptions | undefined): boolean {
   return options?.timeoutMs === 0 || options?.signal?.aborted === true;
 }
 
-/** Drops what an array passes to its callback after the element, and what a process passes to a signal handler. */
+/**
+ * Drops the extra arguments that a method gets when a program uses it as a callback: the index and the array in
+ * `keys.map(kv.get)`, and the signal's name and number in `process.on("SIGTERM", kv.close)`.
+ */
 function dropCallbackArguments({ facts, args }: MethodCall): void {
   const [first, index, array] = args;
   if (facts.closes && isSignalName(first)) {
@@ -138,7 +150,8 @@ function dropCallbackArguments({ facts, args }: MethodCall): void {
   }
 }
 
-function checkFrom(optionsAt: number, { name, facts, args }: MethodCall): void {
+/** Replaces null options with undefined, and throws if the options or the arguments after them are invalid. */
+function normalizeAndCheckOptions(optionsAt: number, { name, facts, args }: MethodCall): void {
   if (args[optionsAt] === null) args[optionsAt] = undefined;
   const options = args[optionsAt];
   const surplus = args.slice(optionsAt + 1);

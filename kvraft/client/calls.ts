@@ -40,19 +40,26 @@ export function accepted<T>(name: string, key: string | undefined, result: T | R
 }
 
 /**
- * A key's contention lock (contention.ts) is named by the key plus this suffix, so that permissions by prefix cover it.
+ * Transactions that keep conflicting on a key take turns by means of a *contention lock* (transactions/contention.ts).
+ * The lock's name is the key plus this suffix, so that permissions by prefix cover it. `callOf` must recognize the keys
+ * of these locks.
  */
 export const LOCK_SUFFIX = "/.transactions";
 
-function isContentionKey(key: string): boolean {
+function isContentionLockKey(key: string): boolean {
   // Every call of the clerk runs this check, and comparing one character is several times faster than `startsWith`.
   return key[0] === LOCKS[0] && key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
 }
 
 /**
- * Builds the options of a request. `key`, or `span` for several keys, orders it among the Clerk's other calls. `route`
- * is a key or a shard's number that chooses the shard. The fields are copied one by one, because V8 takes microseconds
- * for a spread that is followed by more fields.
+ * Builds the options with which the service client sends one request.
+ *
+ * @param name The name of the Clerk's method, for error messages.
+ * @param callOptions The caller's timeout and signal.
+ * @param key The key by which the request is ordered among the Clerk's other calls.
+ * @param span Takes the place of `key` if the request has several keys.
+ * @param route A key or a shard's number that chooses the shard.
+ * @param reads For a read of one key, whether the caller needs only the value or also the version. See `readOf`.
  */
 export function callOf(
   name: string,
@@ -62,12 +69,14 @@ export function callOf(
   route?: string | number,
   reads?: Reads,
 ): InternalCallOptions {
-  // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its
-  // lock, so the lock must not wait behind a later deleteRange, which waits for the transaction.
-  const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
+  // Contention locks bypass the clerk's per-key call order, to avoid a deadlock. A transaction waits for its lock, so
+  // the lock must not wait behind a later deleteRange, which waits for the transaction.
+  const orderingKey = key !== undefined && isContentionLockKey(key) ? undefined : key;
+
+  // The fields are copied one by one, because V8 takes microseconds for a spread that is followed by more fields.
   return {
     name,
-    key: ordered,
+    key: orderingKey,
     span,
     route,
     signal: callOptions?.signal,
@@ -95,15 +104,17 @@ export function remainingOf(clock: Clock, beganAt: number, { signal, timeoutMs }
   return { signal, timeoutMs: left } as CallOptions;
 }
 
+type KeyedOp = readonly [kind: unknown, key: string, ...rest: unknown[]];
+
 /**
- * Returns the key of a transaction that has only one operation. The store does not report which operation it refused.
+ * Returns the key to name in the error of a refused transaction. The store does not report which operation it refused,
+ * so the key is known only if the transaction has a single operation.
  */
-export function onlyKeyOf(
-  ops: readonly (readonly [what: unknown, key: string, ...rest: unknown[]])[],
-): string | undefined {
+export function onlyKeyOf(ops: readonly KeyedOp[]): string | undefined {
   return ops.length === 1 ? ops[0]?.[OpAt.key] : undefined;
 }
 
+/** Returns the value if it is a string, and throws `NotTextError` if it is bytes. */
 export function textOf(name: string, key: string, value: Value): string {
   if (typeof value === "string") return value;
   throw new NotTextError(name, key);

@@ -7,7 +7,7 @@
 // Invariant: a call takes its place in the order of its key before its first await. So a program can overlap calls and
 // still rely on their order.
 //
-// To follow an Append, read `append` and `#write`. To follow a Get, read `get` and `#read`: a Get is encoded as a bare
+// To trace an Append, read `append` and `#write`. To trace a Get, read `get` and `#read`: a Get is encoded as a bare
 // string, its key, while every other query is a tuple. (A Get with `onRevision` is sent as an `entry` query instead.)
 // For both, read service/client/client.ts next.
 
@@ -73,34 +73,44 @@ import { runTransaction, type Transactor } from "./transactions/transactor.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
 import { Watches, type WatchOptions } from "./watches/watch.js";
 
-/** The Clerk's operations. Programs never hold this object, so its further methods are the package's alone. */
+/**
+ * The Clerk's operations, without tracing and interceptors. Programs never hold this object, so its methods beyond
+ * `Clerk` are internal to the package. A private method's parameter `name` is the public method to name in errors.
+ */
 export class PlainClerk implements Clerk {
   readonly client: StoreClient;
   readonly runtime: Runtime;
-  /** Returns the Clerk that this one's locks and jobs call, so that their calls are traced too. */
-  readonly #self: () => Clerk;
+  /** Returns this Clerk as seen through its facade. Locks and jobs call it that way, so that their calls are traced. */
+  readonly #tracedClerk: () => Clerk;
   /** The leases that this clerk renews, including one for each lock that it holds or waits for. */
   readonly #leases: RenewedLeases;
   readonly #watches: Watches;
-  #cachedStore: (LockStore & LeaseStore) | undefined;
+  #cachedLockStore: (LockStore & LeaseStore) | undefined;
+  /** The state that this clerk's transactions share. The first transaction creates it. */
   #transactor: Transactor | undefined;
+  /** See `useLocalLeases`. */
   #hasLocalLeases = false;
 
   /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
-  constructor(options: ClientOptions, self: () => Clerk, batchers?: BatcherPool, streams?: ClientStreams) {
+  constructor(options: ClientOptions, tracedClerk: () => Clerk, batchers?: BatcherPool, streams?: ClientStreams) {
     this.client = new Client(
       {
         ...options,
         sizeOf,
+        // Holds back the requests that the cluster version does not allow yet.
         gate: VERSION_GATE,
+        // Options with `Internal` symbols as keys are not public. This one keeps the order of calls on a key even if a
+        // query is resent as a long poll.
         [Internal.keepsOrder]: true,
+        // Answers a read that waits behind this clerk's writes of its key from the results of those writes.
         [Internal.forwardReads]: (control) => new ReadForwarder(control, options.runtime),
       },
       batchers,
     );
     this.runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
-    this.#self = self;
+    this.#tracedClerk = tracedClerk;
     this.#leases = new RenewedLeases(options.runtime);
+    // The cast is needed because the client's type lists only the store's queries, and not those of watch streams.
     this.#watches = new Watches(
       this.client,
       streams ?? new ClientStreams(this.client as never, this.runtime),
@@ -141,7 +151,9 @@ export class PlainClerk implements Clerk {
     const op = putOf(key, value, options, this.#newLease);
     const ttlMs = op[PutAt.ttlMs];
     if (ttlMs === undefined) return this.#write(name, op, options);
-    // Every cluster version knows this form of a put with a TTL.
+
+    // A TTL is a lease of the key's own, whose id `putOf` has chosen. A `put` with a TTL needs cluster version 2, so
+    // the same fields are sent as a `putFor`, which every version knows.
     return this.#write(name, [OpKind.putFor, key, op[PutAt.value], op[PutAt.lease] as number, ttlMs], options);
   }
 
@@ -178,7 +190,7 @@ export class PlainClerk implements Clerk {
   async touch(key: string, ttlMs: number, options?: KvCallOptions): Promise<boolean> {
     checkTtl(ttlMs);
     const result = await this.#write("touch", [OpKind.touch, key, this.#newLease(), ttlMs], options);
-    // The result is the revision, which is negated if the key does not exist.
+    // The result is the revision, negated if the key does not exist.
     return result > 0;
   }
 
@@ -198,6 +210,7 @@ export class PlainClerk implements Clerk {
       throw new InvalidArgumentError(message);
     }
     checkValue(value);
+
     const lifetime = lifetimeOf("putIf", options ?? {}, this.#newLease);
     const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version, ...lifetime], options);
     // The result is the new version, or after a mismatch the negated stored version.
@@ -206,6 +219,7 @@ export class PlainClerk implements Clerk {
 
   async delete(key: string, options?: KvCallOptions): Promise<boolean> {
     const result = await this.#write("delete", [OpKind.delete, key], options);
+    // The result is the revision, negated if the key did not exist.
     return result > 0;
   }
 
@@ -249,9 +263,10 @@ export class PlainClerk implements Clerk {
       finalCommits: new FinalCommits(this.client),
       contention: new Contention({
         runtime: this.runtime,
-        lock: (lockName, value, passed) => this.#queue(LOCKS, lockName).acquire(value, passed, "untilLeaseIsLost"),
+        lock: (lockName, value, givenOptions) =>
+          this.#lockQueue(LOCKS, lockName).acquire(value, givenOptions, "untilLeaseIsLost"),
         values: async (prefix, limit, callOptions) => {
-          const { entries } = await this.#self().list(prefix, { ...callOptions, limit });
+          const { entries } = await this.#tracedClerk().list(prefix, { ...callOptions, limit });
           return entries.map(({ value }) => value);
         },
       }),
@@ -269,7 +284,7 @@ export class PlainClerk implements Clerk {
   }
 
   async lease(options: LeaseOptions = {}): Promise<Lease> {
-    return await openLease(this.#store, options);
+    return await openLease(this.#lockStore, options);
   }
 
   async lock(name: string, options?: LockOptions): Promise<Lock> {
@@ -286,57 +301,60 @@ export class PlainClerk implements Clerk {
     return await runLocked(lock, (options as LockOptions).signal, work as (lock: HeldLock) => T);
   }
 
-  async tryLock(name: string, passed?: LockOptions & { value?: string }): Promise<Lock | null> {
-    const { value = "", ...options } = passed ?? {};
-    return this.#queue(LOCKS, name).acquire(value, options, "never");
+  async tryLock(name: string, givenOptions?: LockOptions & { value?: string }): Promise<Lock | null> {
+    const { value = "", ...options } = givenOptions ?? {};
+    return this.#lockQueue(LOCKS, name).acquire(value, options, /* wait: */ "never");
   }
 
   async semaphore(name: string, permits: number, options: LockOptions = {}): Promise<Lock> {
     if (!isCount(permits) || permits === 0) {
       throw new InvalidArgumentError(`permits must be a positive integer, not ${String(permits)}`);
     }
-    return (await this.#queue(LOCKS, name, permits).acquire("", options, "untilHeld")) as Lock;
+    return (await this.#lockQueue(LOCKS, name, permits).acquire("", options, "untilHeld")) as Lock;
   }
 
   async elect(name: string, value = "", options: LockOptions = {}): Promise<Lock> {
     return await this.#acquire(name, value, options);
   }
 
+  /** Waits until the lock is held. The result is the caller's entry in the wait queue, which implements `Lock`. */
   #acquire(name: string, value: string, options: LockOptions): Promise<Waiter> {
-    return this.#queue(LOCKS, name).acquire(value, options, "untilHeld") as Promise<Waiter>;
+    return this.#lockQueue(LOCKS, name).acquire(value, options, "untilHeld") as Promise<Waiter>;
   }
 
-  observe(name: string, passed?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null> {
+  observe(name: string, givenOptions?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null> {
     checkKey(name, "name");
-    const { signal } = passed ?? {};
-    return observe(this.#store, `${LOCKS}${name}/`, signal ? { signal } : {}, this.#watches.isClosed);
+    const { signal } = givenOptions ?? {};
+    return observe(this.#lockStore, `${LOCKS}${name}/`, signal ? { signal } : {}, this.#watches.isClosed);
   }
 
   every(name: string, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions = {}): Job {
-    const queue = this.#queue(JOBS, name);
+    const queue = this.#lockQueue(JOBS, name);
     const runtime = this.runtime;
-    const store = {
+    const jobContext = {
       runtime,
-      clerk: this.#self(),
+      clerk: this.#tracedClerk(),
       closed: this.#leases.closed,
       queue,
       name,
       prefix: `${JOBS}${name}/`,
       id: randomName(runtime.random),
     };
-    return new JobRunner(store, periodMs, job, options);
+    return new JobRunner(jobContext, periodMs, job, options);
   }
 
-  #queue(folder: string, name: string, permits?: number): LockQueue {
+  /** Returns the wait queue of a lock, semaphore or job. Its waiters are the keys under `folder` and `name`. */
+  #lockQueue(folder: string, name: string, permits?: number): LockQueue {
     checkKey(name, "name");
-    return new LockQueue(this.#store, `${folder}${name}/`, permits);
+    return new LockQueue(this.#lockStore, `${folder}${name}/`, permits);
   }
 
-  get #store(): LockStore & LeaseStore {
-    return (this.#cachedStore ??= lockStoreOf({
+  /** The few operations of this clerk that locks, leases, `observe` and `follow` need. */
+  get #lockStore(): LockStore & LeaseStore {
+    return (this.#cachedLockStore ??= lockStoreOf({
       client: this.client,
       runtime: this.runtime,
-      clerk: this.#self(),
+      clerk: this.#tracedClerk(),
       leases: this.#leases,
       watches: this.#watches,
       newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.runtime),
@@ -352,11 +370,11 @@ export class PlainClerk implements Clerk {
     return this.#watches.watch(prefix, options);
   }
 
-  follow(prefix: string, passed?: FollowOptions): AsyncIterable<Followed> {
+  follow(prefix: string, givenOptions?: FollowOptions): AsyncIterable<Followed> {
     checkKey(prefix);
-    const { coalesce, exact, signal } = passed ?? {};
+    const { coalesce, exact, signal } = givenOptions ?? {};
     checkFlag("coalesce", coalesce ?? false);
-    const source = isExact(this.runtime, exact) ? exactSource(this.#self()) : this.#store;
+    const source = isExact(this.runtime, exact) ? exactSource(this.#tracedClerk()) : this.#lockStore;
     return follow(source, prefix, { coalesce, signal }, this.#watches.isClosed);
   }
 
@@ -379,19 +397,26 @@ export class PlainClerk implements Clerk {
     this.#watches.close();
   }
 
-  /** Follows a restore from a backup. It aborts the locks and leases, or those of the keys for which `isLost` holds. */
+  /**
+   * Called after the store was restored from a backup, which may lack this clerk's locks and leases. Aborts all of
+   * them, or with `isLost` only those whose keys it selects.
+   */
   onRestored(isLost?: (key: string) => boolean): void {
     this.#leases.loseAll(isLost);
     this.#transactor?.finalCommits.onRestored();
   }
 
-  /** Marks the leases that this clerk will renew as ones that end with this process, because the store runs in it. */
+  /**
+   * Called if the store runs in this process. The clerk's locks and leases then get special ids (ids.ts), by which the
+   * store can tell after a restart that their holder is gone.
+   */
   useLocalLeases(): void {
     this.#hasLocalLeases = true;
   }
 
   /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
   async clusterVersion(prefix: string, options: CallOptions): Promise<number> {
+    // A query for the changes from revision 0 returns at once, and from version 3 on its reply includes the version.
     const probe = await query(this.client, [QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
     return probe[PROBE_VERSION_AT] ?? 0;
   }
@@ -403,7 +428,10 @@ export class PlainClerk implements Clerk {
     return await countSpan(this.client, this.runtime.clock, span, options);
   }
 
-  /** Like `entry`, but only the key and the value are certain, so it is as fast as a `get` among writes of the key. */
+  /**
+   * Like `entry`, for a caller that needs only the value. While this clerk has writes of the key in flight, the read
+   * can be answered from their results, as a `get` can. The entry's other fields are then not reliable.
+   */
   entryForValue(key: string, options: CallOptions): Promise<Pick<Entry, "key" | "value"> | null> {
     return this.#entry("entry", key, options, "value");
   }

@@ -29,10 +29,13 @@ export class Clerks implements AsyncDisposable {
   /** Sends the queries of the watch stream, which all clerks share. */
   readonly #streamClient: Client<never, unknown, StreamQuery>;
   readonly #streams: ClientStreams;
-  readonly #open = new Set<ClerkFacade>();
+  readonly #openClerks = new Set<ClerkFacade>();
   #closing: Promise<void> | undefined;
 
-  /** `makeRouter` is called if the servers hold a shard map, or at once if `servers` is empty. */
+  /**
+   * `makeRouter` is for sharded stores. It creates the router that sends each call to the group that holds its key. It
+   * is called when the servers report that the store is sharded, or at once if `servers` is empty.
+   */
   constructor(servers: readonly ClientEnd[], options: ClerkOptions, makeRouter?: ClientOptions["makeRouter"]) {
     checkOptions("Clerks", options, Known.clerk);
     this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE, makeRouter };
@@ -47,9 +50,9 @@ export class Clerks implements AsyncDisposable {
    */
   make(): Clerk {
     if (this.#closing !== undefined) throw new ClosedError();
-    const onClosed = (): void => void this.#open.delete(facade);
+    const onClosed = (): void => void this.#openClerks.delete(facade);
     const facade: ClerkFacade = new ClerkFacade({ ...this.#options, onClosed }, this.#batchers, this.#streams);
-    this.#open.add(facade);
+    this.#openClerks.add(facade);
     return facade.clerk;
   }
 
@@ -59,27 +62,30 @@ export class Clerks implements AsyncDisposable {
    */
   onRestored(): void {
     this.#batchers.retireSessions();
+    // The next watch must ask again whether the cluster supports watch streams.
     this.#streams.plain.forgetSupport();
-    for (const { plain } of this.#open) plain.onRestored();
+    for (const { plain } of this.#openClerks) plain.onRestored();
   }
 
   /** @internal Gives up the locks and leases in the shards of a group that was restored from a backup. */
   loseLeases(isLost: (key: string) => boolean): void {
-    for (const { plain } of this.#open) plain.onRestored(isLost);
+    for (const { plain } of this.#openClerks) plain.onRestored(isLost);
   }
 
   /** Closes all clerks, and then their sessions. */
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions("close", options, CALL_OPTIONS);
-    const refused = refusal("close", options);
-    if (refused) throw refused;
-    for (const { plain } of this.#open) plain.closeLeasesAndWatches(options);
-    this.#closing ??= this.#end();
+    // The call must not start if its options are invalid, its timeout is 0, or its signal is already aborted.
+    const error = refusal("close", options);
+    if (error) throw error;
+
+    for (const { plain } of this.#openClerks) plain.closeLeasesAndWatches(options);
+    this.#closing ??= this.#closeAll();
     await withDeadline(this.#options.runtime.clock, "close", options, this.#closing);
   }
 
-  async #end(): Promise<void> {
-    await Promise.all(Array.from(this.#open, ({ clerk }) => clerk.close()));
+  async #closeAll(): Promise<void> {
+    await Promise.all(Array.from(this.#openClerks, ({ clerk }) => clerk.close()));
     await this.#streamClient.close();
     await this.#batchers.close();
   }

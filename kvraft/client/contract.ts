@@ -42,15 +42,20 @@ import type { WatchOptions } from "./watches/watch.js";
  *
  * A sharded store places each key by its folder, the text before its first "/". Revisions and tokens then compare only
  * within a folder, and a call that would span folders rejects with `CrossFolderError` (`CROSS_FOLDER`). A write rejects
- * with `GroupLeftError` (`GROUP_LEFT`) if its group was switched off before it replied.
+ * with `GroupLeftError` (`GROUP_LEFT`) if it was sent to a replica group that has since left the store and no longer
+ * replies. The outcome of that write is unknown.
+ *
+ * Some features need a minimum *cluster version*. That is the feature level at which the whole cluster runs, as in
+ * etcd. It rises once all nodes have been upgraded.
  */
 export interface Clerk {
   /**
    * Returns the key's value, or `""` if the key does not exist.
    * @throws NotTextError if the key holds bytes. Read those with {@link Clerk.entry}.
-   * @throws CompactedError only if the call was made between overlapping writes of the key by this Clerk, and the store
-   * has lost both its logged result and that revision of the history. The result is lost if the Clerk's session expires
-   * during an outage, or if another client grows the value beyond 1 MiB meanwhile. Read the key again.
+   * @throws CompactedError in one rare case, after which you can simply read the key again. A read that is made between
+   * two overlapping writes of the key by this Clerk must return the value between them. The error means that the store
+   * has compacted that revision, and has also lost the result that it logged for the read. It loses that result if the
+   * Clerk's session expires during an outage, or if another client grows the value beyond 1 MiB meanwhile.
    *
    * @example
    * ```ts
@@ -129,8 +134,7 @@ export interface Clerk {
   /**
    * Returns the key's value and version, or `null` if the key does not exist. The version is for {@link Clerk.putIf}.
    * @throws NotTextError if the key holds bytes.
-   * @throws CompactedError as {@link Clerk.get} does: between overlapping writes of the key, if the history lacks the
-   * value, and either the session has expired or another client has grown the value beyond 1 MiB. Read the key again.
+   * @throws CompactedError in the rare case that {@link Clerk.get} describes. Read the key again.
    *
    * @example
    * ```ts
@@ -227,12 +231,16 @@ export interface Clerk {
   /**
    * Runs `body` as an optimistic transaction, and returns its result. All reads see one revision. The writes commit
    * atomically if none of the keys read has changed meanwhile. Otherwise `body` runs again, so it should have no other
-   * side effects. If `body` throws, nothing is written and the call rejects with that error. Any return commits; see
-   * `endAtReturn`.
+   * side effects. If `body` throws, nothing is written and the call rejects with that error. If `body` returns, even
+   * early, its writes are committed. The option `endAtReturn` decides what happens to reads that are still pending
+   * then.
    *
-   * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits
-   * something other than `tx` for 100 ms. Transactions that keep conflicting queue up on a lock under `locks/KEY/`.
-   * To add to a counter without a conflict, use `incrementOnCommit`.
+   * Once `body` has used a key, this clerk's later writes to that key wait until the transaction ends. Since `body`
+   * might itself await one of those writes, they stop waiting if `body` spends 100 ms awaiting something other than
+   * `tx`.
+   *
+   * Transactions that keep conflicting queue up on a lock under `locks/KEY/`. To add to a counter without a conflict,
+   * use `incrementOnCommit`.
    * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example
@@ -336,8 +344,8 @@ export interface Clerk {
   lock(name: string, options?: LockOptions): Promise<Lock>;
   /**
    * Acquires a lock as {@link Clerk.lock} does, runs `work`, and releases the lock, also if `work` throws. Returns what
-   * `work` returns. Its `signal` aborts if the lock may be lost or the caller's `signal` aborts; `work` should then
-   * stop.
+   * `work` returns. `work` receives a `signal`, and should stop when it aborts. That happens if the lock may be lost,
+   * or if `options.signal` aborts.
    *
    * @example
    * ```ts

@@ -6,8 +6,11 @@ import type { Clerk } from "./contract.js";
 import { countOnServer, unwrappedFacadeOf } from "./shortcuts.js";
 
 /**
- * Counts the keys with a prefix, without fetching them. The count is exact at one revision of each shard, and needs the
- * rights of a list. A program's own or wrapped Clerk is scanned instead, and `timeoutMs` then limits each page.
+ * Counts the keys with a prefix, without fetching them. The count is exact at one revision of each shard. The call
+ * needs the same permissions as `list`.
+ *
+ * If `clerk` is your own implementation of `Clerk`, or a wrapper around one, the keys are counted with its `scan`.
+ * `timeoutMs` then limits each page.
  * @example const orders = await countKeys(kv, "orders/", { from: "orders/2026" });
  */
 export async function countKeys(
@@ -19,9 +22,13 @@ export async function countKeys(
   checkOptions("countKeys", options ?? undefined, [...CALL_OPTIONS, ...BOUNDS]);
   const { from, after, before, signal, timeoutMs } = options ?? {};
   const limits = { signal, timeoutMs } as CallOptions;
+
+  // Counting on the server bypasses `list` and `scan`, so it is done only if the program has replaced neither method.
   const facade = unwrappedFacadeOf(clerk, "list", "scan");
   if (facade !== undefined) return await countOnServer(facade, prefix, { ...limits, from, after, before });
+
   // The bounds are applied here, because a Clerk that was written for an earlier release does not know all of them.
+  // A span is `[prefix, start, end]`, in which an empty `end` means that there is no upper bound.
   const [, start = "", end = ""] = spanOfBounds(prefix, { from, after, before }).map(toByteString);
   let count = 0;
   for await (const entry of clerk.scan(prefix, { ...limits, keysOnly: true })) {

@@ -2,7 +2,10 @@ import type { CallOptions } from "../../runtime/index.js";
 import type { Clerk } from "./contract.js";
 import { facadeOf, type ClerkFacade } from "./facade.js";
 
-/** Limits the program's calls that have no timeout of their own. The calls that locks and jobs make stay unlimited. */
+/**
+ * Adds an interceptor to `clerk` that gives a timeout to the program's calls that have none, and returns the same
+ * `clerk`. The calls that locks and jobs make stay unlimited.
+ */
 export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
   if (timeoutMs === Infinity) return clerk;
   const facade = facadeOf(clerk) as ClerkFacade;

@@ -2,9 +2,15 @@
 //
 //     kv.put(...)  →  tracing  →  the check of its options  →  interceptors  →  `PlainClerk.put`
 //
-// A program holds a `KVClerk`. Its methods are own properties that ignore `this`, so `const { get } = kv` works. Its
-// prototype has the same methods, which skip the interceptors. A call that has passed them looks there, so that a
-// test's spy on the prototype sees it.
+// Three objects make up one Clerk:
+// - The `KVClerk` is what the program holds. Its methods are own properties that ignore `this`, so `const { get } = kv`
+//   works. Each of them starts the chain above.
+// - The `PlainClerk` (clerk.ts) does the work at the end of the chain.
+// - The `ClerkFacade` joins the two, and owns the chain.
+//
+// A program's test may replace a method with a spy, on the `KVClerk` or on its prototype. To make the latter work, the
+// prototype has all methods too, which call the `PlainClerk` directly. If one of them has been replaced, the chain ends
+// by calling the replacement.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import {
@@ -37,8 +43,9 @@ export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiti
  */
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk;
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, ...surplus: unknown[]): Clerk {
-  const args = { servers: endsArgument(servers), runtime: runtimeArgument(options?.runtime) };
-  return withArguments("makeClerk(servers, { runtime })", args, () => {
+  // If `servers` or `runtime` is invalid, `withArguments` reports that and shows the correct call.
+  const checkedArguments = { servers: endsArgument(servers), runtime: runtimeArgument(options?.runtime) };
+  return withArguments("makeClerk(servers, { runtime })", checkedArguments, () => {
     checkSurplus("makeClerk", surplus);
     checkOptions("makeClerk", options, Known.clerk);
     return new ClerkFacade({ ...options, name: KV_SERVICE, servers }).clerk;
@@ -47,7 +54,7 @@ export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, 
 
 const facades = new WeakMap<object, ClerkFacade>();
 
-/** Returns undefined if `clerk` is a program's own, or a wrapper such as a proxy or a copy. */
+/** Returns a Clerk's facade, or undefined if `clerk` is a program's own implementation, a proxy or a copy. */
 export function facadeOf(clerk: object): ClerkFacade | undefined {
   return facades.get(clerk);
 }
@@ -59,55 +66,66 @@ export class ClerkFacade {
   readonly plain: PlainClerk;
   /** The timeout that an interceptor gives to calls without one. */
   defaultTimeoutMs = Infinity;
-  /** The methods that `clerk` had at first, by which the facade notices that a program has replaced one. */
-  readonly #original: Clerk;
-  /** The methods for the Clerk's own locks and jobs. A spy on `clerk` does not see their calls. */
-  #internal: Clerk | undefined;
-  /** The methods that `keepOpen` passes on. */
-  #admitted: Clerk | undefined;
+
+  // Three sets of methods lead into the chain. They differ in how they mark their calls.
+
+  /** The program's methods, as `clerk` had them at first. Comparing with them shows whether one has been replaced. */
+  readonly #originalMethods: Clerk;
+  /** The methods for the Clerk's own locks and jobs, which mark calls `isInternal`. A spy on `clerk` misses these. */
+  #internalMethods: Clerk | undefined;
+  /** The methods for operations in `keepOpen`, which mark calls `isAdmitted`, so that they work during `close`. */
+  #admittedMethods: Clerk | undefined;
+
   /** The number of operations that are running in `keepOpen`. */
   #keptOpen = 0;
 
   /** Traces a call, checks its options, and passes it through the interceptors. */
   readonly dispatch: Dispatch = (call) => {
     const { tracer } = this.plain.runtime;
-    if (!tracer?.hasSubscribers) return checkCall(call, this.#intercepted);
-    return traceCall(tracer, call, (traced) => checkCall(traced, this.#intercepted));
+    if (!tracer?.hasSubscribers) return checkCall(call, this.#interceptorChain);
+    return traceCall(tracer, call, (traced) => checkCall(traced, this.#interceptorChain));
   };
 
-  /** The chain of interceptors, which begins as its last step. */
-  #intercepted: Dispatch = (call) => {
+  /**
+   * Runs a call through the interceptors. At first there are none, and it just runs the method. `intercept` wraps it.
+   */
+  #interceptorChain: Dispatch = (call) => {
     const { name, args, run } = call;
     if (this.#isDraining && isTooLate(call)) return refusalOf(call);
     if (run !== undefined) return run(...args);
-    const inherited = this.#inherited(name);
-    // Without a spy, the prototype's method would only push the caller's frame out of a stack trace.
-    if (inherited === PROTOTYPE_METHODS.get(name)) return (this.plain[name] as Method)(...args);
-    return inherited.apply(this.clerk, args);
+
+    // The prototype's original method only forwards to the `PlainClerk`. It is skipped, because stack traces have a
+    // limited depth, and its frame could push the caller's frame out.
+    const method = this.#prototypeMethod(name);
+    if (method === ORIGINAL_PROTOTYPE_METHODS.get(name)) return (this.plain[name] as Method)(...args);
+    return method.apply(this.clerk, args);
   };
 
   /** `batchers` and `streams` are shared with other Clerks. If they are omitted, the Clerk creates its own. */
   constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
-    const internal = (): Clerk => (this.#internal ??= methodsOf(this.dispatch, true));
+    const internal = (): Clerk => (this.#internalMethods ??= methodsOf(this.dispatch, true));
     const isDraining = (): boolean => this.#isDraining;
     this.plain = new PlainClerk({ ...options, [Internal.isDraining]: isDraining }, internal, batchers, streams);
-    this.#original = methodsOf(this.dispatch, false);
-    this.clerk = Object.assign(new KVClerk(), this.#original);
+    this.#originalMethods = methodsOf(this.dispatch, false);
+    this.clerk = Object.assign(new KVClerk(), this.#originalMethods);
     facades.set(this.clerk, this);
   }
 
   /** Adds an interceptor. It sees each call before those that were added earlier. */
   intercept(interceptor: Interceptor): void {
-    const next = this.#intercepted;
-    this.#intercepted = (call) => interceptor(call, next);
+    const next = this.#interceptorChain;
+    this.#interceptorChain = (call) => interceptor(call, next);
   }
 
-  /** Whether the program has replaced a method neither on its Clerk nor on the prototype. */
+  /** Whether a method is untouched. Returns false if the program has replaced it, on its Clerk or on the prototype. */
   isOriginal(name: keyof Clerk): boolean {
-    return this.clerk[name] === this.#original[name] && this.#inherited(name) === PROTOTYPE_METHODS.get(name);
+    return (
+      this.clerk[name] === this.#originalMethods[name] &&
+      this.#prototypeMethod(name) === ORIGINAL_PROTOTYPE_METHODS.get(name)
+    );
   }
 
-  #inherited(name: keyof Clerk): Method {
+  #prototypeMethod(name: keyof Clerk): Method {
     return (Object.getPrototypeOf(this.clerk) as Clerk)[name] as Method;
   }
 
@@ -115,17 +133,21 @@ export class ClerkFacade {
     return this.plain.client[Internal.isClosing];
   }
 
-  /** Runs an operation of several calls. `close` waits for it, and meanwhile admits only the calls of `admitted`. */
+  /**
+   * Runs an operation of several calls, and makes `close` wait for it. `work` must make its calls through `admitted`,
+   * because a closing Clerk refuses the program's other calls.
+   */
   keepOpen<T>(work: (admitted: Clerk) => Promise<T>): Promise<T> {
-    const result = work((this.#admitted ??= methodsOf(this.#admit, false)));
+    const result = work((this.#admittedMethods ??= methodsOf(this.#dispatchAdmitted, false)));
     this.#keptOpen++;
     const end = (): void => void this.#keptOpen--;
     this.plain.client.track(() => result.then(end, end)).catch(ignoreExpected);
     return result;
   }
 
-  readonly #admit: Dispatch = (call) => {
+  readonly #dispatchAdmitted: Dispatch = (call) => {
     if (this.isOriginal(call.name)) return this.dispatch({ ...call, isAdmitted: true });
+    // The program's replacement must see the call. It takes only the arguments, so the call cannot be marked.
     return (this.clerk[call.name] as Method)(...call.args);
   };
 
@@ -149,7 +171,7 @@ function refusalOf({ facts }: MethodCall): unknown {
 /** The class of the objects that programs hold. Its prototype gets its methods below. */
 export class KVClerk {}
 
-const PROTOTYPE_METHODS = new Map(METHOD_NAMES.map((name) => [name, addToPrototype(name)]));
+const ORIGINAL_PROTOTYPE_METHODS = new Map(METHOD_NAMES.map((name) => [name, addToPrototype(name)]));
 
 /** Gives the prototype a method that calls the plain Clerk's, and has the same name and number of parameters. */
 function addToPrototype(name: keyof Clerk): unknown {
