@@ -111,10 +111,11 @@ export function closeOptionsOf<T>(options: T | undefined, surplus: readonly unkn
 }
 
 export function checkCallback(name: string, callback: unknown): void {
-  if ((callback ?? null) !== null && typeof callback !== "function") throw mustBe(name, "a function", callback);
+  const isGiven = callback !== undefined && callback !== null;
+  if (isGiven && typeof callback !== "function") throw mustBe(name, "a function", callback);
 }
 
-export function checkBytes(transaction: WriteOp): void {
+export function checkTransactionBytes(transaction: WriteOp): void {
   const bytes = sizeOf(transaction);
   if (bytes <= MAX_TRANSACTION_BYTES) return;
   const limit = `${MAX_TRANSACTION_BYTES >> 20} MiB`;
@@ -122,10 +123,10 @@ export function checkBytes(transaction: WriteOp): void {
 }
 
 /**
- * Returns the error for a transaction that is too large for the cluster version in force. `found` describes its size.
- * Any other error is returned as it is.
+ * Takes the error with which a large transaction has failed. If the cause is that the cluster version allows only small
+ * transactions, returns an error that says so, with `found` as the description of the size. Otherwise returns `error`.
  */
-export function errorOfLarge(error: unknown, found: string): unknown {
+export function explainLargeTransaction(error: unknown, found: string): unknown {
   if (!(error instanceof VersionError) || error.maybeApplied) return error;
   return new InvalidArgumentError(
     `below cluster version ${SINCE.largeTransactions}, a transaction may read at most ${MAX_SMALL_TRANSACTION_OPS} ` +

@@ -118,15 +118,19 @@ export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
 export function checkCall(call: MethodCall, next: Dispatch): unknown {
   const { optionsAt, returns } = call.facts;
   if (optionsAt === null || call.args.length <= optionsAt) return next(call);
+
+  const returnsPromise = returns === undefined;
   try {
     dropCallbackArguments(call);
     normalizeAndCheckOptions(optionsAt, call);
   } catch (error) {
-    if (returns !== undefined) throw error;
-    return Promise.reject(error);
+    if (returnsPromise) return Promise.reject(error);
+    throw error;
   }
-  if (returns !== undefined || !failsBeforeStart(call.args[optionsAt] as CallOptions | undefined)) return next(call);
-  return Promise.resolve(next(call)).catch(rejectAtCaller);
+
+  const options = call.args[optionsAt] as CallOptions | undefined;
+  if (returnsPromise && failsBeforeStart(options)) return Promise.resolve(next(call)).catch(rejectAtCaller);
+  return next(call);
 }
 
 /**

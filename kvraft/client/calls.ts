@@ -59,7 +59,7 @@ function isContentionLockKey(key: string): boolean {
  * @param key The key by which the request is ordered among the Clerk's other calls.
  * @param span Takes the place of `key` if the request has several keys.
  * @param route A key or a shard's number that chooses the shard.
- * @param reads For a read of one key, whether the caller needs only the value or also the version. See `readOf`.
+ * @param reads For a read of one key, whether the caller needs only the value or also the version. See `readOptionsOf`.
  */
 export function callOf(
   name: string,
@@ -89,7 +89,7 @@ export function callOf(
  * Builds the options of a read of one key. `reads` says whether the caller needs only the value, or also the version.
  * If it is set, the Clerk may answer from the results of its own writes (forwarding/read-forwarding.ts).
  */
-export function readOf(
+export function readOptionsOf(
   name: string,
   options: CallOptions | undefined,
   key: string,

@@ -41,7 +41,7 @@ import type {
   PutOptions,
   TransactionOptions,
 } from "./call-options.js";
-import { accepted, callOf, query, readOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
+import { accepted, callOf, query, readOptionsOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./transactions/compare.js";
 import { Contention } from "./transactions/contention.js";
@@ -70,8 +70,12 @@ import { RenewedLeases } from "./leases/renewed-leases.js";
 import { scan } from "./ranges/scan.js";
 import type { Transaction } from "./transactions/transaction.js";
 import { runTransaction, type Transactor } from "./transactions/transactor.js";
+import type { ContentionStore } from "./transactions/wait-queues.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
 import { Watches, type WatchOptions } from "./watches/watch.js";
+
+/** In a query, this stands for the store's latest revision. */
+const LATEST_REVISION = 0;
 
 /**
  * The Clerk's operations, without tracing and interceptors. Programs never hold this object, so its methods beyond
@@ -90,6 +94,10 @@ export class PlainClerk implements Clerk {
   #transactor: Transactor | undefined;
   /** See `useLocalLeases`. */
   #hasLocalLeases = false;
+  /**
+   * Returns the id for the lease that implements a key's TTL. Such a key outlives the clerk, so the id is never local.
+   */
+  readonly #newTtlLeaseId = (): number => newLeaseId(this.runtime);
 
   /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
   constructor(options: ClientOptions, tracedClerk: () => Clerk, batchers?: BatcherPool, streams?: ClientStreams) {
@@ -134,7 +142,7 @@ export class PlainClerk implements Clerk {
 
   #read(name: string, key: string, options: KvCallOptions | undefined, reads: Reads): Promise<ReadResult> {
     checkKey(key);
-    if (options?.onRevision === undefined) return query(this.client, key, readOf(name, options, key, reads));
+    if (options?.onRevision === undefined) return query(this.client, key, readOptionsOf(name, options, key, reads));
     return this.#entry(name, key, options, reads).then((entry) => entry && [entry.value, entry.version]);
   }
 
@@ -148,7 +156,7 @@ export class PlainClerk implements Clerk {
 
   #put(name: string, key: string, value: Value, options: PutOptions | undefined): Promise<unknown> {
     checkValue(value);
-    const op = putOf(key, value, options, this.#newLease);
+    const op = putOf(key, value, options, this.#newTtlLeaseId);
     const ttlMs = op[PutAt.ttlMs];
     if (ttlMs === undefined) return this.#write(name, op, options);
 
@@ -169,16 +177,21 @@ export class PlainClerk implements Clerk {
   async increment(key: string, by = 1, options: IncrementOptions = {}): Promise<number> {
     const name = "increment";
     if (!Number.isSafeInteger(by)) throw mustBe("the amount of increment", "a safe integer", by);
-    const lifetime = lifetimeOf(name, { ttlMs: options.ttlMs }, this.#newLease);
+    const lifetime = lifetimeOf(name, { ttlMs: options.ttlMs }, this.#newTtlLeaseId);
     const { clock } = this.runtime;
     const beganAt = clock.now();
+
     try {
       const [, sum] = await this.#write(name, [OpKind.increment, key, by, ...lifetime], options);
       return sum;
     } catch (error) {
-      if (!(error instanceof VersionError) || error.maybeApplied || lifetime.length > 0) throw error;
+      const isUnsupported = error instanceof VersionError && !error.maybeApplied;
+      const hasTtl = lifetime.length > 0;
+      if (!isUnsupported || hasTtl) throw error;
     }
-    // Cluster version 1 has no such write. A transaction's contention lock keeps a hot key fair.
+
+    // Cluster version 1 has no increment command, so a transaction reads the key and puts the sum. On a hot key,
+    // transactions take turns, so this is still fair.
     const add = async (tx: Transaction): Promise<number> => {
       const sum = accepted(name, key, sumOf((await tx.entry(key))?.value, by));
       tx.put(key, String(sum));
@@ -189,7 +202,7 @@ export class PlainClerk implements Clerk {
 
   async touch(key: string, ttlMs: number, options?: KvCallOptions): Promise<boolean> {
     checkTtl(ttlMs);
-    const result = await this.#write("touch", [OpKind.touch, key, this.#newLease(), ttlMs], options);
+    const result = await this.#write("touch", [OpKind.touch, key, this.#newTtlLeaseId(), ttlMs], options);
     // The result is the revision, negated if the key does not exist.
     return result > 0;
   }
@@ -211,8 +224,9 @@ export class PlainClerk implements Clerk {
     }
     checkValue(value);
 
-    const lifetime = lifetimeOf("putIf", options ?? {}, this.#newLease);
-    const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version, ...lifetime], options);
+    const lifetime = lifetimeOf("putIf", options ?? {}, this.#newTtlLeaseId);
+    const copy = ownOf(value);
+    const [, result] = await this.#write("putIf", [OpKind.putIf, key, copy, version, ...lifetime], options);
     // The result is the new version, or after a mismatch the negated stored version.
     return { ok: result > 0, version: Math.abs(result) };
   }
@@ -229,8 +243,13 @@ export class PlainClerk implements Clerk {
 
   async #entry(name: string, key: string, options: KvCallOptions | undefined, reads?: Reads): Promise<Entry | null> {
     checkKey(key);
-    const result = await query(this.client, [QueryKind.entry, key, 0], readOf(name, options, key, reads));
-    options?.onRevision?.(result[0]);
+    const result = await query(
+      this.client,
+      [QueryKind.entry, key, LATEST_REVISION],
+      readOptionsOf(name, options, key, reads),
+    );
+    const [revision] = result;
+    options?.onRevision?.(revision);
     return entryWithLease(result);
   }
 
@@ -257,21 +276,30 @@ export class PlainClerk implements Clerk {
   }
 
   #transact<T>(name: string, body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions): Promise<T> {
-    this.#transactor ??= {
-      client: this.client,
-      newLease: this.#newLease,
-      finalCommits: new FinalCommits(this.client),
-      contention: new Contention({
-        runtime: this.runtime,
-        lock: (lockName, value, givenOptions) =>
-          this.#lockQueue(LOCKS, lockName).acquire(value, givenOptions, "untilLeaseIsLost"),
-        values: async (prefix, limit, callOptions) => {
-          const { entries } = await this.#tracedClerk().list(prefix, { ...callOptions, limit });
-          return entries.map(({ value }) => value);
-        },
-      }),
-    };
+    this.#transactor ??= this.#makeTransactor();
     return runTransaction(this.#transactor, name, body, options);
+  }
+
+  #makeTransactor(): Transactor {
+    // Transactions that keep conflicting take turns by means of ordinary locks. They need to acquire such a lock, and
+    // to list its waiters.
+    const contentionStore: ContentionStore = {
+      runtime: this.runtime,
+      lock: (name, value, options) => {
+        // If the waiter's lease is lost, the result is null. A program's `lock` would join the queue again instead.
+        return this.#lockQueue(LOCKS, name).acquire(value, options, /* wait: */ "untilLeaseIsLost");
+      },
+      values: async (prefix, limit, options) => {
+        const { entries } = await this.#tracedClerk().list(prefix, { ...options, limit });
+        return entries.map(({ value }) => value);
+      },
+    };
+    return {
+      client: this.client,
+      newLease: this.#newTtlLeaseId,
+      finalCommits: new FinalCommits(this.client),
+      contention: new Contention(contentionStore),
+    };
   }
 
   async compare(
@@ -292,11 +320,15 @@ export class PlainClerk implements Clerk {
   }
 
   async withLock<T>(name: string, ...rest: unknown[]): Promise<T> {
-    const [options = {}, work, ...surplus] = typeof rest[0] === "function" ? [undefined, ...rest] : rest;
+    // The overloads are `withLock(name, work)` and `withLock(name, options, work)`.
+    const omitsOptions = typeof rest[0] === "function";
+    const args = omitsOptions ? [undefined, ...rest] : rest;
+    const [options = {}, work, ...surplus] = args;
     if (typeof work !== "function" || surplus.some((argument) => argument !== undefined)) {
       throw new InvalidArgumentError("withLock takes a function as its last argument: withLock(name, [options], work)");
     }
     checkOptions("withLock", options, Known.lease);
+
     const lock = await this.#acquire(name, "", options as LockOptions).catch(rejectAtCaller);
     return await runLocked(lock, (options as LockOptions).signal, work as (lock: HeldLock) => T);
   }
@@ -357,11 +389,9 @@ export class PlainClerk implements Clerk {
       clerk: this.#tracedClerk(),
       leases: this.#leases,
       watches: this.#watches,
-      newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.runtime),
+      newLease: () => (this.#hasLocalLeases ? newLocalLeaseId(this.runtime) : newLeaseId(this.runtime)),
     }));
   }
-
-  readonly #newLease = (): number => newLeaseId(this.runtime);
 
   watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
     checkKey(prefix);

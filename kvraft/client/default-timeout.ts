@@ -23,13 +23,13 @@ export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
 /** Returns the options that a spread would drop: inherited values, and the getters of a class. */
 function inheritedBy(options: object): Record<string, unknown> {
   const inherited: Record<string, unknown> = {};
-  for (let from = Reflect.getPrototypeOf(options); from !== null; from = Reflect.getPrototypeOf(from)) {
-    if (from === Object.prototype) break;
-    for (const [name, { enumerable, get }] of Object.entries(Object.getOwnPropertyDescriptors(from))) {
-      if (name !== "__proto__" && (enumerable === true || get !== undefined)) {
-        inherited[name] = Reflect.get(options, name);
-      }
+  let prototype = Reflect.getPrototypeOf(options);
+  while (prototype !== null && prototype !== Object.prototype) {
+    for (const [name, { enumerable, get }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
+      const isValueOrGetter = enumerable === true || get !== undefined;
+      if (isValueOrGetter && name !== "__proto__") inherited[name] = Reflect.get(options, name);
     }
+    prototype = Reflect.getPrototypeOf(prototype);
   }
   return inherited;
 }

@@ -157,29 +157,42 @@ export class ClerkFacade {
   }
 }
 
-/** Whether a draining Clerk must refuse a call. A watch or a job notices by itself that the Clerk is closing. */
+/** Whether a closing Clerk must refuse a call, although it still accepts those of `keepOpen`. */
 function isTooLate({ facts, isInternal, isAdmitted }: MethodCall): boolean {
-  const noticesClosing = facts.returns !== undefined && facts.waits;
-  return !(isInternal || isAdmitted || facts.closes || noticesClosing);
+  if (isInternal || isAdmitted || facts.closes) return false;
+
+  // `watch`, `follow`, `observe` and `every` notice by themselves that the Clerk is closing.
+  const isWatchOrJob = facts.returns !== undefined && facts.waits;
+  return !isWatchOrJob;
 }
 
+/** Returns the result of a call that came too late, in the form that its method returns. */
 function refusalOf({ facts }: MethodCall): unknown {
   const fail = (): Promise<never> => Promise.reject(new ClosedError());
-  return facts.returns === undefined ? fail() : { [Symbol.asyncIterator]: () => ({ next: fail }) };
+  const returnsPromise = facts.returns === undefined;
+  if (returnsPromise) return fail();
+
+  // A scan returns an iterable, whose first step fails.
+  return { [Symbol.asyncIterator]: () => ({ next: fail }) };
 }
 
-/** The class of the objects that programs hold. Its prototype gets its methods below. */
+/** The class of the objects that programs hold. The loop below gives its prototype the methods of `Clerk`. */
 export class KVClerk {}
 
-const ORIGINAL_PROTOTYPE_METHODS = new Map(METHOD_NAMES.map((name) => [name, addToPrototype(name)]));
+/** The methods that `KVClerk.prototype` has until a program replaces one. */
+const ORIGINAL_PROTOTYPE_METHODS = new Map<keyof Clerk, unknown>();
+for (const name of METHOD_NAMES) {
+  const method = forwardingMethod(name);
+  Object.defineProperty(KVClerk.prototype, name, { value: method, writable: true, configurable: true });
+  ORIGINAL_PROTOTYPE_METHODS.set(name, method);
+}
 
-/** Gives the prototype a method that calls the plain Clerk's, and has the same name and number of parameters. */
-function addToPrototype(name: keyof Clerk): unknown {
+/** Returns a method that calls the `PlainClerk`'s, and has the same name and number of parameters. */
+function forwardingMethod(name: keyof Clerk): unknown {
   function method(this: Clerk, ...args: unknown[]): unknown {
     return ((facadeOf(this) as ClerkFacade).plain[name] as Method)(...args);
   }
   const plain = PlainClerk.prototype[name] as Method;
   Object.defineProperties(method, { name: { value: plain.name }, length: { value: plain.length } });
-  Object.defineProperty(KVClerk.prototype, name, { value: method, writable: true, configurable: true });
   return method;
 }

@@ -11,7 +11,7 @@ import {
   MAX_TRANSACTION_RANGES,
 } from "../../commands.js";
 import type { Compacted, Condition, EntryResult, RangeCondition, TimedKeyValue } from "../../commands.js";
-import { errorOfLarge } from "../arguments.js";
+import { explainLargeTransaction } from "../arguments.js";
 import type { TransactionOrder } from "./transaction-order.js";
 import { errorOfIncrement, isIncrement, withSums, type Write } from "./write-buffer.js";
 
@@ -46,7 +46,7 @@ export async function commit(
   try {
     if (!hasIncrements || !host.lacksIncrements || isLarge) return await host.commit(conditions, writes);
   } catch (error) {
-    if (isLarge) throw errorOfLarge(error, describeSize(reads, writes.length));
+    if (isLarge) throw explainLargeTransaction(error, describeSize(reads, writes.length));
     if (!hasIncrements || !(error instanceof VersionError) || error.maybeApplied) throw error;
     host.lacksIncrements = true;
     host.onLackingIncrements();

@@ -9,7 +9,7 @@ import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Valu
 import { entryOf, type Entry } from "../../entry.js";
 import { show } from "../../errors.js";
 import { checkSurplus } from "../../surplus-arguments.js";
-import { checkArguments, checkBytes, checkKey, errorOfLarge, Known } from "../arguments.js";
+import { checkArguments, checkTransactionBytes, checkKey, explainLargeTransaction, Known } from "../arguments.js";
 import { spanToDelete } from "../ranges/bounds.js";
 import type { DeleteBounds, KvCallOptions } from "../call-options.js";
 import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
@@ -82,7 +82,7 @@ export async function compare(
       'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]]',
     );
   }
-  checkBytes(op);
+  checkTransactionBytes(op);
   const [, conditions, thenOps, otherwiseOps] = op;
   warnOfOrderedValues(runtime, comparisons);
   const ops = [...thenOps, ...otherwiseOps];
@@ -92,7 +92,7 @@ export async function compare(
     result = await sent;
   } catch (error) {
     const found = `the lists of this compare have ${conditions.length}, ${thenOps.length} and ${otherwiseOps.length} elements`;
-    throw isLargeTransaction(op) ? errorOfLarge(error, found) : error;
+    throw isLargeTransaction(op) ? explainLargeTransaction(error, found) : error;
   }
   const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
   options.onRevision?.(revision);

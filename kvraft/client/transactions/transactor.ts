@@ -17,7 +17,7 @@ import {
   type RangeCondition,
   type SimpleOp,
 } from "../../commands.js";
-import { checkBytes } from "../arguments.js";
+import { checkTransactionBytes } from "../arguments.js";
 import type { TransactionOptions } from "../call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
 import { Contender, type Contention } from "./contention.js";
@@ -113,7 +113,7 @@ export function runTransaction<T>(
         // The exported type of a transaction does not name the increments.
         const ops = writes as readonly SimpleOp[];
         const op = [OpKind.transaction, conditions, ops, []] as const;
-        checkBytes(op);
+        checkTransactionBytes(op);
         lastKey = ops[0]?.[OpAt.key] ?? lastKey;
         const span = spanOfCommit(conditions, writes);
         const commuting = span[Internal.commuting];
