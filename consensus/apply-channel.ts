@@ -1,7 +1,11 @@
 // applyCh, the channel from the log to the service. It delivers only committed commands, each once and in order, or a
 // snapshot in place of some. The consumer pulls, so a slow service never blocks Raft, as a full Go channel would.
 //
-// The store's consumer is `#applyLoop` in service/server/rsm.ts.
+// Two indexes follow the consumer. When it takes the command at index 7, `takenIndex` becomes 7. Only when it asks for
+// the next message is that command known to be finished, and `appliedIndex` becomes 7 too.
+//
+// The driver (driver.ts) wakes the channel when entries commit. The store's consumer is `#applyLoop` in
+// service/server/rsm.ts.
 
 import { assert, concatBytes, decode, KvraftError, MICROTASK, type Runtime } from "../runtime/index.js";
 import { EntryType, isPaged, lengthOf, type CommittedEntries, type Entry, type Snapshot } from "./core/index.js";
@@ -12,11 +16,11 @@ import type { ApplyMessages, ApplyMsg } from "./types.js";
  * Maximum commands decoded ahead of the consumer. The rest stay in the log, so a slow consumer blocks nothing and fills
  * no queue.
  */
-const BATCH = 64;
+const BATCH_COMMANDS = 64;
 /** A batch of decoded commands also ends at this many bytes, because they take heap space. */
 const BATCH_BYTES = 1 << 20;
 /** Entries whose data is only on disk (paged entries) are read ahead up to `BATCH_BYTES`, or up to this many. */
-const READ_ENTRIES = 8192;
+const READ_AHEAD_ENTRIES = 8192;
 /**
  * The consumer's time slice, after which the channel yields to the event loop. Promises alone never yield, so a long
  * log or slow commands would delay heartbeats.
@@ -48,21 +52,23 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   appliedIndex: number;
   /** Called when `appliedIndex` grew. */
   onApplied: () => void = () => {};
-  /** @internal */
+  /** @internal The driver sets this if its storage can read entries back. Otherwise no entry is ever paged. */
   paged: PagedSource | undefined;
   readonly #log: CommittedLog;
   /** The entries that were last read from disk. */
-  #read: EntryRun | null = null;
+  #readAhead: EntryRun | null = null;
   #isReading = false;
   #batch: ApplyMsg[] = [];
   /** The position in `#batch` of the next message to deliver. */
-  #next = 0;
+  #batchPosition = 0;
   /** The highest log index that applyCh has delivered to the service, or skipped because the entry has no command. */
   #takenIndex: number;
-  #snapshot: Snapshot | null = null;
+  /** An installed snapshot that has not been delivered yet. It goes before any command. */
+  #queuedSnapshot: Snapshot | null = null;
+  /** Resolves the consumer's pending `next()`. Null unless the consumer is waiting. */
   #waiter: ((result: Result) => void) | null = null;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock">;
-  /** The start of the consumer's current time slice. */
+  /** When `wake` last ended a wait of the consumer. A time slice runs from then until the consumer waits again. */
   #sliceStartedAt = 0;
   /** True while the channel yields to the event loop. It delivers nothing meanwhile, even if messages are ready. */
   #isYielding = false;
@@ -101,6 +107,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
         new KvraftError("APPLYCH_BUSY", "applyCh.next() is already pending; await it before calling it again"),
       );
     }
+
     const message = this.poll();
     if (message !== undefined) return Promise.resolve({ value: message, done: false });
     if (this.#isClosed) return Promise.resolve({ value: undefined, done: true });
@@ -109,11 +116,16 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     });
   }
 
+  /**
+   * Like `next`, but without a promise. Returns undefined if no message is ready, or if the consumer has used up its
+   * time slice. The consumer should then await `next()`.
+   */
   poll(): ApplyMsg | undefined {
     this.#yieldIfSliceUsed();
     return this.#isYielding ? undefined : this.#take();
   }
 
+  /** Pauses delivery until the end of this event-loop tick (`atTurnEnd`), if the time slice is used up. */
   #yieldIfSliceUsed(): void {
     const { atTurnEnd, clock } = this.#runtime;
     if (this.#isYielding || atTurnEnd === undefined || clock.now() - this.#sliceStartedAt < TIME_SLICE_MS) return;
@@ -129,6 +141,8 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   wakeLast(): void {
     const { atTurnEnd } = this.#runtime;
     if (atTurnEnd === undefined) return this.wake();
+
+    // The extra microtask puts the consumer behind the other `atTurnEnd` callbacks, such as the start of that write.
     if (!this.#isYielding) atTurnEnd(() => void MICROTASK.then(this.#resume));
     this.#isYielding = true;
   }
@@ -150,14 +164,14 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     const message = this.#take();
     if (message === undefined) return;
     this.#sliceStartedAt = this.#runtime.clock.now();
-    this.#resolve({ value: message, done: false });
+    this.#resolveWaiter({ value: message, done: false });
   }
 
   /** Queues a snapshot that replaces the service's state. Older undelivered commands are skipped. */
   restore(snapshot: Snapshot): void {
     assert(snapshot.index > this.#takenIndex, "a snapshot was installed that is behind the service");
-    this.#snapshot?.data.release();
-    this.#snapshot = snapshot;
+    this.#queuedSnapshot?.data.release();
+    this.#queuedSnapshot = snapshot;
     this.wake();
   }
 
@@ -165,12 +179,12 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#batch = [];
-    this.#next = 0;
-    this.#snapshot = null;
-    if (this.#waiter !== null) this.#resolve({ value: undefined, done: true });
+    this.#batchPosition = 0;
+    this.#queuedSnapshot = null;
+    if (this.#waiter !== null) this.#resolveWaiter({ value: undefined, done: true });
   }
 
-  #resolve(result: Result): void {
+  #resolveWaiter(result: Result): void {
     const waiter = this.#waiter;
     this.#waiter = null;
     waiter?.(result);
@@ -179,30 +193,34 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   /** Returns the next message, if any, and marks everything delivered before it as applied. */
   #take(): ApplyMsg | undefined {
     if (this.#isClosed) return undefined;
-    // The consumer is done with the previous snapshot, so its memory can be freed if it is on disk.
+
+    // The consumer has finished restoring the previous snapshot. `release` frees the bytes once a file holds them.
     this.#deliveredSnapshot?.data.release();
     this.#deliveredSnapshot = null;
-    if (this.#snapshot !== null) return this.#takeSnapshot(this.#snapshot);
-    if (this.#next === this.#batch.length) this.#fill();
-    const message = this.#batch[this.#next];
+
+    if (this.#queuedSnapshot !== null) return this.#takeSnapshot(this.#queuedSnapshot);
+    if (this.#batchPosition === this.#batch.length) this.#decodeBatch();
+    const message = this.#batch[this.#batchPosition];
     if (message === undefined) {
       this.#setApplied(this.#takenIndex);
       return undefined;
     }
-    this.#next++;
-    // Skipped entries carry no command, so they count as applied.
+
+    this.#batchPosition++;
     this.#takenIndex = message.index;
+    // Every earlier entry is finished: it was either delivered before, or skipped because it has no command.
     this.#setApplied(message.index - 1);
     return message;
   }
 
   #takeSnapshot(snapshot: Snapshot): ApplyMsg {
-    this.#snapshot = null;
+    this.#queuedSnapshot = null;
     this.#batch = [];
-    this.#next = 0;
+    this.#batchPosition = 0;
     this.#setApplied(this.#takenIndex);
     this.#takenIndex = snapshot.index;
     this.#deliveredSnapshot = snapshot;
+
     const { index, term, data } = snapshot;
     const message: ApplyMsg = {
       type: "snapshot",
@@ -219,15 +237,16 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   }
 
   /** Decodes the next batch of commands, and skips the entries without a command that precede it. */
-  #fill(): void {
+  #decodeBatch(): void {
     const { commitIndex, log } = this.#log;
     if (this.#batch.length > 0) this.#batch = [];
-    this.#next = 0;
+    this.#batchPosition = 0;
     // An installed snapshot may have replaced the next entries. That snapshot is delivered instead, once it is durable.
     if (this.#takenIndex < log.lastIncludedIndex) return;
+
     let bytes = 0;
-    for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH; index++) {
-      const entry = this.#read?.entries[index - this.#read.firstIndex] ?? log.entryAt(index);
+    for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH_COMMANDS; index++) {
+      const entry = this.#readAhead?.entries[index - this.#readAhead.firstIndex] ?? log.entryAt(index);
       if (isPaged(entry)) return this.#readFrom(index);
       const { type, term, data } = entry;
       if (type === EntryType.command) {
@@ -245,16 +264,18 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     this.#isReading = true;
     const { commitIndex, log } = this.#log;
     const paged = this.paged as PagedSource;
-    const lastIndex = Math.min(commitIndex, firstIndex + READ_ENTRIES - 1);
+
+    const lastIndex = Math.min(commitIndex, firstIndex + READ_AHEAD_ENTRIES - 1);
     const wanted: Entry[] = [];
     for (let index = firstIndex, bytes = 0; index <= lastIndex && bytes < BATCH_BYTES; index++) {
       wanted.push(log.entryAt(index));
       bytes += lengthOf(log.entryAt(index));
     }
+
     void paged
       .read({ firstIndex, entries: wanted })
       .then(
-        (entries) => void (this.#read = { firstIndex, entries }),
+        (entries) => void (this.#readAhead = { firstIndex, entries }),
         // An installed snapshot may have replaced the entries meanwhile.
         (error: Error) => {
           if (!this.#isClosed && firstIndex > log.lastIncludedIndex) paged.onFailed(error);

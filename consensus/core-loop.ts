@@ -5,14 +5,18 @@
 // until that write is durable. The core makes all decisions. It is never re-entered, and no call into it spans an
 // await.
 //
-// An Append's entry reaches the disk as a `persist` effect, which goes to `write` in storage/storage.ts. Messages go on
-// to messenger.ts, and commits to apply-channel.ts.
+// For example, a new log entry reaches the disk as a `persist` effect, which goes to `write` in storage/storage.ts.
+// Writes are numbered. If the entry is in write 12, a follower's acknowledgement of it is a `reply` effect with
+// `after: 12`. The host is the driver (driver.ts), which passes messages to messenger.ts and commits to
+// apply-channel.ts.
+//
+// `Q` is the type of the core's requests, `A` of its replies, and `S` of its state.
 
 import { InvariantError, MICROTASK, type Runtime, type TimerHandle } from "../runtime/index.js";
 import type { Storage } from "../storage/index.js";
 import type { Message, ReplicaCore, ReplicaEffect, ReplicaEvent, ReplicaState, RequestMessage } from "./core/index.js";
 
-/** An effect that must wait until the write `after` is durable. */
+/** An effect that must wait until the write with the number `after` is durable. */
 export type Gated<Q extends RequestMessage, A extends Message> = Extract<ReplicaEffect<Q, A>, { after: number }>;
 /** An effect that only tells the host something, and waits for no write. */
 export type Notice<Q extends RequestMessage, A extends Message> = Exclude<
@@ -24,7 +28,7 @@ export interface LoopHost<Q extends RequestMessage, A extends Message> {
   /** Performs a send, a reply or a restore, once the write that it depends on is durable. */
   release(effect: Gated<Q, A>): void;
   notify(effect: Notice<Q, A>): void;
-  /** Called after the core has handled a request or a tick, before the effects of that event run. */
+  /** Called after the core has handled a peer's request or a `tick` event, before the effects of that event run. */
   onProgress(): void;
   /** Called when all effects have run. */
   onSettled(): void;
@@ -47,6 +51,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
   #isFlushScheduled = false;
   #isStopped = false;
   #timer: TimerHandle | null = null;
+  /** The time for which `#timer` was set. */
   #timerAt = Infinity;
 
   constructor(core: ReplicaCore<Q, A, S>, storage: Storage, runtime: Runtime, host: LoopHost<Q, A>) {
@@ -57,7 +62,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
   }
 
   start(): void {
-    this.#arm();
+    this.#armTimer();
   }
 
   /** Drops the timer and the effects that are held back. No effect runs after this. */
@@ -93,7 +98,9 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
 
   /** Runs the effects that the core has queued. Call it after every direct call into the core. */
   run(): void {
-    if (this.#isRunning) return; // Re-entered by a write that completed synchronously. The outer call runs the new effects.
+    // A write that completes synchronously re-enters this method. The outer call then runs the new effects.
+    if (this.#isRunning) return;
+
     this.#isRunning = true;
     try {
       while (this.#core.effects.length > 0 && !this.#isStopped) {
@@ -106,8 +113,9 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
     } finally {
       this.#isRunning = false;
     }
+
     if (this.#isStopped) return;
-    this.#arm();
+    this.#armTimer();
     this.#host.onSettled();
   }
 
@@ -134,17 +142,24 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
     if (this.#isStopped) return;
     if (error !== null) return this.#host.onWriteFailed(error);
     this.step({ type: "persisted", write });
+
+    // Release the effects that were waiting for this write or an earlier one.
     const durable = this.#core.state.durableWrite;
     let count = 0;
     while (count < this.#gated.length && (this.#gated[count] as Gated<Q, A>).after <= durable) count++;
-    if (count > 0) for (const effect of this.#gated.splice(0, count)) this.#release(effect);
+    if (count > 0) {
+      for (const effect of this.#gated.splice(0, count)) this.#release(effect);
+    }
   }
 
   #release(effect: Gated<Q, A>): void {
     if (!this.#isStopped) this.#host.release(effect);
   }
 
-  /** Schedules one flush per event-loop tick, so that all commands and reads of the tick are sent as a batch. */
+  /**
+   * Schedules one `flush` for the end of this turn of the event loop, so that all commands and reads of the turn are
+   * sent as a batch.
+   */
   scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -155,6 +170,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
     }
   }
 
+  /** Makes the core create the messages for the commands and reads since the last flush, and then runs its effects. */
   readonly flush = (): void => {
     this.#isFlushScheduled = false;
     if (this.#isStopped) return;
@@ -171,9 +187,10 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
    * Keeps a single timer for the core's deadline. If the deadline moves later, the timer fires early and is then set
    * again.
    */
-  #arm(): void {
+  #armTimer(): void {
     const at = this.#core.deadline();
     if (at >= this.#timerAt && this.#timer !== null) return;
+
     const { clock } = this.#runtime;
     if (this.#timer !== null) clock.clearTimeout(this.#timer);
     this.#timerAt = at;
@@ -186,7 +203,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
     if (this.#now() >= this.#core.deadline()) {
       this.step({ type: "tick" });
     } else {
-      this.#arm();
+      this.#armTimer();
     }
     if (!this.#isStopped) this.#host.onTimer();
   };

@@ -6,6 +6,10 @@
 //
 // A command goes through core/server-core.ts to raft/core/leader.ts. core-loop.ts runs the effects, and
 // apply-channel.ts delivers the command once it is committed.
+//
+// The public members are documented on `ReplicatedLog` (types.ts). Those with a key such as `Internal.suspend` are for
+// kvraft's own modules: the keys are symbols, which keeps them out of the published API. `Q` is the type of an engine's
+// requests, `A` of its replies, and `S` of its state.
 
 import {
   BytePool,
@@ -73,24 +77,26 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly applyCh: ApplyMessages;
   readonly service: Service;
   readonly #core: ReplicaCore<Q, A, S>;
-  readonly #entryBytes = new BytePool();
+  /** Allocates the bytes of the commands that this server proposes. */
+  readonly #entryPool = new BytePool();
   readonly #maxEntryBytes: number;
   readonly #messenger: Messenger<Q, A, S>;
   readonly #storage: Storage;
   readonly #runtime: Runtime;
   readonly #channel: ApplyChannel;
-  readonly #listeners = new Set<() => void>();
+  readonly #stateListeners = new Set<() => void>();
   readonly #loop: CoreLoop<Q, A, S>;
+  /** Whether the term, the role or the leader has changed since `#stateListeners` were last called. */
   #stateChanged = false;
   #isKilled = false;
   readonly #lag = new LagTracker();
   readonly #reads: ReadCalls;
-  /** @internal */
+  /** @internal The servers that this one prefers as its successor. A node sets the list when it starts the log. */
   [Internal.preferredLeaders]: readonly number[] = [];
   readonly #transfers: TransferCalls;
   readonly #members: MemberCalls;
-  /** Removes applyCh from the waiting operations that a stuck simulation lists. */
-  readonly #removeReporter: (() => void) | undefined;
+  /** A simulation that is stuck lists the operations that are waiting. This function takes applyCh off that list. */
+  readonly #stopDescribingWait: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
   readonly #onBadSnapshot: ReplicaOptions<Q, A, S>["onBadSnapshot"];
@@ -105,7 +111,10 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#onFailure = options.onFailure;
     this.#onFollowerDataLoss = options.onFollowerDataLoss ?? options.onAmnesia;
     this.#onBadSnapshot = options.onBadSnapshot;
+    // A simulated runtime may supply an observer for servers that were given none.
     this.#observer = options.observer ?? (runtime as ObserverSource)[OBSERVER_SOURCE]?.();
+
+    // Create the core from the stored state.
     const coreOptions = {
       me,
       members: ids,
@@ -124,6 +133,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const core = engine.makeCore(coreOptions);
     this.#core = this.#observer === undefined ? core : new ObservedCore(core, this.#observer);
     const { state } = this.#core;
+
     // applyCh starts at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet
     // to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
@@ -132,9 +142,13 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     // A storage with `paging` can read entries back, so the log need not keep their data in memory.
     const read = paging && ((run: EntryRun) => readEntries(paging, runtime.clock, run));
     this.#channel.paged = read && { read, onFailed: (error) => this.#onStorageFailed(error) };
+
+    // These hold the promises of the calls that wait for the core.
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
     this.#transfers = new TransferCalls(runtime.clock);
-    this.#members = new MemberCalls(state, runtime.clock, () => this.#notLeader());
+    this.#members = new MemberCalls(state, runtime.clock, () => this.#notLeaderError());
+
+    // Connect the core to its timer, its storage and the other servers.
     const ends = new MemberEnds(options, state);
     const pollRemoval = removalPoll(state, ends, engine.name, electionTimeoutMaxMs, this.#members);
     this.#loop = new CoreLoop(this.#core, this.#storage, runtime, {
@@ -153,7 +167,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       step: (event) => this.#loop.step(event),
     });
     this.service = this.#messenger.service;
-    this.#removeReporter = runtime.describeWaiting?.(() =>
+
+    this.#stopDescribingWait = runtime.describeWaiting?.(() =>
       this.#channel.isWaiting
         ? [`applyCh of ${engine.name} server ${me} after index ${this.#channel.appliedIndex}`]
         : [],
@@ -166,13 +181,18 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   start(command: unknown): { index: number; term: number; isLeader: boolean } {
     const { state } = this.#core;
     if (this.#isKilled || !state.isLeader()) return { index: -1, term: state.term, isLeader: false };
+
+    // These bytes lie in a shared buffer that the next encoding overwrites, so `own` copies them below.
     const bytes = encodeBriefly(command, "command");
     if (bytes.length > this.#maxEntryBytes) {
       const limit = `the limit for a log entry is ${this.#maxEntryBytes}`;
       throw new EncodeError(`the command takes ${bytes.length} bytes, but ${limit}; write less at a time`);
     }
-    const index = this.#core.propose(this.#now(), [this.#entryBytes.own(bytes)]);
+
+    const index = this.#core.propose(this.#now(), [this.#entryPool.own(bytes)]);
+    // The core returns 0 if it takes no commands, as while it hands over its leadership.
     if (index === 0) return { index: -1, term: state.term, isLeader: false };
+
     const { term } = state;
     this.#loop.run();
     this.#loop.scheduleFlush();
@@ -189,8 +209,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   onStateChange(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => void this.#listeners.delete(listener);
+    this.#stateListeners.add(listener);
+    return () => void this.#stateListeners.delete(listener);
   }
 
   stateSize(): number {
@@ -207,6 +227,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     return { ms: this.#now() - this.#lag.appliedUpTo, isCurrent };
   }
 
+  /** Gives the lag tracker the leader's latest known commit index, and returns that sample. */
   #sampleLag(): LeaderCommit | null {
     const latest = this.#core.leaderCommit?.() ?? null;
     this.#lag.update(latest, this.#channel.appliedIndex);
@@ -222,6 +243,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   async saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     if (this.#isKilled) return;
     checkSnapshotIndex(index, this.#channel.takenIndex);
+
+    // A storage that has `take` streams the chunks to disk. Otherwise they are collected in memory.
     const data = await (this.#storage.take?.(index, chunks) ?? collect(chunks));
     if (!this.#isKilled) this.#compact(index, data);
   }
@@ -229,24 +252,29 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #compact(index: number, data: SnapshotBlob): void {
     if (this.#core.compact(this.#now(), index, data)) this.#loop.run();
     data.release();
-    // For followers that lag, storage may keep entries that the snapshot covers. A small snapshot is cheap to send, so
-    // those entries are then not worth their disk space. `Infinity` keeps none.
+
+    // The log may retain entries that the snapshot covers, so that a lagging follower can catch up without the
+    // snapshot. Storage must then keep them readable. But a snapshot that is small enough to stay in memory is cheap to
+    // send, so those entries are not worth their disk space.
     const paging = this.#storage[Internal.paging];
     paging?.retainAfter(data.length > paging.memoryBytes ? this.#core.state.log.lastIncludedIndex : Infinity);
   }
 
+  /** Reads entries from disk for a message to another server. */
   async #readForPeer(read: (run: EntryRun) => Promise<Entry[]>, run: EntryRun): Promise<Entry[]> {
     try {
       return await read(run);
     } catch (error) {
       if (run.firstIndex > this.#core.state.snapshotIndex) throw error;
-      // Storage need not keep the entries that the snapshot covers. Without them in the log, the peer gets the
-      // snapshot.
+
+      // The snapshot covers the first entry, so storage was free to delete it. Drop all such entries from the log too.
+      // The core then sends the snapshot to the peer instead.
       this.#core.dropRetained?.();
       throw new KvraftError("BUSY", `entry ${run.firstIndex} has just been compacted; ask again`, { cause: error });
     }
   }
 
+  /** Stops sending snapshots up to `index` to other servers, because the service has found its state to be wrong. */
   [Internal.withholdSnapshots](index: number): void {
     this.#core.withholdSnapshots?.(index);
   }
@@ -257,17 +285,20 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     } catch (error) {
       return Promise.reject(error);
     }
-    return this.#read(this.#reads.open(options));
+    return this.#startRead(this.#reads.open(options));
   }
 
+  /** Like `readBarrier`, but does not wait until the service has applied the read index. */
   [Internal.confirmLeadership](): Promise<void> {
-    return this.#read(this.#reads.openUnapplied());
+    return this.#startRead(this.#reads.openUnapplied());
   }
 
-  #read({ id, promise }: ReturnType<ReadCalls["openUnapplied"]>): Promise<void> {
+  #startRead({ id, promise }: ReturnType<ReadCalls["openUnapplied"]>): Promise<void> {
+    // The call is already rejected if, for example, its signal was aborted before it began.
     if (!this.#reads.has(id)) return promise;
+
     if (this.#isKilled || !this.#core.read(this.#now(), id)) {
-      this.#reads.reject(id, this.#notLeader());
+      this.#reads.reject(id, this.#notLeaderError());
     } else {
       this.#loop.scheduleFlush();
     }
@@ -278,16 +309,21 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     checkOptions("transferLeadership", options, CALL_OPTIONS);
     const calls = this.#transfers;
     const { id, promise } = calls.open(options);
+    // The call is already rejected if, for example, its signal was aborted before it began.
     if (!calls.has(id)) return promise;
+
     if (this.#isKilled || !this.#core.state.isLeader()) {
-      calls.reject(id, this.#notLeader());
+      calls.reject(id, this.#notLeaderError());
     } else if (target === this.id) {
       calls.resolve(id, undefined);
     } else {
+      // The wish holds the internal options of a transfer: which successors to prefer, and how long to wait.
       const wish = { ...wishOf(options), preferred: this[Internal.preferredLeaders] };
       const { keepsWaiting } = wish;
-      // A caller that has aborted or timed out waits no longer.
+      // The core waits for a stalled target while `keepsWaiting` returns true. End that wait too once the call has been
+      // aborted or has timed out.
       if (keepsWaiting !== undefined) wish.keepsWaiting = () => calls.has(id) && keepsWaiting();
+
       calls.begin(id, () => {
         if (!this.#core.transfer(this.#now(), target, wish)) return false;
         this.#loop.run();
@@ -302,11 +338,13 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#loop.run();
   }
 
+  /** While it is suspended, this server is a follower that starts no election. */
   [Internal.suspend](isSuspended: boolean): void {
     if (!this.#isKilled) this.#core[Internal.suspend]?.(this.#now(), isSuspended);
     this.#loop.run();
   }
 
+  /** Hints that the process of leader `id` has died, so that an election can begin before the timeout. */
   [Internal.suspectLeader](id: number, since: number): void {
     if (!this.#isKilled) this.#core[Internal.suspectLeader]?.(this.#now(), id, since);
     this.#loop.run();
@@ -316,6 +354,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     return this.#core.state[Internal.electionReason];
   }
 
+  /** Makes a leader tell its followers of each commit promptly for `durationMs`, so that they can serve reads. */
   announceCommits(durationMs: number): void {
     if (!this.#isKilled) this.#core.announceCommits?.(this.#now(), durationMs);
     this.#loop.run();
@@ -327,6 +366,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   changeMembers(next: MemberList, options: CallOptions = {}): Promise<void> {
     const begin = (): boolean => !this.#isKilled && this.#core.changeMembers(this.#now(), next);
+    // The core sends a change only at a flush, as it does with commands. `flush` also runs the core's effects.
     return this.#members.change(next, options, begin, this.#loop.flush);
   }
 
@@ -344,13 +384,14 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#isKilled = true;
     this.#loop.stop();
     this.#messenger.close();
-    this.#removeReporter?.();
+    this.#stopDescribingWait?.();
     this.#channel.close();
-    this.#reads.rejectAll(() => this.#notLeader());
+
+    this.#reads.rejectAll(() => this.#notLeaderError());
     this.#transfers.rejectAll(() => new KilledError(this.id));
     this.#members.close();
     this.#notifyListeners();
-    this.#listeners.clear();
+    this.#stateListeners.clear();
   }
 
   // ---- the loop's side ----------------------------------------------------------------------------------------------
@@ -359,6 +400,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     return this.#runtime.clock.now();
   }
 
+  /** Performs an effect that had to wait until a write was durable. */
   #release(effect: Gated<Q, A>): void {
     this.#observer?.released(effect, this.#core.state);
     switch (effect.type) {
@@ -369,6 +411,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         this.#messenger.reply(effect.request, effect.message, effect.slice);
         break;
       case "restore":
+        // The installed snapshot replaces the older entries, so storage need retain none of them for other servers.
         this.#storage[Internal.paging]?.retainAfter(Infinity);
         this.#channel.restore(effect.snapshot);
         break;
@@ -381,6 +424,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         if (this.#core.state.isLeader()) {
           this.#channel.wake();
         } else {
+          // A follower first starts writing the new entries that came with the commit, because the leader awaits them.
           this.#channel.wakeLast();
         }
         break;
@@ -388,7 +432,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         this.#reads.confirm(effect.reads, effect.index);
         break;
       case "readLost":
-        for (const read of effect.reads) this.#reads.reject(read, this.#notLeader());
+        for (const read of effect.reads) this.#reads.reject(read, this.#notLeaderError());
         break;
       case "state":
         this.#stateChanged = true;
@@ -405,6 +449,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
   }
 
+  /** Notifies callers and listeners, once the loop has run all effects of the core. */
   #onSettled(): void {
     this.#members.update();
     if (this.#stateChanged) {
@@ -414,8 +459,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #onStorageFailed(cause: Error): void {
-    // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe. A failed read leaves
-    // a gap.
+    // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe. After a failed read,
+    // a committed entry cannot be applied, and neither can any later one.
     const failure = new StorageFailedError(this.id, cause);
     this.#fail(failure);
     // Without a failure handler, raise an unhandled rejection so that the server does not stop silently.
@@ -428,11 +473,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#onFailure?.(error);
   }
 
-  #notLeader(): NotLeaderError {
+  #notLeaderError(): NotLeaderError {
     return new NotLeaderError(this.leaderHint());
   }
 
   #notifyListeners(): void {
-    for (const listener of [...this.#listeners]) listener();
+    for (const listener of [...this.#stateListeners]) listener();
   }
 }

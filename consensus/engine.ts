@@ -17,14 +17,20 @@ import type {
 import type { ReplicaObserver } from "./observer.js";
 import type { Storage } from "../storage/index.js";
 
-/** A consensus algorithm that the driver can run: its deterministic core and its wire format. */
+/**
+ * A consensus algorithm that the driver can run: its deterministic core and its wire format. `Q` is the type of its
+ * requests, `A` of its replies, and `S` of a server's state.
+ */
 export interface Engine<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
   /** The name of the RPC service. Error messages use it too. */
   readonly name: string;
   readonly wire: Wire<Q, A>;
   makeCore(options: CoreOptions): ReplicaCore<Q, A, S>;
   senderOf(message: Q): number;
-  /** Returns a copy of a message that carries a snapshot chunk, filled with the chunk's bytes from disk. */
+  /**
+   * Returns a copy of `message` with `data` as its snapshot chunk. The core leaves out the bytes of a chunk that is on
+   * disk, and the driver fills them in with this method before it sends the message.
+   */
   filled<M extends Q | A>(message: M, data: Uint8Array): M;
   /** @internal Returns the entries that a message asks its recipient to store, or null if there are none. */
   entriesIn?(message: Q | A): EntryRun | null;
@@ -38,24 +44,32 @@ export interface EntryRun {
   readonly entries: readonly Entry[];
 }
 
-/** The options that let the members of a log change. */
+/**
+ * The options that let the members of a log change. The "first members" are those with which the log began. An
+ * "incarnation" is a string that identifies a server's storage, so a server that loses its disk gets a new one.
+ */
 export interface MemberOptions {
   /**
-   * Returns the endpoint of a member, or undefined if there is none yet. It replaces the endpoints in `peers`, and
-   * makes this server answer servers that it does not know. The endpoint must reach only the given incarnation, because
-   * a server that has lost its storage must not vote in its former place. The address is "" for the first members and
-   * for unknown servers.
+   * Returns the endpoint of a member, or undefined if there is none yet. If this option is set, the endpoints in
+   * `peers` are not used, and this server also answers servers that are not in its member list.
+   *
+   * `member.address` is "" for the first members, and for servers that are not in the list.
+   *
+   * The endpoint must reach only the server with `member.incarnation`. Otherwise a server that has lost its storage
+   * could vote under its old id.
    */
   readonly endOf?: ((member: Member) => ClientEnd | undefined) | undefined;
   /**
-   * Names this server's storage. The server campaigns only if its log names it with this incarnation. Default "": any.
+   * Identifies this server's storage. The server campaigns only if the member list in its log has both its id and this
+   * incarnation. The default, "", matches any incarnation.
    */
   readonly incarnation?: string | undefined;
   /**
    * True for a server that is not one of the first members. It starts with no members, and waits until a leader adds it
-   * with its `incarnation`. Give the same value at every start from the same storage. An owner that decides only after
-   * the start gives a function: the server then starts with `peers` as its members, and asks whenever it might
-   * campaign.
+   * with its `incarnation`. Give the same value at every start from the same storage.
+   *
+   * If your program learns only after the start whether the server is joining, pass a function. The server then starts
+   * with `peers` as its members, and calls the function whenever it might campaign.
    */
   readonly isJoining?: boolean | (() => boolean) | undefined;
 }
@@ -67,7 +81,7 @@ export interface LogOptions extends MemberOptions {
   readonly me: number;
   /** `ids[i]` is the id of the server at `peers[i]`: a non-negative integer. Defaults to `i`. */
   readonly ids?: readonly number[];
-  /** The storage of this server: the labs' `Persister`, or a durable one. */
+  /** The storage of this server: an in-memory `Persister`, or a durable storage. */
   readonly persister: Storage;
   /** The clock and the randomness: those of `simulate`, or `realRuntime()`. */
   readonly runtime: Runtime;
@@ -92,8 +106,8 @@ export interface LogOptions extends MemberOptions {
   /** @internal Backpressure: while this returns true, messages with entries wait. Heartbeats and votes do not. */
   readonly isFull?: () => boolean;
   /**
-   * @internal The most compacted entries to retain for a follower that is away. Each takes heap, even if its data is on
-   * disk.
+   * @internal After a snapshot, the log may keep entries that the snapshot covers, so that an absent follower can catch
+   * up from them. This limits their number, because each takes heap even if its data is on disk.
    */
   readonly maxLogEntries?: number | undefined;
 }

@@ -10,15 +10,15 @@ const RETRY_MS = 100;
 
 /**
  * Returns the same entries, with the data of the paged ones (core/paged-entries.ts) read back from storage.
- * @throws CorruptLogError; the disk's own error; InvariantError if one has been compacted or replaced meanwhile.
+ * @throws CorruptLogError; the disk's own error; InvariantError if an entry has been compacted or replaced meanwhile.
  */
 export async function readEntries(paging: Paging, clock: Clock, { firstIndex, entries }: EntryRun): Promise<Entry[]> {
   const rows = await readRows(paging, clock, firstIndex, firstIndex + entries.findLastIndex(isPaged));
   return entries.map((entry, i) => {
     if (!isPaged(entry)) return entry;
     const row = rows[i];
-    // The last three fields of a row are the entry's term, type and data. In Paxos a vote's ballot precedes them. In
-    // both engines, an index and a term identify an entry.
+    // A row is an entry as storage holds it: an array that ends with the term, the type and the data. Paxos stores
+    // a ballot before those three. In both engines, the same index and term mean the same entry.
     const stored = row && entryOf(row.slice(-3));
     if (stored?.term === entry.term) return stored;
     throw new InvariantError(`entry ${firstIndex + i} of term ${entry.term} is no longer stored`);
@@ -30,7 +30,8 @@ async function readRows(paging: Paging, clock: Clock, from: number, to: number):
     try {
       return await paging.read(from, to);
     } catch (error) {
-      // For a read, DiskFullError means that the process is out of file descriptors. That may pass, so retry.
+      // Storage also throws DiskFullError if the process is out of file descriptors, which is the only cause in a read.
+      // That shortage may pass, so retry.
       if (!(error instanceof DiskFullError)) throw error;
       await clock.sleep(RETRY_MS);
     }

@@ -23,8 +23,8 @@ export class Gate {
   }
 
   /**
-   * Runs `work` once there is room. The condition is checked again after each, so `work` must add to the log
-   * synchronously.
+   * Queues `work`, and runs it once the log has room. The gate checks for room before each piece of work, so `work`
+   * must add to the log synchronously.
    */
   hold<T>(work: () => T | Promise<T>): Promise<T> {
     this.#timer ??= this.#clock.setTimeout(this.#poll, POLL_MS);
@@ -39,7 +39,10 @@ export class Gate {
     });
   }
 
-  /** Runs all waiting work now, because its server has stopped and must refuse it. */
+  /**
+   * Runs all waiting work now, even if the log is full. Call it when the server has stopped: each piece of work then
+   * notices the stop and gives up, so that no promise stays pending.
+   */
   flush(): void {
     if (this.#timer !== null) this.#clock.clearTimeout(this.#timer);
     this.#timer = null;

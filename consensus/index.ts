@@ -9,5 +9,6 @@ export { hasReached, Reconciler } from "./reconciler.js";
 export type { DesiredMember, DesiredMembers, MemberStep } from "./reconciler.js";
 export * from "./core/index.js";
 export { Persister, type Storage, type StorageWrite, type StoredState } from "../storage/index.js";
+// `withWish` adds internal options, such as the choice of successors, to a call of `transferLeadership`.
 export { withWish } from "./transfer-calls.js";
 export { ApplyChannel } from "./apply-channel.js";

@@ -6,16 +6,20 @@ import type { LeaderCommit } from "./core/index.js";
  */
 export class LagTracker {
   /** The sample whose commit index this server has yet to apply. */
-  #pending: LeaderCommit | null = null;
+  #awaited: LeaderCommit | null = null;
   /** Everything that the leader had committed by this time is known to be applied on this server. */
   appliedUpTo = -Infinity;
 
   update(latest: LeaderCommit | null, appliedIndex: number): void {
-    if (latest !== null && appliedIndex >= latest.index) this.#pending = latest;
-    if (this.#pending !== null && appliedIndex >= this.#pending.index) {
-      this.appliedUpTo = Math.max(this.appliedUpTo, this.#pending.at);
-      this.#pending = null;
+    // If even the latest sample is applied, it supersedes the older one that was awaited.
+    if (latest !== null && appliedIndex >= latest.index) this.#awaited = latest;
+
+    if (this.#awaited !== null && appliedIndex >= this.#awaited.index) {
+      this.appliedUpTo = Math.max(this.appliedUpTo, this.#awaited.at);
+      this.#awaited = null;
     }
-    this.#pending ??= latest;
+
+    // Keep an awaited sample until it is applied. Under constant load, the latest sample would always be out of reach.
+    this.#awaited ??= latest;
   }
 }

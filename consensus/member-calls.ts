@@ -14,27 +14,28 @@ export class MemberCalls {
   readonly #listeners = new Set<() => void>();
   /** The change in progress, and the term in which it began. */
   #change: { readonly id: number; readonly next: MemberList; readonly term: number } | null = null;
-  /** The latest report of another server that proved this one's removal. */
-  #removal: { readonly list: MemberList; readonly index: number } | null = null;
-  #version: number;
-  #view: MembersView;
+  /** The latest report from another server that proved that this server was removed (removal.ts). */
+  #removalProof: { readonly list: MemberList; readonly index: number } | null = null;
+  #seenMembersVersion: number;
+  #publishedView: MembersView;
 
   constructor(state: ReplicaState, clock: Clock, notLeader: () => Error) {
     this.#state = state;
     this.#notLeader = notLeader;
     this.#calls = new Pending(clock, "change of members", true);
-    this.#version = state.membersVersion;
-    this.#view = this.view();
+    this.#seenMembersVersion = state.membersVersion;
+    this.#publishedView = this.view();
   }
 
   view(): MembersView {
     const { commitIndex, memberHistory: history } = this.#state;
-    const removal = this.#removal;
+    const removal = this.#removalProof;
     return {
       latest: history.at(Infinity),
       committed: history.at(commitIndex),
       inEffect: this.#state.members.list,
       isChanging: this.#state.isChangingMembers(),
+      // Check the proof again, because a leader may have added this server back since the report.
       isRemoved: removal !== null && history.provesRemoval(removal.list, removal.index, commitIndex),
     };
   }
@@ -45,17 +46,22 @@ export class MemberCalls {
   }
 
   /**
-   * `begin` hands the change to the core and returns false if this server does not lead. `run` runs the core's effects.
+   * Changes the members to `next`, and resolves once that is committed. `begin` hands the change to the core, and
+   * returns false if this server does not lead. `run` runs the core's effects.
    */
   async change(next: MemberList, options: CallOptions, begin: () => boolean, run: () => void): Promise<void> {
     checkOptions("changeMembers", options, CALL_OPTIONS);
     const { id, promise } = this.#calls.open(options);
+    // The call is already rejected if, for example, its signal was aborted before it began.
     if (!this.#calls.has(id)) return promise;
+
     try {
       const { term } = this.#state;
       if (!begin()) throw this.#notLeader();
       const copy = { generation: next.generation, members: next.members.map((member) => ({ ...member })) };
-      // The previous change is committed, or the core would have refused this one.
+
+      // The core accepts a change only if the previous one is committed. That change is still recorded here if `update`
+      // has not run since its commit, so resolve its call now.
       if (this.#change !== null) this.#calls.resolve(this.#change.id, undefined);
       this.#change = { id, next: copy, term };
       run();
@@ -72,19 +78,31 @@ export class MemberCalls {
   hear(list: MemberList, index: number): void {
     const { commitIndex, memberHistory } = this.#state;
     if (!memberHistory.provesRemoval(list, index, commitIndex)) return;
-    this.#removal = { list, index };
-    this.#publish();
+    this.#removalProof = { list, index };
+    this.#notifyIfChanged();
   }
 
-  /** Settles the change in progress and calls the listeners, if the core's last steps give reason to. */
+  /**
+   * Settles the change in progress if it is decided, and calls the listeners if the members have changed. The driver
+   * calls this whenever the core's effects have run.
+   */
   update(): void {
-    if (this.#change !== null) this.#settle(this.#change);
-    if (this.#version === this.#state.membersVersion) return;
-    this.#version = this.#state.membersVersion;
-    this.#publish();
+    if (this.#change !== null) this.#settleIfDecided(this.#change);
+    if (this.#seenMembersVersion === this.#state.membersVersion) return;
+    this.#seenMembersVersion = this.#state.membersVersion;
+    this.#notifyIfChanged();
   }
 
-  #settle({ id, next, term }: { readonly id: number; readonly next: MemberList; readonly term: number }): void {
+  /** Resolves the call if its change is committed, and rejects it if this server no longer leads in the same term. */
+  #settleIfDecided({
+    id,
+    next,
+    term,
+  }: {
+    readonly id: number;
+    readonly next: MemberList;
+    readonly term: number;
+  }): void {
     const state = this.#state;
     if (isSameList(state.memberHistory.at(state.commitIndex), next)) {
       this.#calls.resolve(id, undefined);
@@ -96,10 +114,11 @@ export class MemberCalls {
     this.#change = null;
   }
 
-  #publish(): void {
-    const before = this.#view;
+  #notifyIfChanged(): void {
+    const before = this.#publishedView;
     const now = this.view();
-    this.#view = now;
+    this.#publishedView = now;
+
     const hasSameLists = isSameList(before.latest, now.latest) && isSameList(before.committed, now.committed);
     if (hasSameLists && before.isChanging === now.isChanging && before.isRemoved === now.isRemoved) return;
     for (const listener of [...this.#listeners]) listener();

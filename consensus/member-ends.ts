@@ -17,15 +17,15 @@ export function idsOf({ peers, me, ids = peers.map((_, i) => i) }: LogOptions): 
 }
 
 /**
- * The endpoints of the other servers. They come from `endOf` and follow the members, or else they are the fixed
- * `peers`.
+ * The endpoints of the other servers. If the option `endOf` is set, it supplies them, and they change with the member
+ * list. Otherwise they are the fixed `peers`.
  */
 export class MemberEnds {
   readonly #state: ReplicaState;
   readonly #endOf: LogOptions["endOf"];
   readonly #ends = new Map<number, ClientEnd>();
   /** The `membersVersion` of the state for which `#ends` caches the results of `endOf`. */
-  #version = -1;
+  #cachedVersion = -1;
 
   constructor(options: LogOptions, state: ReplicaState) {
     this.#state = state;
@@ -51,16 +51,18 @@ export class MemberEnds {
   get(id: number, member?: Member): ClientEnd | undefined {
     if (this.#endOf === undefined) return this.#ends.get(id);
     if (member !== undefined) return this.#endOf(member);
-    if (this.#version !== this.#state.membersVersion) {
-      this.#version = this.#state.membersVersion;
+
+    if (this.#cachedVersion !== this.#state.membersVersion) {
+      this.#cachedVersion = this.#state.membersVersion;
       this.#ends.clear();
     }
-    const known = this.#ends.get(id);
-    if (known !== undefined) return known;
-    const named = this.#state.members.list.members.find((each) => each.id === id);
+    const cached = this.#ends.get(id);
+    if (cached !== undefined) return cached;
+
+    const listed = this.#state.members.list.members.find((each) => each.id === id);
     const stranger: Member = { id, incarnation: "", address: "", isVoter: false };
-    const end = this.#endOf(named ?? stranger);
-    if (end !== undefined && named !== undefined) this.#ends.set(id, end);
+    const end = this.#endOf(listed ?? stranger);
+    if (end !== undefined && listed !== undefined) this.#ends.set(id, end);
     return end;
   }
 }
