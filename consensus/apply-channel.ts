@@ -138,7 +138,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
    * new entries. The leader is waiting for the new entries, so their disk write starts first, and the consumer applies
    * the committed ones during that write.
    */
-  wakeLast(): void {
+  wakeAtTurnEnd(): void {
     const { atTurnEnd } = this.#runtime;
     if (atTurnEnd === undefined) return this.wake();
 
@@ -246,16 +246,24 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
 
     let bytes = 0;
     for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH_COMMANDS; index++) {
-      const entry = this.#readAhead?.entries[index - this.#readAhead.firstIndex] ?? log.entryAt(index);
+      const entry = this.#entryReadAhead(index) ?? log.entryAt(index);
       if (isPaged(entry)) return this.#readFrom(index);
+
       const { type, term, data } = entry;
       if (type === EntryType.command) {
         this.#batch.push({ type: "command", index, term, command: decode(data) });
       } else if (this.#batch.length === 0) {
         this.#takenIndex = index;
       }
-      if (this.#batch.length > 0 && (bytes += data.length) >= BATCH_BYTES) break;
+
+      if (this.#batch.length > 0) bytes += data.length;
+      if (bytes >= BATCH_BYTES) break;
     }
+  }
+
+  /** Returns the entry at `index`, or undefined if the last read from disk did not include it. */
+  #entryReadAhead(index: number): Entry | undefined {
+    return this.#readAhead?.entries[index - this.#readAhead.firstIndex];
   }
 
   /** Reads committed entries from disk, and then wakes the consumer. */
@@ -272,19 +280,18 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
       bytes += lengthOf(log.entryAt(index));
     }
 
-    void paged
-      .read({ firstIndex, entries: wanted })
-      .then(
-        (entries) => void (this.#readAhead = { firstIndex, entries }),
-        // An installed snapshot may have replaced the entries meanwhile.
-        (error: Error) => {
-          if (!this.#isClosed && firstIndex > log.lastIncludedIndex) paged.onFailed(error);
-        },
-      )
-      .then(() => {
-        this.#isReading = false;
-        this.wake();
-      });
+    const onRead = (entries: Entry[]): void => {
+      this.#readAhead = { firstIndex, entries };
+    };
+    const onError = (error: Error): void => {
+      // The failure is harmless if an installed snapshot has replaced the entries meanwhile.
+      if (!this.#isClosed && firstIndex > log.lastIncludedIndex) paged.onFailed(error);
+    };
+    const onFinished = (): void => {
+      this.#isReading = false;
+      this.wake();
+    };
+    void paged.read({ firstIndex, entries: wanted }).then(onRead, onError).then(onFinished);
   }
 
   #setApplied(index: number): void {

@@ -29,9 +29,9 @@ export interface LoopHost<Q extends RequestMessage, A extends Message> {
   release(effect: Gated<Q, A>): void;
   notify(effect: Notice<Q, A>): void;
   /** Called after the core has handled a peer's request or a `tick` event, before the effects of that event run. */
-  onProgress(): void;
+  onRequestOrTick(): void;
   /** Called when all effects have run. */
-  onSettled(): void;
+  onEffectsDone(): void;
   /** Called each time that the loop's timer fires. */
   onTimer(): void;
   /** The server cannot go on, and the host must call `stop`. The loop rethrows the error. */
@@ -87,7 +87,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
       this.run();
       throw error;
     }
-    if (event.type === "request" || event.type === "tick") this.#host.onProgress();
+    if (event.type === "request" || event.type === "tick") this.#host.onRequestOrTick();
     this.run();
   }
 
@@ -116,7 +116,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
 
     if (this.#isStopped) return;
     this.#armTimer();
-    this.#host.onSettled();
+    this.#host.onEffectsDone();
   }
 
   #perform(effect: ReplicaEffect<Q, A>): void {

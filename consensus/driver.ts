@@ -51,7 +51,7 @@ import { ObservedCore, OBSERVER_SOURCE, type ObserverSource, type ReplicaObserve
 import { checkLogOptions } from "./options.js";
 import { ReadCalls } from "./read-calls.js";
 import { removalPoll } from "./removal.js";
-import { blobOf, checkSnapshotIndex, collect } from "./snapshot-input.js";
+import { blobOf, checkSnapshotIndex, collectChunks } from "./snapshot-input.js";
 import { TransferCalls, wishOf } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
 import type { ApplyMessages, Lag, ReplicatedLog, ReplicaStatus } from "./types.js";
@@ -67,6 +67,16 @@ export function makeReplicatedLog<Q extends RequestMessage, A extends Message, S
   checkLogOptions(`make${engine.name}`, options);
   return new Driver(engine, options);
 }
+
+/** Returns the observer that a simulated runtime may supply for a server that was given none. */
+function defaultObserverOf(
+  runtime: ObserverSource,
+): ReplicaObserver<RequestMessage, Message, ReplicaState> | undefined {
+  return runtime[OBSERVER_SOURCE]?.();
+}
+
+/** The argument of `retainAfter` with which storage keeps no entry that a snapshot covers. */
+const RETAIN_NONE = Infinity;
 
 /**
  * Connects a core's loop (core-loop.ts) to the service above it and to the other servers: calls in, applyCh and
@@ -104,15 +114,14 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   constructor(engine: Engine<Q, A, S>, options: ReplicaOptions<Q, A, S>) {
     const { incarnation, isJoining, sendsChecksums, runtime } = options;
-    const { me, ids } = idsOf(options);
+    const { myId: me, ids } = idsOf(options);
     this.id = me;
     this.#runtime = runtime;
     this.#storage = options.persister;
     this.#onFailure = options.onFailure;
     this.#onFollowerDataLoss = options.onFollowerDataLoss ?? options.onAmnesia;
     this.#onBadSnapshot = options.onBadSnapshot;
-    // A simulated runtime may supply an observer for servers that were given none.
-    this.#observer = options.observer ?? (runtime as ObserverSource)[OBSERVER_SOURCE]?.();
+    this.#observer = options.observer ?? defaultObserverOf(runtime as ObserverSource);
 
     // Create the core from the stored state.
     const coreOptions = {
@@ -138,10 +147,16 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     // to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
+
+    // A storage with `paging` can read entries back, so the log need not keep their data in memory. Both applyCh and
+    // the messages to other servers then read from disk.
     const paging = this.#storage[Internal.paging];
-    // A storage with `paging` can read entries back, so the log need not keep their data in memory.
-    const read = paging && ((run: EntryRun) => readEntries(paging, runtime.clock, run));
-    this.#channel.paged = read && { read, onFailed: (error) => this.#onStorageFailed(error) };
+    let readForPeer: ((run: EntryRun) => Promise<Entry[]>) | undefined;
+    if (paging) {
+      const read = (run: EntryRun): Promise<Entry[]> => readEntries(paging, runtime.clock, run);
+      this.#channel.paged = { read, onFailed: (error) => this.#onStorageFailed(error) };
+      readForPeer = (run) => this.#readForPeer(read, run);
+    }
 
     // These hold the promises of the calls that wait for the core.
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
@@ -150,12 +165,18 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
     // Connect the core to its timer, its storage and the other servers.
     const ends = new MemberEnds(options, state);
-    const pollRemoval = removalPoll(state, ends, engine.name, electionTimeoutMaxMs, this.#members);
+    const pollRemoval = removalPoll({
+      state,
+      ends,
+      serviceName: engine.name,
+      intervalMs: electionTimeoutMaxMs,
+      calls: this.#members,
+    });
     this.#loop = new CoreLoop(this.#core, this.#storage, runtime, {
       release: (effect) => this.#release(effect),
       notify: (effect) => this.#notify(effect),
-      onProgress: () => this.#sampleLag(),
-      onSettled: () => this.#onSettled(),
+      onRequestOrTick: () => this.#sampleLag(),
+      onEffectsDone: () => this.#onEffectsDone(),
       onTimer: () => pollRemoval(this.#now()),
       onBroken: (error) => this.#fail(error),
       onWriteFailed: (error) => this.#onStorageFailed(error),
@@ -163,7 +184,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#messenger = new Messenger(engine, state, {
       peers: ends,
       gate: new Gate(runtime.clock, options.isFull ?? (() => false)),
-      readEntries: read && ((run) => this.#readForPeer(read, run)),
+      readEntries: readForPeer,
       step: (event) => this.#loop.step(event),
     });
     this.service = this.#messenger.service;
@@ -224,7 +245,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   lag(): Lag {
     const latest = this.#sampleLag();
     const isCurrent = !this.#isKilled && latest !== null && this.#channel.appliedIndex >= latest.index;
-    return { ms: this.#now() - this.#lag.appliedUpTo, isCurrent };
+    return { ms: this.#now() - this.#lag.currentAsOfMs, isCurrent };
   }
 
   /** Gives the lag tracker the leader's latest known commit index, and returns that sample. */
@@ -245,7 +266,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     checkSnapshotIndex(index, this.#channel.takenIndex);
 
     // A storage that has `take` streams the chunks to disk. Otherwise they are collected in memory.
-    const data = await (this.#storage.take?.(index, chunks) ?? collect(chunks));
+    const data = await (this.#storage.take?.(index, chunks) ?? collectChunks(chunks));
     if (!this.#isKilled) this.#compact(index, data);
   }
 
@@ -257,7 +278,9 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     // snapshot. Storage must then keep them readable. But a snapshot that is small enough to stay in memory is cheap to
     // send, so those entries are not worth their disk space.
     const paging = this.#storage[Internal.paging];
-    paging?.retainAfter(data.length > paging.memoryBytes ? this.#core.state.log.lastIncludedIndex : Infinity);
+    if (!paging) return;
+    const isLarge = data.length > paging.memoryBytes;
+    paging.retainAfter(isLarge ? this.#core.state.log.lastIncludedIndex : RETAIN_NONE);
   }
 
   /** Reads entries from disk for a message to another server. */
@@ -290,10 +313,10 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   /** Like `readBarrier`, but does not wait until the service has applied the read index. */
   [Internal.confirmLeadership](): Promise<void> {
-    return this.#startRead(this.#reads.openUnapplied());
+    return this.#startRead(this.#reads.openLeadershipCheck());
   }
 
-  #startRead({ id, promise }: ReturnType<ReadCalls["openUnapplied"]>): Promise<void> {
+  #startRead({ id, promise }: ReturnType<ReadCalls["openLeadershipCheck"]>): Promise<void> {
     // The call is already rejected if, for example, its signal was aborted before it began.
     if (!this.#reads.has(id)) return promise;
 
@@ -412,7 +435,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         break;
       case "restore":
         // The installed snapshot replaces the older entries, so storage need retain none of them for other servers.
-        this.#storage[Internal.paging]?.retainAfter(Infinity);
+        this.#storage[Internal.paging]?.retainAfter(RETAIN_NONE);
         this.#channel.restore(effect.snapshot);
         break;
     }
@@ -425,7 +448,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
           this.#channel.wake();
         } else {
           // A follower first starts writing the new entries that came with the commit, because the leader awaits them.
-          this.#channel.wakeLast();
+          this.#channel.wakeAtTurnEnd();
         }
         break;
       case "readReady":
@@ -450,7 +473,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   /** Notifies callers and listeners, once the loop has run all effects of the core. */
-  #onSettled(): void {
+  #onEffectsDone(): void {
     this.#members.update();
     if (this.#stateChanged) {
       this.#stateChanged = false;

@@ -13,7 +13,9 @@ const RETRY_MS = 100;
  * @throws CorruptLogError; the disk's own error; InvariantError if an entry has been compacted or replaced meanwhile.
  */
 export async function readEntries(paging: Paging, clock: Clock, { firstIndex, entries }: EntryRun): Promise<Entry[]> {
-  const rows = await readRows(paging, clock, firstIndex, firstIndex + entries.findLastIndex(isPaged));
+  const lastPagedIndex = firstIndex + entries.findLastIndex(isPaged);
+  const rows = await readRows(paging, clock, firstIndex, lastPagedIndex);
+
   return entries.map((entry, i) => {
     if (!isPaged(entry)) return entry;
     const row = rows[i];

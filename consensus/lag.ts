@@ -8,14 +8,14 @@ export class LagTracker {
   /** The sample whose commit index this server has yet to apply. */
   #awaited: LeaderCommit | null = null;
   /** Everything that the leader had committed by this time is known to be applied on this server. */
-  appliedUpTo = -Infinity;
+  currentAsOfMs = -Infinity;
 
   update(latest: LeaderCommit | null, appliedIndex: number): void {
     // If even the latest sample is applied, it supersedes the older one that was awaited.
     if (latest !== null && appliedIndex >= latest.index) this.#awaited = latest;
 
     if (this.#awaited !== null && appliedIndex >= this.#awaited.index) {
-      this.appliedUpTo = Math.max(this.appliedUpTo, this.#awaited.at);
+      this.currentAsOfMs = Math.max(this.currentAsOfMs, this.#awaited.at);
       this.#awaited = null;
     }
 

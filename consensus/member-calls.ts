@@ -22,7 +22,7 @@ export class MemberCalls {
   constructor(state: ReplicaState, clock: Clock, notLeader: () => Error) {
     this.#state = state;
     this.#notLeader = notLeader;
-    this.#calls = new Pending(clock, "change of members", true);
+    this.#calls = new Pending(clock, "change of members", { mayStillHappen: true });
     this.#seenMembersVersion = state.membersVersion;
     this.#publishedView = this.view();
   }
@@ -75,7 +75,7 @@ export class MemberCalls {
    * Handles another server's report that `list` is in effect at its commit index `index`. The report may prove that
    * this server was removed (removal.ts).
    */
-  hear(list: MemberList, index: number): void {
+  onMembersReport(list: MemberList, index: number): void {
     const { commitIndex, memberHistory } = this.#state;
     if (!memberHistory.provesRemoval(list, index, commitIndex)) return;
     this.#removalProof = { list, index };

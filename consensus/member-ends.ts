@@ -6,14 +6,16 @@ import type { Member, ReplicaState } from "./core/index.js";
 import type { LogOptions } from "./engine.js";
 
 /** Returns this server's id and those of all `peers`. @throws InvalidArgumentError */
-export function idsOf({ peers, me, ids = peers.map((_, i) => i) }: LogOptions): { me: number; ids: readonly number[] } {
+export function idsOf(options: LogOptions): { myId: number; ids: readonly number[] } {
+  // The option `me` is an index into `peers`. By default, a server's id is its index.
+  const { peers, me, ids = peers.map((_, i) => i) } = options;
   const id = ids[me];
   if (id === undefined || ids.length !== peers.length) {
     throw new InvalidArgumentError(
       `me must be an index into the ${peers.length} peers, and each peer needs an id; got me ${me} and ${ids.length} ids`,
     );
   }
-  return { me: id, ids };
+  return { myId: id, ids };
 }
 
 /**
@@ -36,7 +38,7 @@ export class MemberEnds {
   }
 
   /** Whether servers other than `peers` may exist. */
-  get isOpen(): boolean {
+  get isDynamic(): boolean {
     return this.#endOf !== undefined;
   }
 
@@ -44,7 +46,7 @@ export class MemberEnds {
    * Whether to handle a request from server `id`. A lagging server must follow a leader that its log does not name yet.
    */
   accepts(id: number): boolean {
-    return this.isOpen || this.#ends.has(id);
+    return this.isDynamic || this.#ends.has(id);
   }
 
   /** Returns the endpoint of server `id`. If `member` is given, its address is used instead of the member list's. */

@@ -16,7 +16,7 @@ export class Pending<T> {
   #count = 0;
 
   /** `what` names the operation in errors. `mayStillHappen` says that it continues after a timeout or an abort. */
-  constructor(clock: Clock, what: string, mayStillHappen: boolean) {
+  constructor(clock: Clock, what: string, { mayStillHappen }: { readonly mayStillHappen: boolean }) {
     this.#clock = clock;
     this.#what = what;
     this.#mayStillHappen = mayStillHappen;

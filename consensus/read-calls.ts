@@ -12,11 +12,11 @@ export class ReadCalls extends Pending<void> {
   readonly #channel: ApplyChannel;
   /** Confirmed reads that wait for the service to apply their read index, in ascending order of that index. */
   readonly #waits: { read: number; index: number }[] = [];
-  /** The ids of the reads from `openUnapplied`. */
+  /** The ids of the reads from `openLeadershipCheck`. */
   readonly #unapplied = new Set<number>();
 
   constructor(clock: Clock, channel: ApplyChannel) {
-    super(clock, "read barrier", false);
+    super(clock, "read barrier", { mayStillHappen: false });
     this.#channel = channel;
     // V8 allocates a function literal that is assigned directly to another object's property in the old generation.
     // There it would retain the whole server until a major collection, so the callback is a class field instead.
@@ -24,7 +24,7 @@ export class ReadCalls extends Pending<void> {
   }
 
   /** Opens a read that resolves once leadership is confirmed, without waiting for the service to apply anything. */
-  openUnapplied(): ReturnType<Pending<void>["open"]> {
+  openLeadershipCheck(): ReturnType<Pending<void>["open"]> {
     const call = this.open({});
     const forget = (): void => void this.#unapplied.delete(call.id);
     this.#unapplied.add(call.id);

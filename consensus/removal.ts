@@ -16,20 +16,37 @@ export function reportMembers({ commitIndex, memberHistory }: ReplicaState): rea
   return list.generation === 0 ? [commitIndex] : [commitIndex, packMembers(list)];
 }
 
-/** Returns the function to call whenever a timer of the core has fired. */
-export function removalPoll(
-  state: ReplicaState,
-  ends: MemberEnds,
-  service: string,
-  intervalMs: number,
-  calls: MemberCalls,
-): (now: number) => void {
+interface RemovalPollOptions {
+  readonly state: ReplicaState;
+  readonly ends: MemberEnds;
+  /** The name of the engine's RPC service, such as "Raft". */
+  readonly serviceName: string;
+  /** The least time between two polls. */
+  readonly intervalMs: number;
+  /** Receives each reported list, and decides whether it proves that this server was removed. */
+  readonly calls: MemberCalls;
+}
+
+/**
+ * Returns a function that asks the other members for their committed list, if this server knows no leader and a poll is
+ * due. The driver calls it whenever the core's timer has fired.
+ */
+export function removalPoll({
+  state,
+  ends,
+  serviceName,
+  intervalMs,
+  calls,
+}: RemovalPollOptions): (now: number) => void {
   let nextAt = -Infinity;
   return (now) => {
     const { leader, me, members } = state;
-    // Do not poll if the members are fixed: there are no endpoints but the first peers', and no change has happened.
-    // That is so in MIT's labs, whose tests count messages.
-    if (leader !== null || now < nextAt || !(ends.isOpen || members.list.generation > 0)) return;
+    if (leader !== null || now < nextAt) return;
+
+    // A cluster with fixed members needs no poll, and must send none: the tests of MIT's labs count the messages.
+    const mayHaveChanged = ends.isDynamic || members.list.generation > 0;
+    if (!mayHaveChanged) return;
+
     nextAt = now + intervalMs;
     for (const { id } of members.list.members) if (id !== me) void ask(id);
   };
@@ -37,7 +54,7 @@ export function removalPoll(
   async function ask(id: number): Promise<void> {
     let report: readonly [MemberList, number];
     try {
-      const reply = await ends.get(id)?.call(`${service}.${MEMBERS_METHOD}`, []);
+      const reply = await ends.get(id)?.call(`${serviceName}.${MEMBERS_METHOD}`, []);
       if (!Array.isArray(reply) || reply.length < 2) return;
       const [commitIndex, members] = reply as unknown[];
       if (!isCount(commitIndex)) return;
@@ -46,6 +63,6 @@ export function removalPoll(
       // A server of cluster version 1 lacks the method, and a malformed reply counts as a lost one.
       return;
     }
-    calls.hear(...report);
+    calls.onMembersReport(...report);
   }
 }

@@ -21,7 +21,7 @@ export function blobOf(snapshot: Uint8Array | readonly Uint8Array[]): SnapshotBl
   return new SnapshotBlob(buffers);
 }
 
-export async function collect(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+export async function collectChunks(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
   const buffers: Uint8Array[] = [];
   let crc = 0;
   for await (const chunk of chunks) {

@@ -24,7 +24,7 @@ export class TransferCalls extends Pending<void> {
   #waiting: number[] = [];
 
   constructor(clock: Clock) {
-    super(clock, "leadership transfer", true);
+    super(clock, "leadership transfer", { mayStillHappen: true });
   }
 
   /** Runs `start` to begin the transfer for call `id`. `start` returns false if there is no transfer target. */
