@@ -142,7 +142,8 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     const { atTurnEnd } = this.#runtime;
     if (atTurnEnd === undefined) return this.wake();
 
-    // The extra microtask puts the consumer behind the other `atTurnEnd` callbacks, such as the start of that write.
+    // Storage starts that write in a microtask, after all `atTurnEnd` callbacks. To come later, the consumer must
+    // resume in a microtask too.
     if (!this.#isYielding) atTurnEnd(() => void MICROTASK.then(this.#resume));
     this.#isYielding = true;
   }

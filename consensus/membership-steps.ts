@@ -1,15 +1,21 @@
 // Plans a membership change as a series of safe single-server steps. `nextStep` is a pure function, which the leader's
 // control loop (reconciler.ts) calls until the group has the desired members. For example, to replace the live voter C
-// by D: add D as a learner, promote D once it has caught up, and remove C. An incarnation identifies a server's
-// storage, and "" means unknown.
+// by D: add D as a learner, promote D once it has caught up, and remove C.
+//
+// Terms:
+// - An incarnation identifies a server's storage, so a server with a new disk has a new one. "" means unknown.
+// - A founder is one of the cluster's first members. The member list may not know its incarnation yet.
+// - A server is alive if it has replied to the leader within an election timeout, and dead otherwise.
+// - A server is ready if it is alive and has stored the last change of members.
 
 import type { FollowerStatus, Member, MemberList } from "./core/index.js";
 
 /** A server that a group should have. */
 export interface DesiredMember extends Member {
   /**
-   * Set on a server that was added, or that replaced another, after the cluster was bootstrapped. Such a server is
-   * never taken for the founder with the same id whose incarnation is unknown: it has none of that founder's votes.
+   * Set on a server that was added, or that replaced another, after the cluster was bootstrapped. Such a server may
+   * have the id of a founder whose incarnation is unknown. It must not be mistaken for that founder, because it does
+   * not remember how the founder voted.
    */
   readonly hasJoined?: boolean;
 }
@@ -40,8 +46,8 @@ export type MemberStep =
   | { readonly type: "transfer"; readonly to: number }
   /**
    * - stale: the group has seen a newer generation than the desired one.
-   * - majority: the present or the next voters have no living majority that stores the last change.
-   * - learner: a future voter has not caught up, or `mayPromote` or `mayRemove` holds the step back.
+   * - majority: too few of the present voters, or of those after the step, are alive and have stored the last change.
+   * - learner: a future voter has not caught up. This reason is also given if `mayPromote` or `mayRemove` says no.
    */
   | { readonly type: "wait"; readonly reason: "stale" | "majority" | "learner" };
 
@@ -49,69 +55,82 @@ export type MemberStep =
 export function hasReached(members: MemberList, desired: DesiredMembers): boolean {
   if (members.generation < desired.generation || members.members.length !== desired.members.length) return false;
   return members.members.every((member) => {
-    const wanted = wantedAs(member, desired);
-    return wanted?.isVoter === member.isVoter && isEqual(member, updated(member, wanted));
+    const wanted = desiredAs(member, desired);
+    return wanted?.isVoter === member.isVoter && isEqual(member, withDetailsOf(member, wanted));
   });
 }
 
 /**
  * Returns the next step from a leader's committed `members` towards `desired`. A step changes at most one voter, and
- * leaves a living majority. In order of priority:
+ * leaves a majority of voters that are ready. In order of priority:
  *
  * 1. Remove an unwanted voter that is dead, because it only raises the quorum.
  * 2. Add and remove learners, and record addresses and incarnations.
  * 3. Promote a learner that has caught up.
- * 4. Once all wanted voters vote, remove an unwanted living voter. The leader goes last.
+ * 4. Once all wanted voters vote, remove an unwanted voter that is alive. The leader goes last.
  */
 export function nextStep(members: MemberList, desired: DesiredMembers, view: LeaderView): MemberStep {
   if (desired.generation < members.generation) return { type: "wait", reason: "stale" };
   if (hasReached(members, desired)) return { type: "done" };
+
   const present = members.members;
-  if (!hasLivingMajority(present, view)) return { type: "wait", reason: "majority" };
+  if (!hasReadyMajority(present, view)) return { type: "wait", reason: "majority" };
   const change = (next: readonly Member[]): MemberStep => ({
     type: "change",
     members: { generation: desired.generation, members: next },
   });
 
-  const unwanted = present.filter((member) => member.isVoter && wantedAs(member, desired)?.isVoter !== true);
+  // 1. Remove a dead voter that is unwanted.
+  const unwanted = present.filter((member) => member.isVoter && desiredAs(member, desired)?.isVoter !== true);
   const dead = unwanted.find(({ id }) => storedBy(id, view) < 0);
-  if (dead !== undefined) return change(without(dead, present, desired));
+  if (dead !== undefined) return change(withVoterRemoved(dead, present, desired));
 
+  // 2. Make the changes that leave the voters as they are.
   const next = withLearners(present, desired);
   const isSame = next.length === present.length && next.every((member, i) => isEqual(member, present[i] as Member));
-  // A new leader presumes that all followers are alive. If the log is empty (index 0), no follower has had to store
-  // anything, so propose even an unchanged list: its entry shows which of them are alive.
+  // A new leader presumes that all followers are alive. If `lastChangeIndex` is 0, they all count as ready too,
+  // although they have stored nothing. So propose even an unchanged list: only the followers that really run will store
+  // it. If the log is empty (index 0), no follower has had to store anything, so propose even an unchanged list: its
+  // entry shows which of them are alive.
   if (!isSame || view.lastChangeIndex === 0) return change(next);
 
-  const future = present.filter((member) => !member.isVoter && wantedAs(member, desired)?.isVoter === true);
+  // 3. Promote a learner that has caught up.
+  const futureVoters = present.filter((member) => !member.isVoter && desiredAs(member, desired)?.isVoter === true);
   const needed = Math.max(view.caughtUpIndex, view.lastChangeIndex);
-  const ready = future.find(({ id }) => storedBy(id, view) >= needed && view.mayPromote?.(id) !== false);
-  if (ready !== undefined) return change(present.map((each) => (each === ready ? { ...each, isVoter: true } : each)));
-  if (future.length > 0) return { type: "wait", reason: "learner" };
+  const caughtUp = futureVoters.find(({ id }) => storedBy(id, view) >= needed && view.mayPromote?.(id) !== false);
+  if (caughtUp !== undefined) {
+    return change(present.map((each) => (each === caughtUp ? { ...each, isVoter: true } : each)));
+  }
+  if (futureVoters.length > 0) return { type: "wait", reason: "learner" };
 
-  // Only the generation is left to record.
+  // If no voter is unwanted, only the new generation is left to record.
   if (unwanted.length === 0) return change(present);
+
+  // 4. Remove an unwanted voter that is alive.
   if (view.mayRemove?.() === false) return { type: "wait", reason: "learner" };
-  const removable = unwanted.filter((member) => hasLivingMajority(without(member, present, desired), view));
+  const removable = unwanted.filter((member) => hasReadyMajority(withVoterRemoved(member, present, desired), view));
   const follower = removable.find(({ id }) => id !== view.leader);
-  if (follower !== undefined) return change(without(follower, present, desired));
+  if (follower !== undefined) return change(withVoterRemoved(follower, present, desired));
   const slowMsOf = ({ id }: Member): number => view.followers.find((each) => each.id === id)?.slowStoreMs ?? 0;
   const [successor] = present
-    .filter((member) => member.isVoter && !unwanted.includes(member) && isLiving(member, view))
+    .filter((member) => member.isVoter && !unwanted.includes(member) && isReady(member, view))
     .sort((a, b) => slowMsOf(a) - slowMsOf(b) || storedBy(b.id, view) - storedBy(a.id, view));
   if (removable.length > 0 && successor !== undefined) return { type: "transfer", to: successor.id };
   return { type: "wait", reason: "majority" };
 }
 
-/** Returns the desired member that is the same server as `member`: it has the same id and the same data. */
-function wantedAs({ id, incarnation }: Member, desired: DesiredMembers): DesiredMember | undefined {
+/**
+ * Returns the entry of `desired` for the same server: one with the same id and the same storage. Returns undefined if
+ * the server is unwanted, or if a server with other storage should have its id.
+ */
+function desiredAs({ id, incarnation }: Member, desired: DesiredMembers): DesiredMember | undefined {
   const wanted = desired.members.find((each) => each.id === id);
   if (wanted === undefined || wanted.incarnation === "" || wanted.incarnation === incarnation) return wanted;
   return incarnation === "" && wanted.hasJoined !== true ? wanted : undefined;
 }
 
-/** Takes the address and the incarnation from `wanted`, unless they are unknown there. */
-function updated(member: Member, { address, incarnation }: Member): Member {
+/** Returns `member` with the address and the incarnation of the second argument, unless they are unknown there. */
+function withDetailsOf(member: Member, { address, incarnation }: Member): Member {
   return { ...member, incarnation: incarnation || member.incarnation, address: address || member.address };
 }
 
@@ -120,12 +139,15 @@ function asLearner({ address, id, incarnation }: Member): Member {
 }
 
 /**
- * Removes a voter. A new incarnation takes its place as a learner. A voter that should be a learner is removed too, and
- * added by a later step, because a demoted server could hold the longest log without being allowed to campaign.
+ * Returns the members after the removal of `voter`. If a server with other storage should have its id, that server
+ * takes its place in the same step, as a learner.
+ *
+ * A voter that should become a learner is not demoted, but removed here and added again by a later step. A demoted
+ * server could hold the longest log without being allowed to campaign.
  */
-function without(voter: Member, present: readonly Member[], desired: DesiredMembers): readonly Member[] {
+function withVoterRemoved(voter: Member, present: readonly Member[], desired: DesiredMembers): readonly Member[] {
   const successor =
-    wantedAs(voter, desired) === undefined ? desired.members.find(({ id }) => id === voter.id) : undefined;
+    desiredAs(voter, desired) === undefined ? desired.members.find(({ id }) => id === voter.id) : undefined;
   return present.flatMap((member) =>
     member !== voter ? [member] : successor === undefined ? [] : [asLearner(successor)],
   );
@@ -134,8 +156,8 @@ function without(voter: Member, present: readonly Member[], desired: DesiredMemb
 /** Makes all changes that leave the voters as they are. */
 function withLearners(present: readonly Member[], desired: DesiredMembers): readonly Member[] {
   const kept = present.flatMap((member) => {
-    const wanted = wantedAs(member, desired);
-    if (wanted !== undefined) return [updated(member, wanted)];
+    const wanted = desiredAs(member, desired);
+    if (wanted !== undefined) return [withDetailsOf(member, wanted)];
     return member.isVoter ? [member] : [];
   });
   const missing = desired.members.filter(({ id }) => !kept.some((member) => member.id === id));
@@ -153,12 +175,12 @@ function storedBy(id: number, { followers, leader }: LeaderView): number {
   return follower?.active === true ? follower.matchIndex : -1;
 }
 
-/** Whether a server is active and has stored the last change of members. */
-function isLiving({ id }: Member, view: LeaderView): boolean {
+/** Whether a server is alive and has stored the last change of members. */
+function isReady({ id }: Member, view: LeaderView): boolean {
   return storedBy(id, view) >= view.lastChangeIndex;
 }
 
-function hasLivingMajority(members: readonly Member[], view: LeaderView): boolean {
+function hasReadyMajority(members: readonly Member[], view: LeaderView): boolean {
   const voters = members.filter((member) => member.isVoter);
-  return voters.filter((voter) => isLiving(voter, view)).length * 2 > voters.length;
+  return voters.filter((voter) => isReady(voter, view)).length * 2 > voters.length;
 }

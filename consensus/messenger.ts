@@ -2,7 +2,11 @@
 // an event. The handler of an incoming request stays pending until the core's reply is released, which may wait for a
 // sync.
 //
-// An AppendEntries goes from here to raft/core/follower.ts on the other server.
+// The core does no I/O, so its messages may lack bytes that are only on disk: a range of a snapshot (a `Slice`), or the
+// data of old log entries ("paged" entries). The messenger reads those bytes into the message before it sends it.
+//
+// An AppendEntries goes from here to raft/core/follower.ts on the other server. `Q` is the type of an engine's
+// requests, `A` of its replies, and `S` of its state.
 
 import { assert, InvalidArgumentError, KvraftError, MICROTASK, RingMap } from "../runtime/index.js";
 import { makeService, type Caller, type Service } from "../labrpc/internal.js";
@@ -41,19 +45,20 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   readonly #peers: MemberEnds;
   readonly #gate: Gate;
   readonly #readEntries: MessengerOptions<Q, A>["readEntries"];
-  /** By peer, the last request that waits for its entries to be read. */
-  readonly #reading = new Map<number, Promise<Q>>();
+  /** For each peer id, the latest outgoing request whose entries are still being read from disk. */
+  readonly #lastLoads = new Map<number, Promise<Q>>();
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
   /**
    * Incoming RPCs whose reply is still pending, by request number. An RPC that is answered synchronously is never
    * added.
    */
-  readonly #open = new RingMap<OpenRequest>();
+  readonly #openRequests = new RingMap<OpenRequest>();
   /** The "Service.Method" name of each RPC, built once because a newly built string is slower to look up. */
   readonly #fullNames: ReadonlyMap<string, string>;
-  #requests = 0;
-  /** The number of the request that the core is handling now, or 0. A synchronous reply goes into `#currentReply`. */
-  #current = 0;
+  #requestCount = 0;
+  /** The number of the request that the core is handling now, or 0 if there is none. */
+  #currentRequest = 0;
+  /** The reply to `#currentRequest`, or undefined while there is none. A synchronous reply thus needs no promise. */
   #currentReply: unknown;
   #isClosed = false;
 
@@ -64,6 +69,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     this.#gate = gate;
     this.#readEntries = readEntries;
     this.#step = step;
+
     this.#fullNames = new Map(Array.from(engine.wire.methods.keys(), (method) => [method, `${engine.name}.${method}`]));
     const handlers = [...engine.wire.methods].map(
       ([method, type]) => [method, (args: unknown, caller?: Caller) => this.#handle(type, args, caller)] as const,
@@ -74,8 +80,10 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     });
   }
 
+  /** Handles an incoming RPC. Returns the encoded reply, or a promise of it. */
   #handle(type: Q["type"], args: unknown, caller: Caller | undefined): unknown {
     if (this.#isClosed) throw new KilledError(this.#id);
+
     const message = this.#engine.wire.decodeRequest(type, args);
     const sender = this.#engine.senderOf(message);
     if (sender === this.#id || !this.#peers.accepts(sender)) {
@@ -86,39 +94,50 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     if (caller !== undefined && caller.name !== String(sender)) {
       throw new InvalidArgumentError(`node "${caller.name}" cannot send messages as server ${sender}`);
     }
-    return this.#mustWait(message) ? this.#gate.hold(() => this.#answer(message)) : this.#answer(message);
+
+    return this.#mustWait(message) ? this.#gate.hold(() => this.#passToCore(message)) : this.#passToCore(message);
   }
 
+  /** Whether an incoming message must wait at the gate: it carries entries, and the log has no room for them yet. */
   #mustWait(message: Q | A): boolean {
     return !this.#gate.isOpen && Boolean(this.#engine.entriesIn?.(message));
   }
 
-  #answer(message: Q): unknown {
+  /** Passes a peer's request to the core. Returns the encoded reply, or a promise of it. */
+  #passToCore(message: Q): unknown {
     if (this.#isClosed) throw new KilledError(this.#id);
-    const request = ++this.#requests;
-    this.#current = request;
+
+    // If the core's reply waits for no write, the driver calls `reply` during this step, which sets `#currentReply`.
+    const request = ++this.#requestCount;
+    this.#currentRequest = request;
     this.#currentReply = undefined;
     this.#step({ type: "request", request, message });
-    this.#current = 0;
+    this.#currentRequest = 0;
     if (this.#currentReply !== undefined) return this.#currentReply;
+
+    // Otherwise `reply` is called later, and resolves this promise.
     if (this.#isClosed) throw new KilledError(this.#id);
-    return new Promise((resolve, reject) => this.#open.set(request, { resolve, reject }));
+    return new Promise((resolve, reject) => this.#openRequests.set(request, { resolve, reject }));
   }
 
+  /** Sends the core's reply to the incoming request with the number `request`. */
   reply(request: number, message: A, slice?: Slice): void {
     const { wire } = this.#engine;
-    const filling = this.#fill(message, slice);
-    const reply = filling === null ? wire.encode(message) : filling.then((filled) => wire.encode(filled));
-    if (request === this.#current) {
+    const loading = this.#loadFromDisk(message, slice);
+    const reply = loading === null ? wire.encode(message) : loading.then((loaded) => wire.encode(loaded));
+
+    if (request === this.#currentRequest) {
       this.#currentReply = reply;
       return;
     }
-    const open = this.#open.get(request);
+
+    const open = this.#openRequests.get(request);
     assert(open !== undefined, () => `request ${request} was answered already`);
-    this.#open.delete(request);
+    this.#openRequests.delete(request);
     open.resolve(reply);
   }
 
+  /** Sends a request of the core. Its outcome returns to the core as a `reply` or an `unanswered` event. */
   send(to: number, message: Q, slice?: Slice, member?: Member): void {
     const peer = this.#peers.get(to, member);
     const { type, seq } = message;
@@ -128,11 +147,14 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     // The log may name a member for which this server has no endpoint yet. The core hears that after its current step,
     // and retries.
     if (peer === undefined) return void MICROTASK.then(reportLost);
+
     const { wire } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
       peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
-    const filling = slice === undefined ? this.#fillInOrder(to, message) : this.#fill(message, slice);
-    const replied = filling === null ? call(message) : filling.then(call);
+    // Only entries are kept in order. A message with a `slice` carries a snapshot chunk, and no entries.
+    const loading = slice === undefined ? this.#loadInOrder(to, message) : this.#loadFromDisk(message, slice);
+    const replied = loading === null ? call(message) : loading.then(call);
+
     replied.then(
       (reply) => {
         if (this.#isClosed) return;
@@ -148,30 +170,36 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     );
   }
 
-  /** Reads the parts of a message that are on disk. Returns null if there are none. */
-  #fill<M extends Q | A>(message: M, slice?: Slice): Promise<M> | null {
+  /** Returns a copy of `message` with the bytes that it lacks read from disk, or null if it lacks none. */
+  #loadFromDisk<M extends Q | A>(message: M, slice?: Slice): Promise<M> | null {
     const { filled, entriesIn, withEntries } = this.#engine;
-    if (slice !== undefined) return read(slice).then((data) => filled(message, data));
+    if (slice !== undefined) return readSlice(slice).then((data) => filled(message, data));
+
     if (!this.#readEntries) return null;
     const run = entriesIn?.(message);
     if (!run || !run.entries.some(isPaged)) return null;
     return this.#readEntries(run).then((entries) => withEntries?.(message, entries) as M);
   }
 
-  /** Like `#fill`, but entries never overtake earlier ones for the same peer, which would reject them. */
-  #fillInOrder(to: number, message: Q): Promise<Q> | null {
-    const before = this.#reading.get(to);
-    const fill = (): Promise<Q> | Q => this.#fill(message) ?? message;
-    const filling = before && this.#engine.entriesIn?.(message) ? before.then(fill, fill) : this.#fill(message);
-    if (filling === null) return null;
+  /**
+   * Like `#loadFromDisk`, but a message with entries also waits until the earlier ones for the same peer are loaded. If
+   * it overtook them, the peer would see a gap in its log and reject it.
+   */
+  #loadInOrder(to: number, message: Q): Promise<Q> | null {
+    const before = this.#lastLoads.get(to);
+    const load = (): Promise<Q> | Q => this.#loadFromDisk(message) ?? message;
+    const loading = before && this.#engine.entriesIn?.(message) ? before.then(load, load) : this.#loadFromDisk(message);
+    if (loading === null) return null;
+
     const forget = (): void => {
-      if (this.#reading.get(to) === filling) this.#reading.delete(to);
+      if (this.#lastLoads.get(to) === loading) this.#lastLoads.delete(to);
     };
-    this.#reading.set(to, filling);
-    filling.then(forget, forget);
-    return filling;
+    this.#lastLoads.set(to, loading);
+    loading.then(forget, forget);
+    return loading;
   }
 
+  /** Converts the result of an RPC into an event for the core. `reply` is null if the RPC got no reply. */
   #eventOf(to: number, type: Q["type"], seq: number, reply: unknown): ReplicaEvent<Q, A> {
     if (reply !== null) {
       try {
@@ -186,19 +214,20 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   close(): void {
     this.#isClosed = true;
     this.#gate.flush();
-    for (const [, { reject }] of this.#open) reject(new KilledError(this.#id));
-    this.#open.clear();
+    for (const [, { reject }] of this.#openRequests) reject(new KilledError(this.#id));
+    this.#openRequests.clear();
   }
 }
 
 /**
- * Reads a chunk of a snapshot. While its message waits for a write, a newer snapshot may make storage close the file.
+ * Reads a chunk of a snapshot. The snapshot may be gone by now: a message is held back until earlier writes are
+ * durable, and if a newer snapshot is stored meanwhile, storage closes the old file.
  */
-async function read({ data, offset, length }: Slice): Promise<Uint8Array> {
+async function readSlice({ data, offset, length }: Slice): Promise<Uint8Array> {
   try {
     return await data.read(offset, length);
   } catch (cause) {
-    // The core notices that too, and goes on with the newest snapshot.
+    // The core also notices that the snapshot was replaced, and goes on with the newest one.
     throw data.isGone ? new KvraftError("BUSY", "the snapshot has just been replaced; ask again", { cause }) : cause;
   }
 }

@@ -1,5 +1,6 @@
 // Lets tests and tools watch a Raft or Multi-Paxos server. If a server has an observer, the driver wraps its core in an
-// `ObservedCore`, which reports each input with the effects that it caused.
+// `ObservedCore`, which reports each input with the effects that it caused. `Q` is the type of an engine's requests,
+// `A` of its replies, and `S` of its state.
 
 import { Internal, type SnapshotBlob } from "../runtime/index.js";
 import type {
@@ -39,8 +40,8 @@ export interface ReplicaObserver<Q extends RequestMessage, A extends Message, S 
 }
 
 /**
- * The key of a runtime's `ObserverSource`. Programs spread a simulated process, which is a runtime, into an options
- * object. A symbol is not reported there as an unknown option.
+ * The key under which a runtime supplies observers. It is a symbol because programs may copy a runtime's properties
+ * into an options object, where a string key would be rejected as an unknown option.
  */
 export const OBSERVER_SOURCE = Symbol("observer source");
 
@@ -125,6 +126,9 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#observe({ type: "flush" }, () => this.#core.flush(now));
   }
 
+  /**
+   * `ReplicaInput` has no type for this call. It is reported as "flush", which likewise makes a leader send messages.
+   */
   announceCommits(now: number, durationMs: number): void {
     this.#observe({ type: "flush" }, () => this.#core.announceCommits?.(now, durationMs));
   }
@@ -137,6 +141,9 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#core.dropRetained?.();
   }
 
+  /**
+   * `ReplicaInput` has no type for this call. Suspending steps down, so it is reported as "stepDown", as is resuming.
+   */
   [Internal.suspend](now: number, isSuspended: boolean): void {
     this.#observe({ type: "stepDown" }, () => this.#core[Internal.suspend]?.(now, isSuspended));
   }

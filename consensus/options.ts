@@ -23,7 +23,8 @@ const OPTIONS = [
 
 /** Checks the names in the options of `makeRaft` or `makePaxos`. @throws InvalidArgumentError */
 export function checkLogOptions(call: string, options: LogOptions): void {
-  // A service passes all of its own options to its engine, and has already checked their names.
+  // A service passes all of its own options to its engine, and has already checked their names. Such options are
+  // recognized by having `servers` and `maxRaftState`, which only a service knows, in addition to `peers`.
   const isFromService = ["peers", "servers", "maxRaftState"].every((name) => name in Object(options));
   if (!isFromService) checkOptions(call, options, OPTIONS);
 }

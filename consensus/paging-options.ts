@@ -5,13 +5,13 @@ import { EntryType, HeadAt } from "./core/index.js";
 /**
  * Returns the options with which the storage of Raft or Multi-Paxos keeps only `memoryBytes` of its log in memory, and
  * reads older commands back from disk on demand ("paging"). With `streamsSnapshot`, a large snapshot stays in its file
- * too. A row is an entry's stored form, and the head is the stored hard state, such as the term and the vote.
+ * too.
  */
 export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingOptions {
   return {
     memoryBytes,
     streamsSnapshot,
-    // The rows of both engines end with an entry's type and data.
+    // Storage holds each entry as an array, its "row". In both engines, a row ends with the entry's type and data.
     isPageable: (row) => row.at(-2) === EntryType.command && isBytes(row.at(-1)),
     // The entries from this index on are loaded with their data. A Paxos head holds the last index that is known to be
     // chosen, and a new leader needs the data of all later entries, to propose them again. A Raft head holds no commit

@@ -29,13 +29,16 @@ export class Pending<T> {
     return this.#calls.has(id);
   }
 
+  /** Registers a new call. Its promise is settled by `resolve` or `reject`, or by its timeout or abort signal. */
   open(options: CallOptions): { id: number; promise: Promise<T> } {
     const id = ++this.#count;
-    const refused = refusal(this.#what, options);
-    if (refused !== undefined) return { id, promise: Promise.reject(refused) };
+    // A call does not start if its options are invalid, its timeout is 0 or its signal is already aborted.
+    const startError = refusal(this.#what, options);
+    if (startError !== undefined) return { id, promise: Promise.reject(startError) };
+
     const promise = new Promise<T>((resolve, reject) => {
-      const release = watchDeadline(this.#clock, this.#what, options, (error) =>
-        this.reject(id, error(this.#mayStillHappen)),
+      const release = watchDeadline(this.#clock, this.#what, options, (makeError) =>
+        this.reject(id, makeError(this.#mayStillHappen)),
       );
       this.#calls.set(id, { resolve, reject, release });
     });
@@ -57,7 +60,7 @@ export class Pending<T> {
     return call;
   }
 
-  rejectAll(error: () => Error): void {
-    for (const [id] of [...this.#calls]) this.reject(id, error());
+  rejectAll(makeError: () => Error): void {
+    for (const [id] of [...this.#calls]) this.reject(id, makeError());
   }
 }

@@ -1,7 +1,8 @@
 // The pending `readBarrier` calls of one server: ReadIndex (dissertation §6.4), which lets a Get bypass the log.
-// A call from service/server/queries.ts waits twice. First the core confirms that this server still leads, and names
-// the commit index (core/reads.ts, core/leader-reads.ts). Then the service must apply the log up to that index. After
-// that, the Get returns to queries.ts, which reads the state in kvraft/store/kv-store.ts.
+// A call waits twice. First the core confirms that this server still leads, and names its commit index, the "read
+// index". Then the service must apply the log up to that index. After that, the caller may read the state.
+//
+// The caller is service/server/queries.ts, and the core's part is in core/reads.ts and core/leader-reads.ts.
 
 import type { Clock } from "../runtime/index.js";
 import type { ApplyChannel } from "./apply-channel.js";
@@ -12,22 +13,23 @@ export class ReadCalls extends Pending<void> {
   readonly #channel: ApplyChannel;
   /** Confirmed reads that wait for the service to apply their read index, in ascending order of that index. */
   readonly #waits: { read: number; index: number }[] = [];
-  /** The ids of the reads from `openLeadershipCheck`. */
-  readonly #unapplied = new Set<number>();
+  /** The ids of the reads from `openLeadershipCheck`, which skip the second wait. */
+  readonly #leadershipChecks = new Set<number>();
 
   constructor(clock: Clock, channel: ApplyChannel) {
     super(clock, "read barrier", { mayStillHappen: false });
     this.#channel = channel;
-    // V8 allocates a function literal that is assigned directly to another object's property in the old generation.
-    // There it would retain the whole server until a major collection, so the callback is a class field instead.
-    channel.onApplied = this.#release;
+    // Do not write an arrow function here. V8 expects a function literal that is assigned to a property to live long,
+    // and allocates it in the old generation. It would then keep a stopped server in memory until the next major
+    // garbage collection. A class field avoids that.
+    channel.onApplied = this.#resolveApplied;
   }
 
   /** Opens a read that resolves once leadership is confirmed, without waiting for the service to apply anything. */
   openLeadershipCheck(): ReturnType<Pending<void>["open"]> {
     const call = this.open({});
-    const forget = (): void => void this.#unapplied.delete(call.id);
-    this.#unapplied.add(call.id);
+    const forget = (): void => void this.#leadershipChecks.delete(call.id);
+    this.#leadershipChecks.add(call.id);
     call.promise.then(forget, forget);
     return call;
   }
@@ -35,7 +37,7 @@ export class ReadCalls extends Pending<void> {
   /** Resolves `reads` as soon as entry `index` is applied. */
   confirm(reads: readonly number[], index: number): void {
     for (const read of reads) {
-      if (index <= this.#channel.appliedIndex || this.#unapplied.has(read)) {
+      if (index <= this.#channel.appliedIndex || this.#leadershipChecks.has(read)) {
         this.resolve(read, undefined);
       } else {
         this.#waits.push({ read, index });
@@ -43,7 +45,8 @@ export class ReadCalls extends Pending<void> {
     }
   }
 
-  readonly #release = (): void => {
+  /** Resolves the confirmed reads whose read index has been applied. */
+  readonly #resolveApplied = (): void => {
     const waits = this.#waits;
     if (waits.length === 0) return;
     const applied = this.#channel.appliedIndex;

@@ -12,9 +12,13 @@ export type { DesiredMember, DesiredMembers, LeaderView, MemberStep } from "./me
 
 /** A reconciler with work to do checks the followers this many times per election timeout. */
 const POLLS_PER_TIMEOUT = 10;
-/** A learner with a slow disk or link may lag by up to this much more, and still count as caught up. */
+/**
+ * A learner counts as caught up if it lags by less than an election timeout. If its disk or link is slow, it may lag by
+ * up to this much more.
+ */
 const MAX_SLOW_LAG_MS = 6000;
 
+/** A step that fails with one of these errors is not reported to `onError`. */
 const TRANSIENT_ERRORS = [NotLeaderError, TransferError, MembersBusyError, KilledError];
 
 export interface ReconcilerOptions {
@@ -49,6 +53,7 @@ export class Reconciler {
   readonly #timeoutMs: number;
   readonly #unsubscribe: readonly (() => void)[];
   #timer: TimerHandle | null = null;
+  /** True while a change of members or a leadership transfer is awaited. */
   #isStepping = false;
   #isStopped = false;
   /** The commit index at the first poll after the last change of members or of leader. */
@@ -69,6 +74,7 @@ export class Reconciler {
     ]);
     this.#options = options;
     this.#timeoutMs = options.electionTimeoutMs ?? defaultReplicaConfig.electionTimeoutMinMs;
+
     const restart = (): void => {
       this.#lastChangeIndex = null;
       this.#samples = [];
@@ -87,18 +93,21 @@ export class Reconciler {
   stop(): void {
     this.#isStopped = true;
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
+    // A stopped reconciler has no target, so this only cancels the timer.
     this.wake();
   }
 
-  /** Returns the desired members if this server has to work towards them. */
+  /** Returns the desired members if this server has to work towards them, and otherwise null. */
   #target(): DesiredMembers | null {
     const { desired, log } = this.#options;
     const target = this.#isStopped || !log.getState().isLeader ? null : desired();
     if (target === null) return null;
+
     const { committed } = log.members();
     return target.generation < committed.generation || hasReached(committed, target) ? null : target;
   }
 
+  /** Makes sure that a poll follows if there is work to do, and cancels the next poll if there is none. */
   #schedule(delayMs: number): void {
     const { clock } = this.#options;
     if (this.#target() === null) {
@@ -114,6 +123,7 @@ export class Reconciler {
   async #poll(): Promise<void> {
     this.#timer = null;
     let delayMs = this.#timeoutMs / POLLS_PER_TIMEOUT;
+
     const step = this.#nextStep();
     if (step?.type === "change" || step?.type === "transfer") {
       const { log, onError, onStep } = this.#options;
@@ -122,13 +132,15 @@ export class Reconciler {
         onStep?.(step);
         await (step.type === "change" ? log.changeMembers(step.members) : log.transferLeadership(step.to));
       } catch (error) {
-        // A transfer may stop the writes for a while, so failed transfers must not follow each other closely.
+        // Back off after a failure, above all because each attempt at a transfer may stop the writes for a while. A
+        // NotLeaderError needs no backoff: it only means that leadership has moved.
         if (!(error instanceof NotLeaderError)) delayMs = this.#timeoutMs;
         if (!TRANSIENT_ERRORS.some((kind) => error instanceof kind)) onError?.(error as Error);
       }
       this.#isStepping = false;
       this.#samples = [];
     }
+
     this.#schedule(delayMs);
   }
 
@@ -137,18 +149,25 @@ export class Reconciler {
     const target = this.#target();
     const status = log.status();
     const { committed, isChanging } = log.members();
+    // A leader is "settled" once it has committed an entry of its own term.
     if (target === null || isChanging || !status.isSettled) return null;
-    return nextStep(committed, target, this.#view(status));
+    return nextStep(committed, target, this.#sampleProgress(status));
   }
 
-  #view({ commitIndex, followers, id }: ReplicaStatus): LeaderView {
+  /** Records a sample of the commit index, and returns what `nextStep` needs to judge the followers. */
+  #sampleProgress({ commitIndex, followers, id }: ReplicaStatus): LeaderView {
     const now = this.#options.clock.now();
     const samples = this.#samples;
     samples.push({ at: now, index: commitIndex });
+
     // Under load, a learner with a slow disk or link always lags by the time that it takes to store an entry.
     const slowMs = Math.max(0, ...followers.map(({ isVoter, slowStoreMs = 0 }) => (isVoter ? 0 : slowStoreMs)));
     const allowedLagMs = this.#timeoutMs + Math.min(slowMs, MAX_SLOW_LAG_MS);
+
+    // A learner must have stored what was committed `allowedLagMs` ago. The newest sample of at least that age tells
+    // what that was, so drop the first sample while the second one is old enough too.
     while (now - (samples.at(1)?.at ?? now) >= allowedLagMs) samples.shift();
+
     this.#lastChangeIndex ??= commitIndex;
     const caughtUpIndex = samples[0]?.index ?? commitIndex;
     const { mayPromote, mayRemove } = this.#options;

@@ -1,6 +1,7 @@
 // How a server learns that it was removed from the cluster. The leader stops replicating to it at once, so the removal
 // never reaches its own log. While a server knows no leader, it therefore asks the members that it knows for their
 // committed list.
+
 import { isCount } from "../runtime/index.js";
 import { packMembers, unpackMembers, type MemberList, type ReplicaState } from "./core/index.js";
 import type { MemberCalls } from "./member-calls.js";
@@ -9,11 +10,12 @@ import type { MemberEnds } from "./member-ends.js";
 export const MEMBERS_METHOD = "Members";
 
 /**
- * The reply to `MEMBERS_METHOD`: the commit index and the list that holds there, or no list if it has never changed.
+ * Returns the reply to `MEMBERS_METHOD`: the commit index, and the member list as of that index. The list is left out
+ * if the members have never changed, which its generation 0 shows.
  */
 export function reportMembers({ commitIndex, memberHistory }: ReplicaState): readonly unknown[] {
-  const list = memberHistory.at(commitIndex);
-  return list.generation === 0 ? [commitIndex] : [commitIndex, packMembers(list)];
+  const committedList = memberHistory.at(commitIndex);
+  return committedList.generation === 0 ? [commitIndex] : [commitIndex, packMembers(committedList)];
 }
 
 interface RemovalPollOptions {
@@ -60,7 +62,7 @@ export function removalPoll({
       if (!isCount(commitIndex)) return;
       report = [unpackMembers(members), commitIndex];
     } catch {
-      // A server of cluster version 1 lacks the method, and a malformed reply counts as a lost one.
+      // The call fails on a server of an old release, which lacks the method. Ignore that, and a malformed reply too.
       return;
     }
     calls.onMembersReport(...report);

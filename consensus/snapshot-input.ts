@@ -12,7 +12,11 @@ export function checkSnapshotIndex(index: number, takenIndex: number): void {
   }
 }
 
-/** @throws InvalidArgumentError */
+/**
+ * Wraps the argument of `ReplicatedLog.snapshot`. A single array is copied, which `concatBytes` does even for one
+ * input. A list of arrays is not copied.
+ * @throws InvalidArgumentError
+ */
 export function blobOf(snapshot: Uint8Array | readonly Uint8Array[]): SnapshotBlob {
   const buffers = isBytes(snapshot) ? [concatBytes([snapshot])] : snapshot;
   if (!Array.isArray(buffers) || !buffers.every(isBytes)) {
@@ -21,6 +25,10 @@ export function blobOf(snapshot: Uint8Array | readonly Uint8Array[]): SnapshotBl
   return new SnapshotBlob(buffers);
 }
 
+/**
+ * Gathers a streamed snapshot in memory, and records its checksum on the blob. Each chunk is copied, because the
+ * producer may reuse its buffer.
+ */
 export async function collectChunks(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
   const buffers: Uint8Array[] = [];
   let crc = 0;

@@ -9,7 +9,10 @@ import { Pending } from "./pending.js";
 
 const WISH = Symbol("transfer wish");
 
-/** Returns options for `transferLeadership` that carry a wish. A user's own engine ignores the wish. */
+/**
+ * Returns options for `transferLeadership` that carry a wish. The wish travels under a symbol, so it is no public
+ * option, and a `ReplicatedLog` that a program has implemented itself does not see it.
+ */
 export function withWish(wish: TransferWish, options?: CallOptions): CallOptions {
   return Object.assign({ [WISH]: wish }, options);
 }
@@ -20,7 +23,7 @@ export function wishOf(options: CallOptions & { readonly [WISH]?: TransferWish }
 
 /** Pending transferLeadership calls. Only one transfer runs at a time, and a new one supersedes the old. */
 export class TransferCalls extends Pending<void> {
-  /** The ids of the transferLeadership calls that wait for the leadership transfer in progress. */
+  /** The id of the call that waits for the transfer in progress. The list is empty if no call does. */
   #waiting: number[] = [];
 
   constructor(clock: Clock) {
@@ -38,11 +41,13 @@ export class TransferCalls extends Pending<void> {
       this.#waiting = replaced;
       return this.reject(id, error as Error);
     }
+
     // Keep the word "superseded" in the message: a client of release 0.6.0 looks for it, and would otherwise retry.
     for (const old of replaced) this.reject(old, new TransferError("the transfer was superseded by a newer one"));
     this.#waiting = [id];
   }
 
+  /** Settles the waiting call with the outcome that the core has reported. */
   end(ok: boolean): void {
     for (const id of this.#waiting.splice(0)) {
       if (ok) {

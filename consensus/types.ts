@@ -1,6 +1,6 @@
 // `ReplicatedLog`, the interface through which a service uses Raft or Multi-Paxos, and the types that it returns.
 // driver.ts implements it. "The labs" are those of MIT's course 6.824, from which `start` and `applyCh` have their
-// names.
+// names. Members whose key is an `Internal` symbol are for kvraft's own modules, and can be skipped at a first reading.
 
 import { Internal, type SnapshotBlob, type CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/internal.js";
@@ -10,8 +10,9 @@ import type { ElectionReason, MemberList, MembersView, ServerStatus } from "./co
 export type ApplyMsg =
   | { type: "command"; index: number; term: number; command: unknown }
   /**
-   * The service must replace its state by this snapshot. Reading `snapshot` makes a contiguous copy of the bytes.
-   * `data` gives them without a copy, and is valid until the next message is requested.
+   * The service must replace its state by this snapshot, whose bytes are offered in two forms. `snapshot` is a getter
+   * that copies them into one array each time it is read. `data` gives them without a copy, and is valid only until the
+   * next message is requested.
    */
   | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: SnapshotBlob };
 
@@ -33,8 +34,8 @@ export interface ReplicaStatus extends ServerStatus {
 /** How far the applied state of a server is behind its leader. */
 export interface Lag {
   /**
-   * The lag: all that the leader had committed this many milliseconds ago is applied here. Infinity until first
-   * measured.
+   * The lag in milliseconds. For example, 200 means that this server has applied everything that the leader had
+   * committed 200 ms ago. It is Infinity until the first measurement.
    */
   readonly ms: number;
   /** There is a leader, and everything that it has reported as committed is applied. */
@@ -71,15 +72,19 @@ export interface ReplicatedLog {
    */
   saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /**
-   * @internal Sends no snapshot up to `index` to another server any more, because the service has found its state
-   * wrong. A server that needs one waits for a later snapshot, or gets one elsewhere.
+   * @internal Stops this server from sending its snapshot to others, as long as the snapshot's index is at most
+   * `index`. The service calls it when it has found its state to be wrong. A server that needs a snapshot then waits
+   * for a later one, or gets one from another server.
    */
   [Internal.withholdSnapshots]?(index: number): void;
-  /** @internal A suspended server is a follower that starts no election. The caller must keep messages from it. */
+  /**
+   * @internal Suspends or resumes this server. A suspended server is a follower that starts no election. The caller
+   * must make sure that no messages are delivered to it.
+   */
   [Internal.suspend]?(isSuspended: boolean): void;
   /**
    * @internal Hints that the process of server `id` has died (core/early-election.ts). The hint counts only if this
-   * server follows that one, and has got no message from it after the time `since`.
+   * server follows server `id`, and has received no message from it after the time `since`.
    */
   [Internal.suspectLeader]?(id: number, since: number): void;
   /** @internal Why this server began its latest election. */
@@ -138,9 +143,11 @@ export interface ReplicatedLog {
    */
   changeMembers(next: MemberList, options?: CallOptions): Promise<void>;
   /**
-   * Sets the members with which the log begins, for an owner that learns them only after the start. It is not stored,
-   * so repeat it after each start. All servers must get the same list, and no other list may ever have had a leader. A
-   * list of generation 1 or higher is final.
+   * Sets the members with which the log begins, for a program that learns them only after it has started the server.
+   * The list is not stored, so repeat the call after each start.
+   *
+   * All servers must get the same list, and no leader may ever have been elected under a different first list. Once a
+   * list of generation 1 or higher is set, later calls have no effect.
    */
   setFirstMembers(list: MemberList): void;
   /** Calls `listener` whenever the result of `members()` has changed. Returns a function that unsubscribes. */
@@ -149,6 +156,9 @@ export interface ReplicatedLog {
 
 type MemberMethod = "members" | "changeMembers" | "setFirstMembers" | "onMembers";
 
-/** A replicated log whose members may be fixed. An engine that a program writes itself need not implement more. */
+/**
+ * The least that a program must implement to supply its own consensus engine: a `ReplicatedLog` in which the methods
+ * for membership are optional. Omitting `symbol` leaves out kvraft's internal members, whose keys are symbols.
+ */
 export interface BasicLog
   extends Omit<ReplicatedLog, MemberMethod | symbol>, Partial<Pick<ReplicatedLog, MemberMethod>> {}

@@ -1,11 +1,16 @@
-// Support for state machines in the shape of 0.1.0 (format 1), whose snapshot is one Uint8Array instead of a list of
-// chunks. Both shapes have the same method names, and `query` does not tell them apart: JavaScript allows it to be
-// missing from a current machine, and an old one may have a method of that name. So the shape is taken from what
-// `snapshot()` returns. If a restore comes before the first snapshot, `snapshot()` is called once to find out. An old
-// snapshot is stored as a single chunk, so a machine can move to the current shape and keep its data.
+// Support for state machines that were written for release 0.1.0. A state machine has one of two shapes:
 //
-// If that call throws, the node assumes the current shape only if the machine has `query`. A wrong guess stops the
-// group with STATE_MACHINE.
+// - "single", the old one: `snapshot()` returns one Uint8Array, and `restore` takes one.
+// - "chunks", the current one: both use a list of chunks.
+//
+// An old snapshot is stored as a single chunk, so a machine can move to the current shape and keep its data.
+//
+// The methods have the same names in both shapes, so the shape is learned from what `snapshot()` returns. If a restore
+// comes before the first snapshot, a trial call of `snapshot()` finds out.
+//
+// If the trial call throws, the shape is guessed: "chunks" if the machine has a `query` method, and else "single". That
+// is only a guess, because in JavaScript a current machine may lack `query`, and an old one may happen to have it. So
+// it is checked after the restore, and a wrong guess stops the server with a StateMachineError.
 
 import { InvalidArgumentError, isBytes } from "../runtime/index.js";
 import type { LogPosition, StateMachine } from "./state-machine.js";
@@ -26,17 +31,19 @@ export interface OnePieceStateMachine<C, R> {
 type Machine = Pick<StateMachine<never, unknown>, "apply" | "snapshot" | "restore" | "hasStableSnapshots">;
 
 /**
- * Whether a state machine's snapshot is one Uint8Array or chunks. "unknown": `snapshot()` threw, as it may if empty.
+ * Whether a state machine's snapshot is one Uint8Array or chunks. It is "unknown" if the trial call of `snapshot()`
+ * threw. Some machines cannot take a snapshot while their state is empty.
  */
 type Shape = "single" | "chunks" | "unknown";
 
-const shapes = new WeakMap<Machine, Shape>();
+/** What the latest call of each machine's `snapshot()` has shown. */
+const observedShapes = new WeakMap<Machine, Shape>();
 
-/** Takes a snapshot as chunks, whether the state machine returns chunks or, as in 0.1.0, a single Uint8Array. */
+/** Takes a snapshot of a machine of either shape, and returns it as chunks. Records the shape in `observedShapes`. */
 export function snapshotOf(machine: Machine): Iterable<Uint8Array> {
   const snapshot = machine.snapshot();
   const isOnePiece = isBytes(snapshot);
-  shapes.set(machine, isOnePiece ? "single" : "chunks");
+  observedShapes.set(machine, isOnePiece ? "single" : "chunks");
   return isOnePiece ? [snapshot] : snapshot;
 }
 
@@ -49,19 +56,23 @@ export function restoreInto(machine: Machine, chunks: Iterable<Uint8Array>): voi
   const assumed = assumedShapeOf(machine);
   const restoring = machine.restore(assumed === "chunks" ? chunks : (onlyChunk(chunks) as never));
   if (shape !== "unknown") return restoring;
+
+  // The shape was a guess. Check it once the restore has finished, when `snapshot()` has a state to work on.
   if (restoring instanceof Promise) return restoring.then(() => confirmShape(machine, assumed));
   confirmShape(machine, assumed);
 }
 
 /**
- * Returns whether each command must get its own log entry. 0.1.0 (format 1) did not batch commands, so an old machine
+ * Returns whether each command must get its own log entry. Release 0.1.0 did not batch commands, so an old machine
  * that takes the context of `apply` may use `index` as the id of a command.
  */
 export function needsUniqueIndexes(machine: Machine): boolean {
-  // `apply.length` is 0 for `apply(...args)`, which may read the context argument too.
+  // `apply.length` is the number of declared parameters. Only with exactly one does `apply` ignore the context: with
+  // two it takes the context, and `apply(...args)`, whose length is 0, may read it too.
   return machine.apply.length !== 1 && assumedShapeOf(machine) === "single";
 }
 
+/** Returns the machine's shape, or a guess if that is unknown. */
 function assumedShapeOf(machine: Machine): Shape {
   const shape = shapeOf(machine);
   if (shape !== "unknown") return shape;
@@ -71,19 +82,22 @@ function assumedShapeOf(machine: Machine): Shape {
 function shapeOf(machine: Machine): Shape {
   // Only state machines with chunked snapshots define `hasStableSnapshots`, so no trial `snapshot()` call is needed to
   // learn their format. Avoid that call: a point-in-time snapshot may hold resources until it is read.
-  if (machine.hasStableSnapshots !== undefined && !shapes.has(machine)) return "chunks";
-  return shapes.get(machine) ?? probe(machine);
+  if (machine.hasStableSnapshots !== undefined && !observedShapes.has(machine)) return "chunks";
+  return observedShapes.get(machine) ?? probe(machine);
 }
 
+/**
+ * Makes a trial call of `snapshot()`, and returns the shape that `snapshotOf` has recorded, or "unknown" if it threw.
+ */
 function probe(machine: Machine): Shape {
   try {
     const snapshot = snapshotOf(machine);
     // An asynchronous snapshot() is always an error. Ignore it in this trial call; the first real snapshot reports it.
     if (snapshot instanceof Promise) snapshot.catch(() => {});
   } catch {
-    shapes.set(machine, "unknown");
+    observedShapes.set(machine, "unknown");
   }
-  return shapes.get(machine) as Shape;
+  return observedShapes.get(machine) as Shape;
 }
 
 function confirmShape(machine: Machine, assumed: Shape): void {
