@@ -51,12 +51,16 @@ export type MemberStep =
    */
   | { readonly type: "wait"; readonly reason: "stale" | "majority" | "learner" };
 
+/** What `storedBy` returns for a dead server. It is lower than any log index. */
+const DEAD = -1;
+
 /** Whether a group with these committed members has finished the change to `desired`. */
 export function hasReached(members: MemberList, desired: DesiredMembers): boolean {
   if (members.generation < desired.generation || members.members.length !== desired.members.length) return false;
   return members.members.every((member) => {
     const wanted = desiredAs(member, desired);
-    return wanted?.isVoter === member.isVoter && isEqual(member, withDetailsOf(member, wanted));
+    if (wanted === undefined || wanted.isVoter !== member.isVoter) return false;
+    return isEqual(member, withDetailsOf(member, wanted));
   });
 }
 
@@ -82,7 +86,7 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
 
   // 1. Remove a dead voter that is unwanted.
   const unwanted = present.filter((member) => member.isVoter && desiredAs(member, desired)?.isVoter !== true);
-  const dead = unwanted.find(({ id }) => storedBy(id, view) < 0);
+  const dead = unwanted.find(({ id }) => storedBy(id, view) === DEAD);
   if (dead !== undefined) return change(withVoterRemoved(dead, present, desired));
 
   // 2. Make the changes that leave the voters as they are.
@@ -111,12 +115,20 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
   const removable = unwanted.filter((member) => hasReadyMajority(withVoterRemoved(member, present, desired), view));
   const follower = removable.find(({ id }) => id !== view.leader);
   if (follower !== undefined) return change(withVoterRemoved(follower, present, desired));
-  const slowMsOf = ({ id }: Member): number => view.followers.find((each) => each.id === id)?.slowStoreMs ?? 0;
-  const [successor] = present
-    .filter((member) => member.isVoter && !unwanted.includes(member) && isReady(member, view))
-    .sort((a, b) => slowMsOf(a) - slowMsOf(b) || storedBy(b.id, view) - storedBy(a.id, view));
+
+  // At most the leader is removable now. It cannot remove itself, so it hands over to a voter that stays.
+  const staying = present.filter((member) => member.isVoter && !unwanted.includes(member));
+  const successor = bestSuccessor(staying, view);
   if (removable.length > 0 && successor !== undefined) return { type: "transfer", to: successor.id };
   return { type: "wait", reason: "majority" };
+}
+
+/** Picks the next leader among the `voters` that are ready: the least slow one, then the one with the longest log. */
+function bestSuccessor(voters: readonly Member[], view: LeaderView): Member | undefined {
+  const slowMsOf = ({ id }: Member): number => view.followers.find((each) => each.id === id)?.slowStoreMs ?? 0;
+  const candidates = voters.filter((voter) => isReady(voter, view));
+  candidates.sort((a, b) => slowMsOf(a) - slowMsOf(b) || storedBy(b.id, view) - storedBy(a.id, view));
+  return candidates[0];
 }
 
 /**
@@ -125,8 +137,12 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
  */
 function desiredAs({ id, incarnation }: Member, desired: DesiredMembers): DesiredMember | undefined {
   const wanted = desired.members.find((each) => each.id === id);
-  if (wanted === undefined || wanted.incarnation === "" || wanted.incarnation === incarnation) return wanted;
-  return incarnation === "" && wanted.hasJoined !== true ? wanted : undefined;
+  if (wanted === undefined) return undefined;
+
+  const acceptsAnyStorage = wanted.incarnation === "";
+  const isSameStorage = wanted.incarnation === incarnation;
+  const isSameFounder = incarnation === "" && wanted.hasJoined !== true;
+  return acceptsAnyStorage || isSameStorage || isSameFounder ? wanted : undefined;
 }
 
 /** Returns `member` with the address and the incarnation of the second argument, unless they are unknown there. */
@@ -146,11 +162,10 @@ function asLearner({ address, id, incarnation }: Member): Member {
  * server could hold the longest log without being allowed to campaign.
  */
 function withVoterRemoved(voter: Member, present: readonly Member[], desired: DesiredMembers): readonly Member[] {
-  const successor =
-    desiredAs(voter, desired) === undefined ? desired.members.find(({ id }) => id === voter.id) : undefined;
-  return present.flatMap((member) =>
-    member !== voter ? [member] : successor === undefined ? [] : [asLearner(successor)],
-  );
+  const isStillWanted = desiredAs(voter, desired) !== undefined;
+  const replacement = isStillWanted ? undefined : desired.members.find(({ id }) => id === voter.id);
+  if (replacement === undefined) return present.filter((member) => member !== voter);
+  return present.map((member) => (member === voter ? asLearner(replacement) : member));
 }
 
 /** Makes all changes that leave the voters as they are. */
@@ -168,11 +183,11 @@ function isEqual(a: Member, b: Member): boolean {
   return a.id === b.id && a.incarnation === b.incarnation && a.address === b.address && a.isVoter === b.isVoter;
 }
 
-/** Returns the highest index that a server is known to store, or -1 if the server is dead. */
+/** Returns the highest index that a server is known to store, or `DEAD`. The leader stores everything. */
 function storedBy(id: number, { followers, leader }: LeaderView): number {
   if (id === leader) return Infinity;
   const follower = followers.find((each) => each.id === id);
-  return follower?.active === true ? follower.matchIndex : -1;
+  return follower?.active === true ? follower.matchIndex : DEAD;
 }
 
 /** Whether a server is alive and has stored the last change of members. */

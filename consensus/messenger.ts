@@ -100,7 +100,11 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
 
   /** Whether an incoming message must wait at the gate: it carries entries, and the log has no room for them yet. */
   #mustWait(message: Q | A): boolean {
-    return !this.#gate.isOpen && Boolean(this.#engine.entriesIn?.(message));
+    return !this.#gate.isOpen && this.#carriesEntries(message);
+  }
+
+  #carriesEntries(message: Q | A): boolean {
+    return Boolean(this.#engine.entriesIn?.(message));
   }
 
   /** Passes a peer's request to the core. Returns the encoded reply, or a promise of it. */
@@ -159,7 +163,9 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
       (reply) => {
         if (this.#isClosed) return;
         const event = this.#eventOf(to, type, seq, reply);
-        if (event.type !== "reply" || !this.#mustWait(event.message)) return this.#step(event);
+        // In Paxos a reply can carry entries too, so it may have to wait for room in the log.
+        const mustWait = event.type === "reply" && this.#mustWait(event.message);
+        if (!mustWait) return this.#step(event);
         return this.#gate.hold(() => {
           if (!this.#isClosed) this.#step(event);
         });
@@ -172,8 +178,8 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
 
   /** Returns a copy of `message` with the bytes that it lacks read from disk, or null if it lacks none. */
   #loadFromDisk<M extends Q | A>(message: M, slice?: Slice): Promise<M> | null {
-    const { filled, entriesIn, withEntries } = this.#engine;
-    if (slice !== undefined) return readSlice(slice).then((data) => filled(message, data));
+    const { filled: withChunk, entriesIn, withEntries } = this.#engine;
+    if (slice !== undefined) return readSlice(slice).then((data) => withChunk(message, data));
 
     if (!this.#readEntries) return null;
     const run = entriesIn?.(message);
@@ -186,9 +192,11 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
    * it overtook them, the peer would see a gap in its log and reject it.
    */
   #loadInOrder(to: number, message: Q): Promise<Q> | null {
-    const before = this.#lastLoads.get(to);
+    const previous = this.#lastLoads.get(to);
     const load = (): Promise<Q> | Q => this.#loadFromDisk(message) ?? message;
-    const loading = before && this.#engine.entriesIn?.(message) ? before.then(load, load) : this.#loadFromDisk(message);
+    const mustQueue = previous !== undefined && this.#carriesEntries(message);
+    // A queued message takes its turn whether the previous load succeeds or fails.
+    const loading = mustQueue ? previous.then(load, load) : this.#loadFromDisk(message);
     if (loading === null) return null;
 
     const forget = (): void => {

@@ -13,9 +13,13 @@ export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingO
     streamsSnapshot,
     // Storage holds each entry as an array, its "row". In both engines, a row ends with the entry's type and data.
     isPageable: (row) => row.at(-2) === EntryType.command && isBytes(row.at(-1)),
-    // The entries from this index on are loaded with their data. A Paxos head holds the last index that is known to be
-    // chosen, and a new leader needs the data of all later entries, to propose them again. A Raft head holds no commit
-    // index, and a Raft election needs no data, so for Raft the result is Infinity.
-    residentFrom: (head) => ((head?.[HeadAt.chosen] as number | undefined) ?? Infinity) + 1,
+    // The entries from this index on are loaded with their data. `head` is the stored hard state, such as the term and
+    // the vote, and `HeadAt` names the positions of its fields.
+    residentFrom: (head) => {
+      // Paxos stores the last index that is known to be chosen. A new leader needs the data of all later entries, to
+      // propose them again. Raft stores no such index, and its elections need no data.
+      const chosenIndex = head?.[HeadAt.chosen] as number | undefined;
+      return (chosenIndex ?? Infinity) + 1;
+    },
   };
 }

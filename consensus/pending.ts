@@ -4,7 +4,7 @@ interface Waiter<T> {
   resolve(value: T): void;
   reject(error: Error): void;
   /** Stops watching the call's timeout and abort signal. */
-  readonly release: (() => void) | undefined;
+  readonly stopWatching: (() => void) | undefined;
 }
 
 /** Pending calls by id, each with its own timeout and abort signal. Settling an unknown id does nothing. */
@@ -37,10 +37,10 @@ export class Pending<T> {
     if (startError !== undefined) return { id, promise: Promise.reject(startError) };
 
     const promise = new Promise<T>((resolve, reject) => {
-      const release = watchDeadline(this.#clock, this.#what, options, (makeError) =>
+      const stopWatching = watchDeadline(this.#clock, this.#what, options, (makeError) =>
         this.reject(id, makeError(this.#mayStillHappen)),
       );
-      this.#calls.set(id, { resolve, reject, release });
+      this.#calls.set(id, { resolve, reject, stopWatching });
     });
     return { id, promise };
   }
@@ -56,7 +56,7 @@ export class Pending<T> {
   #take(id: number): Waiter<T> | undefined {
     const call = this.#calls.get(id);
     this.#calls.delete(id);
-    call?.release?.();
+    call?.stopWatching?.();
     return call;
   }
 
