@@ -1,12 +1,17 @@
 // The replicated state machine layer: it connects a consensus log (Raft or Paxos) to a state machine.
 //
-// `submit` proposes an entry and registers a waiter under its log index. One apply loop consumes the committed entries
-// and snapshots in order, and resolves a waiter if the entry at its index has the waiter's term. The layer also
-// compacts the log (compaction.ts), replaces a state that has diverged (rebuild.ts), and applies backpressure when too
-// many proposed bytes are pending.
+// `submit` appends an entry to the log, and registers a *waiter* for its result under the entry's index. One apply loop
+// consumes the committed entries and snapshots in order. It passes each entry to the state machine, which for a service
+// is `Sessions` (sessions.ts), and gives the result to the entry's waiter.
 //
-// A waiter needs the term as well as the index, because a new leader can put another entry at that index. A proposal
-// goes down to `start` in consensus/driver.ts, and a committed entry goes up to sessions.ts.
+//   submit → log.start (consensus/driver.ts) → commit → applyCh → #applyLoop → state machine → waiter
+//
+// The state is not always readable (state-access.ts):
+// - A large entry *pauses* halfway, so that the event loop can run (apply-slices.ts).
+// - A *restore* loads a snapshot, either this server's own at its start, or the leader's.
+// - A *rebuild* replaces a state that has diverged from the other replicas by a copy of another server's (rebuild.ts).
+//
+// compaction.ts decides when to take a snapshot.
 
 import {
   allowShadowing,
@@ -70,8 +75,8 @@ export class Rsm<E, R> {
   readonly log: ReplicatedLog;
   /** @internal Holds the writes of clients while this server leads and its log has reached its bound. */
   readonly [Internal.gate]: Gate;
-  /** @internal */
-  readonly [Internal.access] = new StateAccess(() => this.#change ?? this.#rebuild?.done ?? null);
+  /** @internal Makes readers of the state wait until a paused entry, a restore or a rebuild has finished. */
+  readonly [Internal.access] = new StateAccess(() => this.#unfinishedChange ?? this.#rebuild?.done ?? null);
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
   readonly #rejections: TimeSlicer;
@@ -91,12 +96,12 @@ export class Rsm<E, R> {
   /** The callers of `drained`, woken in FIFO order when the backpressure ends. */
   readonly #drainWaiters = new Queue<() => void>();
   #lastApplied = 0;
-  /** @internal Called after each run of applied entries, and after a snapshot was installed. */
+  /** @internal Called after the apply loop has applied entries or installed a snapshot, before it waits for more. */
   [Internal.onApplied]: (() => void) | undefined;
   /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
   #restoring: Promise<void> | null = null;
   /** The snapshot that `#restoring` reads, once it is open. */
-  #restoredChunks: SnapshotChunks | null = null;
+  #chunksBeingRestored: SnapshotChunks | null = null;
   /** The replacement of a diverged state that is in progress (see `rebuild`), or null. */
   #rebuild: Rebuild | null = null;
   #failure: Error | null = null;
@@ -122,6 +127,7 @@ export class Rsm<E, R> {
     this[Internal.gate] = new Gate(this.#runtime.clock, () => isFull() && this.log.getState().isLeader);
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
     this.#onFailure = options.onFailure;
+
     const { snapshot } = persister.load();
     if (snapshot !== null) {
       this.#lastApplied = snapshot.index;
@@ -129,7 +135,9 @@ export class Rsm<E, R> {
       // Avoid an unhandled rejection: the apply loop and pending reads await this promise and get its error.
       this.#restoring?.catch(() => {});
     }
-    // The service itself also works with an engine that cannot change its members.
+
+    // A custom engine may lack the methods that change members. The cast is safe, because this layer calls none of
+    // them.
     this.log = engine({ ...options, peers, isFull }) as ReplicatedLog;
     this.#compaction.onStart();
     this.#stopListening = this.log.onStateChange(() => this.#onStateChange());
@@ -155,7 +163,7 @@ export class Rsm<E, R> {
    * A promise that resolves when the state is whole again, or null if it is now. It is not whole during a restore, or
    * while a large entry has paused halfway to yield to the event loop.
    */
-  get #change(): Promise<void> | null {
+  get #unfinishedChange(): Promise<void> | null {
     return this.#restoring ?? this.#slices.applying;
   }
 
@@ -191,10 +199,10 @@ export class Rsm<E, R> {
    * @throws StateMachineError if this server has failed.
    */
   submit(entry: E): Promise<R> {
-    const refusal = this.#refuse();
+    const refusal = this.#refuseIfUnavailable();
     if (refusal !== null) return refusal;
     if (this.#isOverloaded()) return Promise.reject(new OverloadedError(this.#pendingBytes, this.#maxPendingBytes));
-    return this.#start(entry);
+    return this.#propose(entry);
   }
 
   /**
@@ -202,10 +210,10 @@ export class Rsm<E, R> {
    * not starve.
    */
   [Internal.submitOwn](entry: E): Promise<R> {
-    return this.#refuse() ?? this.#start(entry);
+    return this.#refuseIfUnavailable() ?? this.#propose(entry);
   }
 
-  #start(entry: E): Promise<R> {
+  #propose(entry: E): Promise<R> {
     return new Promise((resolve, reject) => {
       try {
         const before = this.log.stateSize();
@@ -230,12 +238,15 @@ export class Rsm<E, R> {
   async read<T>(query: () => T, options?: CallOptions): Promise<T> {
     checkOptions("read", options, CALL_OPTIONS);
     if (this.#rebuild === null) await this.log.readBarrier(options);
-    const read = (): T | Promise<T> => this.#refuse() ?? query();
-    return this[Internal.access].whenReadable<T>(read, { refuse: this.#refuse });
+
+    // The server may fail or begin a rebuild at any time. So check before each wait for a readable state (`refuse`),
+    // and once more just before the query runs.
+    const read = (): T | Promise<T> => this.#refuseIfUnavailable() ?? query();
+    return this[Internal.access].whenReadable<T>(read, { refuse: this.#refuseIfUnavailable });
   }
 
   /** Returns a rejection if this server has failed or is being rebuilt, so that the caller tries another one. */
-  readonly #refuse = (): Promise<never> | null => {
+  readonly #refuseIfUnavailable = (): Promise<never> | null => {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     return this.#rebuild === null ? null : Promise.reject(new NotLeaderError(this[Internal.otherLeader]));
   };
@@ -266,7 +277,7 @@ export class Rsm<E, R> {
 
   /** @internal */
   get [Internal.progress](): Progress {
-    return { restored: this.#restoredChunks?.[Internal.progress] ?? 0, savedBytes: this.#compaction.writtenBytes };
+    return { restored: this.#chunksBeingRestored?.[Internal.progress] ?? 0, savedBytes: this.#compaction.writtenBytes };
   }
 
   /** @internal See `Compaction.isInHurry`. */
@@ -290,13 +301,15 @@ export class Rsm<E, R> {
 
   /** Fetches and installs the copy. Resolves to the last index that it covers, or Infinity if none was installed. */
   async #replaceState(source: RebuildSource): Promise<number> {
-    // Keeps the log from sending any snapshot of the wrong state to another server.
-    const withhold = (): void => this.log[Internal.withholdSnapshots]?.(this.#lastApplied);
+    // Keeps the log from sending any snapshot up to `#lastApplied` to another server, because its state is wrong.
+    const withholdSnapshots = (): void => this.log[Internal.withholdSnapshots]?.(this.#lastApplied);
     try {
-      withhold();
-      // Wait until a restore or a paused entry has finished, and `#lastApplied` includes it.
-      while (this.#change !== null) await this.#change;
-      withhold();
+      withholdSnapshots();
+      // A restore or a paused entry may be in progress. It raises `#lastApplied` when it finishes, so wait for that,
+      // and then withhold the snapshots up to the new index too.
+      while (this.#unfinishedChange !== null) await this.#unfinishedChange;
+      withholdSnapshots();
+
       const copy = await source(this.#lastApplied);
       if (copy !== null) await this.#install(copy);
       return copy?.index ?? Infinity;
@@ -319,19 +332,23 @@ export class Rsm<E, R> {
     try {
       if (this.#restoring !== null) await this.#restoring;
       this.#restoring = null;
-      this.#restoredChunks = null;
+      this.#chunksBeingRestored = null;
+
       const { applyCh } = this.log;
       for await (const first of applyCh) {
-        // Messages that are ready form one run, because an `await` for each would be costly.
+        // Take all messages that are ready with `poll`, because an `await` for each would be costly. They form a *run*.
         for (let message: ApplyMsg | undefined = first; message !== undefined; message = applyCh.poll?.()) {
           if (this.#slices.isSpent) await this.#pause();
+
           const { index } = message;
+          // During a rebuild, wait for the copy of the state, and skip the entries that the copy already contains.
           if (this.#rebuild !== null && (await this.#rebuild.covers(index))) continue;
           assert(
             index > this.#lastApplied,
             () => `entry ${index} was delivered out of order, after entry ${this.#lastApplied}`,
           );
-          const unfinished = message.type === "command" ? this.#apply(message) : this.#install(copyIn(message));
+
+          const unfinished = message.type === "command" ? this.#apply(message) : this.#install(toStateCopy(message));
           if (unfinished !== undefined) await unfinished;
         }
         this.#onRunEnded();
@@ -357,6 +374,7 @@ export class Rsm<E, R> {
     });
   }
 
+  /** Returns a generator that applies the entry, and yields wherever it may pause. */
   *#stepsOf(message: ApplyMsg & { type: "command" }): Steps<R> {
     const machine = this.#machine;
     try {
@@ -380,12 +398,14 @@ export class Rsm<E, R> {
     this[Internal.onApplied]?.();
   }
 
+  /** Replaces the state by the leader's snapshot, or by the copy that a rebuild has fetched. */
   async #install({ index: last, data }: StateCopy): Promise<void> {
     this.#restoring = this.#restore(data, last, `the snapshot up to entry ${last}`) ?? null;
     await this.#restoring;
     this.#restoring = null;
-    this.#restoredChunks = null;
+    this.#chunksBeingRestored = null;
     this.#lastApplied = last;
+
     // The snapshot may or may not include the pending proposals up to its index. Their results are unavailable anyway.
     for (const [index] of this.#waiters) if (index <= last) this.#reject(index, true);
   }
@@ -401,7 +421,7 @@ export class Rsm<E, R> {
     // The first restore begins before the log exists.
     const isFirst = this.log === undefined;
     const restore = (chunks: SnapshotChunks): void | Promise<void> => {
-      this.#restoredChunks = chunks;
+      this.#chunksBeingRestored = chunks;
       chunks[Internal.isOwnSnapshot] = isFirst;
       chunks[Internal.guardHeap](this.#runtime[Internal.guardHeap], () => this.log?.stateSize() ?? 0);
       return this.#machine.restore(chunks, index);
@@ -512,16 +532,18 @@ export class Rsm<E, R> {
   }
 }
 
-function copyIn(message: ApplyMsg & { type: "snapshot" }): StateCopy {
+function toStateCopy(message: ApplyMsg & { type: "snapshot" }): StateCopy {
   return { index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) };
 }
 
+/** Wraps what the state machine has thrown in a StateMachineError. A lack of heap keeps its own error. */
 function failed(what: string, cause: unknown): Error {
   if (cause instanceof HeapTooSmallError) return cause;
   const why = cause instanceof Error ? cause.message : String(cause);
   return new StateMachineError(`the state machine failed to ${what}: ${why}`, cause);
 }
 
+// A user's subclass may have a property of its own with the name of this internal getter.
 allowShadowing(Rsm.prototype, ["isBacklogged"]);
 
 export function checkMaxRaftState(bytes: number): void {

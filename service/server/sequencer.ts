@@ -1,17 +1,23 @@
 // On the leader, puts a client session's pipelined requests (sent without awaiting earlier replies) into the log in
 // order, as ordinary batches that a replica of any release applies.
 //
-// A session caches only the results of its last batch. So a batch begins with a null slot for each earlier command
-// whose reply the client may still lack: the replicas treat those slots as duplicates, and so keep their results in the
-// cache. But a null slot cancels a command that has not been applied. A request is therefore proposed only once the
-// commands before it are applied, or are certain to be applied first. Until then it waits, and the requests that have
-// waited share an entry.
+// A batch is a list of *slots* with consecutive sequence numbers. A slot holds a command or null. The replicas treat a
+// null slot like any other (sessions.ts), so its effect depends on its sequence number:
+// - If that number has been applied, the slot is a duplicate, and repeats the cached result.
+// - If not, the slot uses up the number, which cancels the command that has it.
 //
-// For example, commands 1 and 2 are in the log without a reply, and a request brings command 3. Its batch is [null,
-// null, 3]. With Raft, the leader proposes it at once if the earlier entry is of this term and has small results. Large
-// results can cut an entry short, and leave its last commands unapplied. In all other cases, and always with Paxos, the
-// batch waits until 1 and 2 are applied. Results count as large for a custom state machine, a write through the etcd
-// port, and a transaction that returns values or has over 16 steps.
+// The sequencer needs the first effect, because a session caches only the results of its last batch. For example,
+// commands 1 and 2 have no reply yet, and a request brings command 3. Its batch is [null, null, 3], which keeps the
+// results of 1 and 2 in the cache, in case the client retries them.
+//
+// The sequencer must avoid the second effect. So it proposes that batch only when one of these holds:
+// - Commands 1 and 2 are applied.
+// - They are certain to be applied first: the log is Raft, their entry is of this term, and their results are small.
+//   The size matters because the replicas stop applying a batch once its results fill a reply.
+// Until then the request waits, and the requests that have waited share an entry.
+//
+// `Host.hasSmallResult` (host.ts) says which results are small. Results count as large for a custom state machine, a
+// write through the etcd API, and a transaction that returns values or has over 16 steps.
 
 import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
@@ -43,9 +49,11 @@ interface Waiter<C> {
 /** Requests of one session that have consecutive sequence numbers and no replies yet. */
 interface Run<C> {
   readonly session: number;
+  /** The requests that are not proposed yet. */
   readonly waiters: Waiter<C>[];
-  /** The sequence number that follows the newest request, and the highest `oldestSeq` so far. */
+  /** The sequence number that follows the newest request. */
   nextSeq: number;
+  /** The highest `oldestSeq` of the run's requests so far. */
   oldestSeq: number;
   /** The number of entries that are proposed and have no outcome yet. */
   proposed: number;
@@ -61,7 +69,7 @@ interface SequencerOptions<C, R> {
   readonly log: ReplicatedLog;
   readonly state: Sessions<C, R>;
   readonly proposer: Proposer<C, R>;
-  /** See `Host.hasSmallResult`. */
+  /** Whether a command's result is small in any state. */
   readonly hasSmallResult: (command: C) => boolean;
 }
 
@@ -69,7 +77,7 @@ export class Sequencer<C, R> {
   readonly #options: SequencerOptions<C, R>;
   /** The newest run of each session. */
   readonly #runs = new Map<number, Run<C>>();
-  /** The reorder buffer, by session and first sequence number. */
+  /** The reorder buffer: requests that have overtaken an earlier one, by session and first sequence number. */
   readonly #parked = new Map<string, { readonly waiter: Waiter<C>; readonly timer: TimerHandle }>();
 
   constructor(options: SequencerOptions<C, R>) {
@@ -92,26 +100,29 @@ export class Sequencer<C, R> {
   #join(session: number, first: Waiter<C>): boolean {
     let run = this.#runs.get(session);
     if (run?.nextSeq !== first.firstSeq) {
-      if (!this.#isNext(session, first)) return false;
+      if (!this.#needsNoEarlierEntry(session, first)) return false;
       run = { session, waiters: [], nextSeq: first.firstSeq, oldestSeq: first.oldestSeq, proposed: 0, safeTerm: null };
       this.#runs.set(session, run);
     }
+
     for (let next: Waiter<C> | undefined = first; next !== undefined; next = this.#unpark(session, run.nextSeq)) {
       run.nextSeq += next.calls.length;
       run.oldestSeq = Math.max(run.oldestSeq, next.oldestSeq);
-      // Use the run's highest `oldestSeq`. A delayed copy has a lower one, so its batch would include old results,
-      // whose size `#isAppliedWhole` has not counted.
+      // A request that the network has delayed may have an outdated, lower `oldestSeq`. Its batch would repeat more old
+      // results than the leader has allowed for, and so might end early. Use the run's highest `oldestSeq` instead.
       run.waiters.push({ ...next, oldestSeq: run.oldestSeq });
     }
     this.#advance(run);
     return true;
   }
 
+  /** Holds a request until the missing earlier one arrives. After `REORDER_MS`, the client must send it again. */
   #park(session: number, waiter: Waiter<C>): void {
-    const giveUp = (): void => this.#unpark(session, waiter.firstSeq)?.resolve(this.#sendAgain);
-    // This copy replaces an earlier one.
-    giveUp();
-    const timer = this.#options.clock.setTimeout(giveUp, REORDER_MS);
+    const sendParkedBack = (): void => this.#unpark(session, waiter.firstSeq)?.resolve(this.#sendAgain);
+    // An earlier copy of this request may be parked under the same key. Reply to that copy before it is replaced.
+    sendParkedBack();
+
+    const timer = this.#options.clock.setTimeout(sendParkedBack, REORDER_MS);
     this.#parked.set(`${session} ${waiter.firstSeq}`, { waiter, timer });
   }
 
@@ -130,7 +141,7 @@ export class Sequencer<C, R> {
   }
 
   /** Whether each command before a request is applied, or the client has stopped waiting for all of them. */
-  #isNext(session: number, { firstSeq, oldestSeq }: Waiter<C>): boolean {
+  #needsNoEarlierEntry(session: number, { firstSeq, oldestSeq }: Waiter<C>): boolean {
     return firstSeq === oldestSeq || firstSeq <= (this.#options.state[Internal.sessionOf](session)?.last ?? 0) + 1;
   }
 
@@ -152,30 +163,40 @@ export class Sequencer<C, R> {
     const { log, proposer } = this.#options;
     const first = run.waiters[0] as Waiter<C>;
     const { term } = log.getState();
-    const isNext = this.#isNext(run.session, first);
-    if (!isNext && run.safeTerm !== term) return false;
+    const needsNoEarlierEntry = this.#needsNoEarlierEntry(run.session, first);
+    if (!needsNoEarlierEntry && run.safeTerm !== term) return false;
 
     const group = firstGroup(run.waiters);
     const commands = group.flatMap(({ calls }) => calls);
     const slots = new Array<Slot<C>>(first.firstSeq - first.oldestSeq).fill(null).concat(commands);
+    // The token is null, because `add` has verified it.
     const batch: Batch<C> = [EntryKind.batch, run.session, null, first.oldestSeq, slots];
-    const answer = (results: Results): null => {
+
+    // The proposal's outcome is the null that this callback returns once the entry is applied, or else a refusal.
+    const replyToGroup = (results: Results): null => {
       for (const { firstSeq, calls, resolve } of group) {
         const from = firstSeq - first.oldestSeq;
         resolve(proposer.replyTo(results?.slice(from, from + calls.length) ?? null));
       }
       return null;
     };
-    const appended = proposer.appendNow(batch, answer);
-    run.safeTerm = appended !== null && this.#isAppliedWhole(run.session, commands) ? term : null;
-    // `appended` is null if the log cannot take the entry at once. A delayed entry may reach the log in a later term,
-    // when the entries before it are gone. So it may be delayed only if it depends on none of them.
-    if (appended === null && !isNext) return false;
+
+    // `outcome` is null, and no promise, if the log cannot take the entry at once.
+    const outcome = proposer.appendNow(batch, replyToGroup);
+    run.safeTerm = outcome !== null && this.#willBeAppliedWhole(run.session, commands) ? term : null;
+    // An entry that waits for the log may be appended in a later term, when the entries before it are gone. So it may
+    // wait there only if it depends on none of them.
+    if (outcome === null && !needsNoEarlierEntry) return false;
+
     run.waiters.splice(0, group.length);
-    void this.#awaitOutcome(run, group, appended ?? proposer.proposeCommands(batch, answer));
+    void this.#awaitOutcome(run, group, outcome ?? proposer.proposeCommands(batch, replyToGroup));
     return true;
   }
 
+  /**
+   * Waits for a proposed entry, and then continues the run. `outcome` resolves to null if the entry was applied, in
+   * which case its requests already have their replies. Otherwise it resolves to the reply that says what went wrong.
+   */
   async #awaitOutcome(run: Run<C>, group: readonly Waiter<C>[], outcome: Promise<Reply | null>): Promise<void> {
     run.proposed++;
     try {
@@ -186,12 +207,13 @@ export class Sequencer<C, R> {
     } catch (error) {
       for (const { reject } of group) reject(error);
     }
+
     run.proposed--;
     this.#advance(run);
   }
 
   /** Whether all commands of an entry that is in the log are applied before any later entry of the same term. */
-  #isAppliedWhole(session: number, commands: readonly Slot<C>[]): boolean {
+  #willBeAppliedWhole(session: number, commands: readonly Slot<C>[]): boolean {
     const { log, state, hasSmallResult } = this.#options;
     // This is Raft's Log Matching Property. With Paxos, a later entry can be chosen even if an earlier one is not.
     if (log.service.name !== "Raft") return false;

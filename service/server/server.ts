@@ -28,7 +28,13 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 /** A server has caught up if its lag is below this, or below an election timeout if that is longer. */
 const MIN_LAG_LIMIT_MS = 1000;
 
-type StateView = "snapshot" | "hasStableSnapshots" | "canonicalSnapshot" | "isComparable" | typeof Internal.onCompare;
+/** The names of the members of `Sessions` that backups and comparisons of replicas use. */
+type ExposedStateKey =
+  | "snapshot"
+  | "hasStableSnapshots"
+  | "canonicalSnapshot"
+  | "isComparable"
+  | typeof Internal.onCompare;
 
 /** One server of a replicated service. */
 export class ReplicatedService<C, R, Q, A> {
@@ -36,33 +42,42 @@ export class ReplicatedService<C, R, Q, A> {
   readonly raft: ReplicatedLog;
   /** The RPC service that clients and the other servers call. */
   readonly service: Service;
-  /** @internal With the class's type parameters here, a mock of the type `typeof startService` would not compile. */
+  /**
+   * @internal The type arguments are `any`, because with the class's own type parameters, a user's mock of
+   * `startService` would not compile.
+   */
   // oxlint-disable-next-line typescript/no-explicit-any
   readonly [HANDLERS]: Handlers<any, any, any, any>;
   readonly #state: Sessions<C, R>;
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #lagLimitMs: number;
-  /** @internal Whether commands may share a log entry. */
+  /**
+   * @internal Whether commands may share a log entry. They may not for a state machine in the style of release 0.1 that
+   * could use the entry's index as the id of a command.
+   */
   readonly [Internal.isBatching]: boolean;
 
   constructor(options: ServiceOptions<C, R, Q, A>) {
-    const checked = handlerOptionsOf(options, new.target !== ReplicatedService);
-    const { stateMachine, rules: newestRules = FIRST_RULES, old, watch } = options;
+    const handlerOptions = handlerOptionsOf(options, /* isSubclass */ new.target !== ReplicatedService);
+    const { stateMachine, rules: newestRules = FIRST_RULES, old: oldFormat, watch: wrapState } = options;
     const { sessionIdleMs: idleMs = SESSION_IDLE_MS, limits = NO_LIMITS, runtime } = options;
-    const max = maxVersionsOf(options);
-    this.#state = new Sessions<C, R>(stateMachine, { newestRules, idleMs, ...(old && { old }) });
+    const maxVersions = maxVersionsOf(options);
+
+    this.#state = new Sessions<C, R>(stateMachine, { newestRules, idleMs, ...(oldFormat && { old: oldFormat }) });
     // §8: the no-op at the start of a term lets a new leader answer reads, and commit what it inherits, at once.
     const config = { ...options.config, noopOnElection: true };
     const sendsChecksums = (): boolean => supports(this.#state.clusterVersion, "transferChecksums");
-    this.#rsm = new Rsm(watch?.(this.#state) ?? this.#state, { ...options, config, sendsChecksums });
+    this.#rsm = new Rsm(wrapState?.(this.#state) ?? this.#state, { ...options, config, sendsChecksums });
     this.raft = this.#rsm.log;
+
     const { electionTimeoutMaxMs } = resolveReplicaConfig(config);
     this.#lagLimitMs = Math.max(electionTimeoutMaxMs, MIN_LAG_LIMIT_MS);
     const isBatching = !needsUniqueIndexes(stateMachine);
     this[Internal.isBatching] = isBatching;
-    const upgrader = this.#startUpgrader(options, max, electionTimeoutMaxMs);
+
+    const upgrader = this.#startUpgrader(options, maxVersions, electionTimeoutMaxMs);
     const parts = { state: this.#state, rsm: this.#rsm, upgrader, clock: runtime.clock, limits, idleMs };
-    this[HANDLERS] = new Handlers(checked, parts, isBatching);
+    this[HANDLERS] = new Handlers(handlerOptions, parts, isBatching);
     this.service = this[HANDLERS].serve();
   }
 
@@ -143,8 +158,8 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.pending;
   }
 
-  /** @internal The replicated state. A backup takes its snapshot inside `read`, without writing it to disk. */
-  get state(): Pick<Sessions<C, R>, StateView> {
+  /** @internal The replicated state, for code that takes a snapshot of its own, such as a backup inside `read`. */
+  get state(): Pick<Sessions<C, R>, ExposedStateKey> {
     return this.#state;
   }
 
@@ -207,7 +222,10 @@ export class ReplicatedService<C, R, Q, A> {
     this.#rsm.submit([EntryKind.plain, command]).catch(() => {});
   }
 
-  /** @internal Like `propose`, but resolves once the command is applied. Rejects as `Rsm.submit` does. */
+  /**
+   * @internal Proposes a command of the server itself, and resolves once it is applied. Unlike `propose`, it is exempt
+   * from backpressure, so that commands such as expiries cannot starve. Otherwise it rejects as `Rsm.submit` does.
+   */
   protected commit(command: C): Promise<unknown> {
     return this.#rsm[Internal.submitOwn]([EntryKind.plain, command]);
   }
@@ -217,6 +235,7 @@ export class ReplicatedService<C, R, Q, A> {
     this.#rsm.kill();
   }
 
+  /** Starts the part that raises the versions in the log, up to `max`, once all members support them. */
   #startUpgrader(options: ServiceOptions<C, R, Q, A>, max: Versions, electionTimeoutMaxMs: number): Upgrader {
     const wasEmpty = this.raft.status().lastIndex === 0;
     return new Upgrader({
@@ -226,6 +245,8 @@ export class ReplicatedService<C, R, Q, A> {
       method: `${options.name}.${Method.rules}`,
       pollTimeoutMs: Math.max(electionTimeoutMaxMs, MIN_POLL_TIMEOUT_MS),
       max,
+      // A node with several consensus groups tells each what the others know of the cluster version. A lone service has
+      // only its own log to go by.
       view: options.clusterView ?? { isNew: () => wasEmpty, reachedVersion: () => FIRST_CLUSTER_VERSION },
       inForce: () => this.versions,
       isEmpty: () => this.lastApplied === 0,
@@ -235,6 +256,7 @@ export class ReplicatedService<C, R, Q, A> {
   }
 }
 
+// A user's subclass may have properties of its own with the names of these internal getters.
 allowShadowing(ReplicatedService.prototype, ["isBacklogged", "isReadable", "isRebuilding", "state"]);
 
 /**

@@ -9,7 +9,7 @@ const SESSIONS_PER_CHUNK = 4096;
 /** A chunk ends early once its sessions have this many cached results, so that it is quick to encode. */
 const RESULTS_PER_CHUNK = 32_768;
 
-interface CopiedSession {
+interface LiveSession {
   readonly id: number;
   readonly token: string;
   /** The sequence number of the session's last applied command. */
@@ -19,11 +19,11 @@ interface CopiedSession {
 }
 
 /** A point-in-time copy of a session. It shares the list of results, which is copy-on-write. */
-type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, results: readonly Result[]];
+type SessionCopy = readonly [id: number, token: string, last: number, usedAtMs: number, results: readonly Result[]];
 
-export function chunksOf(sessions: Iterable<CopiedSession>): SavedSession[][] {
-  const chunks: SavedSession[][] = [];
-  let chunk: SavedSession[] = [];
+export function chunksOf(sessions: Iterable<LiveSession>): SessionCopy[][] {
+  const chunks: SessionCopy[][] = [];
+  let chunk: SessionCopy[] = [];
   // The cached results in the current chunk. Infinity makes the first session begin a chunk.
   let count = Infinity;
   for (const { id, token, last, usedAtMs, results } of sessions) {
@@ -39,7 +39,7 @@ export function chunksOf(sessions: Iterable<CopiedSession>): SavedSession[][] {
 
 export function* allChunks(
   header: Uint8Array,
-  chunks: readonly SavedSession[][],
+  chunks: readonly SessionCopy[][],
   state: Iterable<Uint8Array>,
 ): Iterable<Uint8Array> {
   yield header;

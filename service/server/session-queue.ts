@@ -5,7 +5,12 @@ const POLL_INTERVAL_MS = 250;
 /** The most clients that are woken in one tick of the event loop. */
 export const WAKE_SLICE = 256;
 
-/** The queue of clients that wait for a session while all are in use. It has one timer, however many wait. */
+/**
+ * The leader's queue of clients that wait for a session while all are in use. It has one timer, however many wait.
+ *
+ * Busy clients would keep their sessions forever. So for each client that waits, the leader asks another client, in the
+ * reply to a write, to release its session (registrar.ts).
+ */
 export class SessionQueue {
   readonly #clock: Clock;
   /**
@@ -14,7 +19,7 @@ export class SessionQueue {
   readonly #front: (() => void)[] = [];
   readonly #waiting = new Queue<() => void>();
   /** Waiting clients that `callAll` has yet to wake. It wakes only a limited number per tick. */
-  readonly #called = new Queue<() => void>();
+  readonly #toWake = new Queue<() => void>();
   /** How many clients should be asked to release their sessions. */
   #releasesWanted = 0;
   #pollTimer: TimerHandle | undefined;
@@ -26,21 +31,22 @@ export class SessionQueue {
   }
 
   get isEmpty(): boolean {
-    return this.#length + this.#called.length === 0;
+    return this.#queuedCount + this.#toWake.length === 0;
   }
 
-  get #length(): number {
+  /** The number of clients that still wait for a reason to be woken, which those in `#toWake` already have. */
+  get #queuedCount(): number {
     return this.#front.length + this.#waiting.length;
   }
 
   /**
-   * Resolves when a session has ended, or when it is time to check for an idle one. `isNext` puts the client at the
+   * Resolves when a session has ended, or when it is time to check for an idle one. `goesFirst` puts the client at the
    * front.
    */
-  wait(isNext: boolean): Promise<void> {
+  wait(goesFirst: boolean): Promise<void> {
     return new Promise((resolve) => {
-      (isNext ? this.#front : this.#waiting).push(resolve);
-      this.#releasesWanted = Math.min(this.#releasesWanted + 1, this.#length);
+      (goesFirst ? this.#front : this.#waiting).push(resolve);
+      this.#releasesWanted = Math.min(this.#releasesWanted + 1, this.#queuedCount);
       this.#updateTimer();
     });
   }
@@ -54,11 +60,13 @@ export class SessionQueue {
   /** Wakes all clients that wait for a session, because leadership may have changed. */
   callAll(): void {
     this.#releasesWanted = 0;
-    while (this.#length > 0) this.#called.push(this.#takeFirst() as () => void);
+    while (this.#queuedCount > 0) this.#toWake.push(this.#takeFirst() as () => void);
     this.#updateTimer();
-    if (this.#slicer.isWaiting(this.#wakeCalled)) return;
+
+    // If an earlier call is still waking clients, its next slice is already scheduled, and wakes these too.
+    if (this.#slicer.isWaiting(this.#wakeSlice)) return;
     this.#slicer.renew();
-    this.#wakeCalled();
+    this.#wakeSlice();
   }
 
   /** Returns whether a client should be asked to release its session. It returns true once for each waiting client. */
@@ -73,7 +81,7 @@ export class SessionQueue {
   }
 
   #updateTimer(): void {
-    if (this.#length > 0) {
+    if (this.#queuedCount > 0) {
       this.#pollTimer ??= this.#clock.setTimeout(this.#poll, POLL_INTERVAL_MS);
     } else if (this.#pollTimer !== undefined) {
       this.#clock.clearTimeout(this.#pollTimer);
@@ -86,7 +94,8 @@ export class SessionQueue {
     this.callNext();
   };
 
-  readonly #wakeCalled = (): void => {
-    while (this.#called.length > 0 && this.#slicer.admit(this.#wakeCalled)) this.#called.shift()?.();
+  /** Wakes up to `WAKE_SLICE` clients. Then `admit` returns false, and schedules this function for a later tick. */
+  readonly #wakeSlice = (): void => {
+    while (this.#toWake.length > 0 && this.#slicer.admit(this.#wakeSlice)) this.#toWake.shift()?.();
   };
 }

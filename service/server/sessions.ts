@@ -1,12 +1,14 @@
 // Client sessions, which make commands exactly-once (Raft dissertation §6.3).
 //
-// `Sessions` wraps the service's state machine and interprets every log entry. Each command passes `dedup` (dedup.ts)
-// before it is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas
-// evict the same ones.
+// `Sessions` wraps the service's state machine, such as kvraft/store/kv-store.ts. The apply loop (rsm.ts) passes it
+// every committed entry; ../entries.ts describes their kinds. A client's command reaches the state machine only if
+// `dedup` (dedup.ts) finds that it is no duplicate. The sessions are part of every snapshot, or a restored server would
+// apply a retry again.
 //
-// The sessions are part of every snapshot, or a restored server would apply a retry again. A command that is no
-// duplicate goes on to the state machine, such as kvraft/store/kv-store.ts. ../entries.ts describes the kinds of
-// entries.
+// Terms:
+// - A *batch* holds the commands of one client request. A *bundle* is an entry with the batches of several clients.
+// - The *state machine version* says how commands are applied. Options and stored fields call it `rules`.
+// - The *cluster version* says which entries and snapshot fields kvraft itself may write (../versions.ts).
 
 import {
   allowShadowing,
@@ -54,9 +56,12 @@ import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } fr
 import { supports } from "../features.js";
 
 /**
- * The result of an entry: the results of its commands, or the id of a new session. Null if nothing was done, because
- * the session does not exist or the session limit is reached. A bundle is an entry with several requests, and its
- * result is the list of theirs.
+ * The result of a log entry, which depends on its kind:
+ * - For one client request, it lists the results of the commands.
+ * - For a bundle, which is an entry with several requests, it lists one `Results` for each request.
+ * - For an entry that opens a session, it is `[id]`.
+ *
+ * Null means that nothing was done, because the session does not exist or the session limit is reached.
  */
 export type Results = readonly (Result | Results)[] | null;
 
@@ -79,8 +84,9 @@ const PLAIN: OldFormat<never> = {
 };
 
 export interface SessionsOptions<C> {
-  /** The newest state machine version that this server supports. In names, "rules" stands for that version. */
+  /** The newest state machine version that this server supports. */
   readonly newestRules?: number;
+  /** Converts the entries and snapshots that release 0.1 wrote. */
   readonly old?: OldFormat<C>;
   /**
    * Maximum bytes of cached command results. Numeric results are not counted. Beyond it, results are evicted in LRU
@@ -115,8 +121,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** @internal Why results could not be encoded. It is not replicated. */
   readonly [Internal.lostResults] = new LostResults();
   readonly #machine: StateMachine<C, R>;
-  readonly #newestVersion: number;
-  readonly #old: OldFormat<C>;
+  /** The highest state machine version that this server supports. */
+  readonly #maxMachineVersion: number;
+  readonly #oldFormat: OldFormat<C>;
   readonly #maxResultBytes: number;
   readonly #sessions = new LruMap<Session>();
   #resultBytes = 0;
@@ -128,8 +135,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   constructor(machine: StateMachine<C, R>, options: SessionsOptions<C> = {}) {
     this.#machine = machine;
-    this.#newestVersion = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
-    this.#old = options.old ?? PLAIN;
+    this.#maxMachineVersion = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
+    this.#oldFormat = options.old ?? PLAIN;
     this.#maxResultBytes = options.maxAnswerBytes ?? MAX_RESULT_BYTES;
     this.#idleMs = options.idleMs ?? SESSION_IDLE_MS;
   }
@@ -187,12 +194,13 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return runToEnd(this[Internal.applyInSteps](written, position));
   }
 
-  /** @internal */
-  *[Internal.applyInSteps](written: Entry<C>, { index, term }: LogPosition): Steps<Results> {
+  /** @internal Like `apply`, but as a generator, which yields wherever the caller may pause for the event loop. */
+  *[Internal.applyInSteps](stored: Entry<C>, { index, term }: LogPosition): Steps<Results> {
     // Until its first version entry, a log is in the format of release 0.1.
-    const isOld = this.#machineVersion === 0 && !isVersionEntry(written);
-    const entry = isOld ? this.#old.entry(written) : written;
+    const isOld = this.#machineVersion === 0 && !isVersionEntry(stored);
+    const entry = isOld ? this.#oldFormat.entry(stored) : stored;
     const context = { index, term, rules: this.#machineVersion, limits: this.#limits };
+
     switch (entry[0]) {
       case EntryKind.batch:
         return (yield* this.#applyBatches([entry], context))[0] as Results;
@@ -206,11 +214,13 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
           ? []
           : null;
       case EntryKind.pass:
+        // A no-op, which serves as the read barrier in the read mode "log".
         return [];
       case EntryKind.compare:
         this[Internal.onCompare]?.(index, entry[CompareEntryAt.isUrgent]);
         return [index];
       case EntryKind.plain: {
+        // A command without a session, such as one that the server itself has proposed.
         const steps = this.#machine[Internal.stepsOf]?.(entry[PlainEntryAt.command], context);
         if (steps === undefined) {
           this.#machine.apply(entry[PlainEntryAt.command], context);
@@ -254,16 +264,17 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * Applies those commands of the requests that are no duplicates. Each of a request's `slots` is a command or null. If
-   * copies of a request differ in which commands are cancelled (null), the first copy in the log decides.
+   * Applies the commands of each batch, except for duplicates, and returns one `Results` for each batch. A slot of a
+   * batch holds a command, or null if the client has cancelled the command. If a retry cancels other commands than the
+   * original did, the copy that comes first in the log decides.
    *
-   * A small command can have a large result. So from cluster version 3 on, a request ends early once its results fill a
-   * reply, and the client sends the rest again. A request of a bundle may get no results at all, and is then proposed
-   * again.
+   * A small command can have a large result. So from cluster version 3 on, a batch ends early once its results fill a
+   * reply, and the client sends the remaining commands again. The whole entry has a limit too, so a batch of a bundle
+   * may get no results at all. The leader then proposes that batch again.
    */
   *#applyBatches(batches: readonly Batch<C>[], context: ApplyContext): Steps<Results[]> {
     const machine = this.#machine;
-    const all: Results[] = [];
+    const resultsByBatch: Results[] = [];
     const isBounded = supports(this.#clusterVersion, "boundedResults");
     let bytes = 0;
     for (let at = 0; at < batches.length; at++) {
@@ -272,7 +283,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       const slots = batch[BatchAt.slots];
       const session = this.#touch(batch[BatchAt.session], batch[BatchAt.token]);
       if (session === undefined) {
-        all.push(null);
+        resultsByBatch.push(null);
         continue;
       }
       const results = new Array<Result>(slots.length);
@@ -300,9 +311,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         if (typeof result === "object" && result !== null) bytes += result.length;
       }
       if (results.length > 0) this.#cache(session, firstSeq + results.length - 1, results, context);
-      all.push(results);
+      resultsByBatch.push(results);
     }
-    return all;
+    return resultsByBatch;
   }
 
   /**
@@ -384,6 +395,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#withSessions(listedChunks("canonicalSnapshot", this.#machine.canonicalSnapshot?.() ?? []));
   }
 
+  /** Puts the header and the sessions before the state machine's chunks. */
   #withSessions(state: Iterable<Uint8Array>): Iterable<Uint8Array> {
     const chunks = chunksOf(this.#sessions);
     const header: Header = [this.#machineVersion, chunks.length, this.#timeMs, ...writtenLimits(this.#limits)];
@@ -398,15 +410,16 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   async #restoreFromDisk(chunks: SnapshotChunks): Promise<void> {
-    const own = await takeSessionChunks(chunks);
-    if (this.#machine[Internal.streamsRestore] !== true) await chunks[Internal.prefetch](true);
-    return this.#restore(chunks, () => own.shift() as Uint8Array);
+    const ownChunks = await takeSessionChunks(chunks);
+    // A state machine that cannot stream its chunks from disk needs all of them in memory first.
+    if (this.#machine[Internal.streamsRestore] !== true) await chunks[Internal.prefetch](/* isAll */ true);
+    return this.#restore(chunks, () => ownChunks.shift() as Uint8Array);
   }
 
   /** `take` returns the next of the chunks that precede the state machine's. */
   #restore(chunks: SnapshotChunks, take: () => Uint8Array): void | Promise<void> {
     const first = take();
-    const old = chunks.isOld ? this.#old.snapshot(first) : undefined;
+    const old = chunks.isOld ? this.#oldFormat.snapshot(first) : undefined;
     const [cluster, header] = splitClusterTag(old === undefined ? (decodePooled(first) as unknown[]) : OLD_HEADER);
     const [rules, sessionChunks, timeMs, ...limits] = header as Header;
     this.#checkVersions({ cluster, rules }, "the snapshot");
@@ -444,13 +457,15 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     this.#machine.onRules?.(this.#machineVersion);
   }
 
+  /** Throws an InvariantError if this server does not support the versions. `what` names the entry or snapshot. */
   #checkVersions({ cluster, rules }: Versions, what: string): void {
     if (cluster > CLUSTER_VERSION) {
       const known = `this server supports up to ${CLUSTER_VERSION}`;
       throw new InvariantError(`${what} needs cluster version ${cluster}, and ${known}; ${UPGRADE_ADVICE}`);
     }
-    if (rules <= this.#newestVersion) return;
-    const known = `this server supports up to ${this.#newestVersion}`;
+
+    if (rules <= this.#maxMachineVersion) return;
+    const known = `this server supports up to ${this.#maxMachineVersion}`;
     throw new InvariantError(`${what} needs state machine version ${rules}, and ${known}; ${UPGRADE_ADVICE}`);
   }
 }
@@ -465,4 +480,5 @@ function isVersionEntry(entry: unknown): boolean {
   return Array.isArray(entry) && entry[0] === EntryKind.rules;
 }
 
+// A user's subclass may have a property of its own with the name of this internal getter.
 allowShadowing(Sessions.prototype, ["isComparable"]);

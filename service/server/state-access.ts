@@ -15,7 +15,10 @@ export interface Frozen<T> {
 export interface WaitLimits<T> {
   /** Called before each wait. Any result but null is returned in place of the read's. */
   readonly refuse?: () => T | Promise<T> | null;
-  /** Bounds a wait: it resolves when the state has become readable, and rejects after a timeout. */
+  /**
+   * Replaces the default wait, which has no timeout. The promise must resolve when the state has become readable, and
+   * reject after a timeout. If the function returns undefined, the default wait is used.
+   */
   readonly timed?: () => Promise<void> | undefined;
   /** Converts the error of a wait, such as StoppedError, to a result. Without it, the read rejects. */
   readonly onError?: (error: unknown) => T;
@@ -26,18 +29,21 @@ const IN_BACKGROUND: WaitLimits<void> = { onError: () => {} };
 export type ReadableState = Pick<StateAccess, "isReadable" | "whenReadable" | "freeze">;
 
 export class StateAccess {
-  readonly #change: () => Promise<void> | null;
+  readonly #changeInProgress: () => Promise<void> | null;
   readonly #divergenceListeners = new Set<() => void>();
   /** Aborts the signals of all views that `freeze` has returned. */
   #views: AbortController | undefined;
 
-  /** `change` returns the end of the entry, restore or rebuild in progress, or null if there is none. */
-  constructor(change: () => Promise<void> | null) {
-    this.#change = change;
+  /**
+   * While an entry, a restore or a rebuild is changing the state, `changeInProgress` returns a promise that resolves
+   * when that change has finished. At other times it returns null.
+   */
+  constructor(changeInProgress: () => Promise<void> | null) {
+    this.#changeInProgress = changeInProgress;
   }
 
   get isReadable(): boolean {
-    return this.#change() === null;
+    return this.#changeInProgress() === null;
   }
 
   /**
@@ -48,7 +54,7 @@ export class StateAccess {
   whenReadable(read: () => void): void;
   whenReadable<T>(read: () => T | Promise<T>, limits: WaitLimits<T>): T | Promise<T>;
   whenReadable(read: () => unknown, limits: WaitLimits<unknown> = IN_BACKGROUND): unknown {
-    const change = this.#change();
+    const change = this.#changeInProgress();
     if (change === null) return read();
     const retry = (): unknown => this.whenReadable(read, limits);
     return limits.refuse?.() ?? (limits.timed?.() ?? change).then(retry, limits.onError);
@@ -75,6 +81,7 @@ export class StateAccess {
     for (const listener of this.#divergenceListeners) listener();
   }
 
+  /** Aborts the signal of each view that `freeze` has returned so far. */
   endViews(): void {
     this.#views?.abort();
     this.#views = undefined;

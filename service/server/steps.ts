@@ -26,15 +26,17 @@ export interface Write<C> {
   readonly oldestSeq?: number | undefined;
 }
 
-/** A validated request with queries. A long poll has a single query, whose result may take long. */
+/** A validated request with queries. */
 export interface Read<Q> {
   readonly kind: "read";
   readonly calls: readonly Q[];
   readonly caller: Caller | undefined;
+  /** Whether the request has a single query, which may wait a long time for its result, as a watch does. */
   readonly isLongPoll: boolean;
   /**
-   * Whether the server may make a query wait although it is not a long poll. It is false for a client of release 0.6.0
-   * or older, whose later writes would overtake such a query.
+   * Whether the server may turn an ordinary query into a long poll, for example a read of a key that is due to expire.
+   * It is false for a client of release 0.6.0 or older. That client would send its next writes meanwhile, and they
+   * would overtake the query.
    */
   readonly mayHold: boolean;
 }
@@ -45,18 +47,22 @@ export function parseWrite<C>(args: unknown, caller: Caller | undefined): Write<
   const fields = parseFields(isPipelined ? args.slice(0, -1) : args, REQUEST);
   const [session, token, firstSeq, slots] = fields as RequestArgs<unknown>;
   const oldestSeq = isPipelined ? parseOldestSeq(args[RequestArgsAt.oldestSeq], firstSeq) : undefined;
+
+  // Check only the length of the list here, and accept each element.
   const calls = parseList(slots, () => true) as Slot<C>[];
   return { kind: "write", calls, caller, session, token, firstSeq, oldestSeq };
 }
 
 export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery: Check): Read<Q> {
-  const [sent, flag, absent] = Array.isArray(args) ? (args as unknown[]) : [];
-  const calls = parseList(Array.isArray(absent) ? withAbsent(sent, absent) : sent, isQuery) as Q[];
-  return { kind: "read", calls, caller, isLongPoll: flag === true, mayHold: flag !== false };
+  const [queries, longPollFlag, undefinedAt] = Array.isArray(args) ? (args as unknown[]) : [];
+  const calls = parseList(Array.isArray(undefinedAt) ? withUndefined(queries, undefinedAt) : queries, isQuery) as Q[];
+
+  // The flag is true for a long poll. For an ordinary read it is null, or false from a client of 0.6.0 or older.
+  return { kind: "read", calls, caller, isLongPoll: longPollFlag === true, mayHold: longPollFlag !== false };
 }
 
 /** A list cannot hold undefined on the wire. So a client sends such queries as null, and lists their positions. */
-function withAbsent(queries: unknown, positions: readonly unknown[]): unknown {
+function withUndefined(queries: unknown, positions: readonly unknown[]): unknown {
   if (!Array.isArray(queries)) return queries;
   const absent = new Set(positions);
   return queries.map((query: unknown, position) => (absent.has(position) ? undefined : query));
@@ -70,11 +76,15 @@ export type Step<T> = (request: T, proceed: Next<T>) => Reply | Promise<Reply>;
 /** A step for both writes and reads. */
 export type SharedStep<C, Q> = <T extends Write<C> | Read<Q>>(request: T, proceed: Next<T>) => Reply | Promise<Reply>;
 
-/** The steps that a node supplies: see server/group/group.ts. */
+/** The optional steps that a node, the process that hosts this service, adds to the chains (server/group/group.ts). */
 export interface NodeSteps<C, Q> {
+  /** Writes an audit line when an operator revokes another user's lease. */
   readonly auditLeases?: Step<Write<C>> | undefined;
+  /** Writes audit lines for changes of the shard map, and for moves of shards. */
   readonly auditShards?: SharedStep<C, Q> | undefined;
+  /** Records the request's latency and its number of operations. */
   readonly measure?: SharedStep<C, Q> | undefined;
+  /** Admits a write only if there is disk space for it. */
   readonly checkSpace?: Step<Write<C>> | undefined;
 }
 

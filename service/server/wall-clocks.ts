@@ -44,13 +44,17 @@ interface Bounds {
   readonly earliestMs: number;
 }
 
-/** A poll asks again after this time. It also waits this long for the remaining voters, if a majority disagrees. */
+/**
+ * The length of one round of a poll. If no majority has answered by then, the next round asks again. If a majority has
+ * answered but its clocks differ, the poll waits for the remaining voters until the round ends.
+ */
 const ROUND_MS = 200;
 /** Clocks agree if they differ by at most this. */
 const TOLERANCE_MS = 100;
 /**
- * The wall clock has jumped if it has moved more than this against the monotonic clock. A lower threshold would make a
- * wall clock that stands still seem to jump during every poll.
+ * The wall clock has jumped if it has moved more than this against the monotonic clock. The threshold must exceed the
+ * duration of a poll. Otherwise a frozen wall clock, which falls behind by that duration, would seem to jump during
+ * every poll.
  */
 const JUMP_MS = 1000;
 /** Bounds that are in use are refreshed in the background after `REFRESH_MS`, and expire after `MAX_AGE_MS`. */
@@ -76,14 +80,14 @@ export class WallClocks {
    */
   get isFresh(): boolean {
     const bounds = this.#bounds;
-    return bounds?.term === this.#options.leadingTerm() && Math.max(...this.#spansSince(bounds.ended)) < MAX_AGE_MS;
+    return bounds?.term === this.#options.leadingTerm() && Math.max(...this.#elapsedSince(bounds.ended)) < MAX_AGE_MS;
   }
 
   /** Returns a lower bound of the present time, or 0 if there is none. Call `poll` first. */
   earliestMs(): number {
     const bounds = this.#bounds;
     if (bounds === undefined || bounds.earliestMs === 0) return 0;
-    return bounds.earliestMs + Math.floor(Math.max(0, Math.min(...this.#spansSince(bounds.ended))));
+    return bounds.earliestMs + Math.floor(Math.max(0, Math.min(...this.#elapsedSince(bounds.ended))));
   }
 
   /**
@@ -91,7 +95,7 @@ export class WallClocks {
    * have too.
    */
   get hasJumped(): boolean {
-    const [monotonicMs, wallMs] = this.#bounds === undefined ? [0, 0] : this.#spansSince(this.#bounds.began);
+    const [monotonicMs, wallMs] = this.#bounds === undefined ? [0, 0] : this.#elapsedSince(this.#bounds.began);
     return Math.abs(wallMs - monotonicMs) > JUMP_MS;
   }
 
@@ -102,7 +106,7 @@ export class WallClocks {
 
   /** Starts a poll if the last one is old, or if a clock was set. */
   refresh(): void {
-    const [monotonicMs, wallMs] = this.#bounds === undefined ? [Infinity, 0] : this.#spansSince(this.#bounds.ended);
+    const [monotonicMs, wallMs] = this.#bounds === undefined ? [Infinity, 0] : this.#elapsedSince(this.#bounds.ended);
     if (!this.isFresh || monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
   }
 
@@ -111,7 +115,7 @@ export class WallClocks {
     this.refresh();
     const bounds = this.#bounds;
     if (bounds === undefined || bounds.latestMs === 0 || !this.isFresh) return 0;
-    return bounds.latestMs + Math.ceil(Math.max(...this.#spansSince(bounds.began)));
+    return bounds.latestMs + Math.ceil(Math.max(...this.#elapsedSince(bounds.began)));
   }
 
   /** Resolves once a majority has answered, or this server no longer leads. Concurrent callers share one poll. */
@@ -124,7 +128,7 @@ export class WallClocks {
     return done;
   }
 
-  /** Ends the poll in progress, and clears its timer. */
+  /** Ends the poll in progress: adopts its best bounds so far, if any, clears its timer, and resolves its promise. */
   close(): void {
     if (this.#timer !== undefined) this.#options.runtime.clock.clearTimeout(this.#timer);
     this.#bounds = this.#candidate ?? this.#bounds;
@@ -168,7 +172,8 @@ export class WallClocks {
     return { monotonicMs: runtime.clock.now(), wallMs: timeOfDay(runtime) };
   }
 
-  #spansSince(then: Moment): [monotonicMs: number, wallMs: number] {
+  /** Returns how far each of this server's two clocks has advanced since `then`. */
+  #elapsedSince(then: Moment): [monotonicMs: number, wallMs: number] {
     const { monotonicMs, wallMs } = this.#now();
     return [monotonicMs - then.monotonicMs, wallMs - then.wallMs];
   }

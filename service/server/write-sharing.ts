@@ -1,5 +1,9 @@
-// A client that writes alone lets its requests grow (service/client/send-window.ts). It cannot see the clients of other
-// processes, whose writes would wait behind those requests, so the leader tells it about them.
+// Tells a client that other clients are writing too.
+//
+// A client that believes itself the only writer sends ever larger requests, for throughput
+// (service/client/send-window.ts). But the writes of other clients would wait behind those requests, and a client
+// cannot see the clients of other processes. So the leader marks its reply, and the client's next request does not
+// grow.
 
 import type { Clock } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";
