@@ -1,13 +1,38 @@
-// Writes the client sessions (sessions.ts) into a snapshot, between its header and the state machine's chunks. The
-// sessions are copied when the snapshot begins, and encoded lazily.
+// Writes and reads the part of a snapshot that belongs to `Sessions` (sessions.ts). A snapshot is a list of chunks:
+//
+//   header | chunks of client sessions | the state machine's chunks
+//
+// The sessions are copied when the snapshot begins, and encoded lazily.
 
-import { encode } from "../../runtime/index.js";
+import { decodePooled, encode } from "../../runtime/index.js";
+import { clusterTag, splitClusterTag } from "../entries.js";
 import type { Result } from "../results.js";
+import type { WrittenLimits } from "../state-machine.js";
+import type { Versions } from "../versions.js";
 
 /** Maximum sessions in one snapshot chunk. */
 const SESSIONS_PER_CHUNK = 4096;
 /** A chunk ends early once its sessions have this many cached results, so that it is quick to encode. */
 const RESULTS_PER_CHUNK = 32_768;
+
+/**
+ * A client session as a snapshot stores it, with its last sequence number and the cached results that deduplicate
+ * retries.
+ */
+export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...results: Result[]];
+
+/** The replicated state that a snapshot's header records. */
+interface Header {
+  readonly versions: Versions;
+  /** The log time, which is the clock that leaders write into the log. */
+  readonly timeMs: number;
+  readonly limits: WrittenLimits;
+}
+
+/** The fields of the header chunk. From cluster version 2 on, a tag with the cluster version precedes them. */
+type HeaderFields = [machineVersion: number, sessionChunks: number, timeMs: number, ...limits: WrittenLimits];
+
+// ---- writing --------------------------------------------------------------------------------------------------------
 
 interface LiveSession {
   readonly id: number;
@@ -21,30 +46,67 @@ interface LiveSession {
 /** A point-in-time copy of a session. It shares the list of results, which is copy-on-write. */
 type SessionCopy = readonly [id: number, token: string, last: number, usedAtMs: number, results: readonly Result[]];
 
-export function chunksOf(sessions: Iterable<LiveSession>): SessionCopy[][] {
+/** Returns all chunks of a snapshot. It captures the header and the sessions at once, and not when it is iterated. */
+export function snapshotChunksOf(
+  { versions, timeMs, limits }: Header,
+  sessions: Iterable<LiveSession>,
+  machineChunks: Iterable<Uint8Array>,
+): Iterable<Uint8Array> {
+  const sessionChunks = copyIntoChunks(sessions);
+  const fields: HeaderFields = [versions.rules, sessionChunks.length, timeMs, ...limits];
+  return allChunks(encode([...clusterTag(versions.cluster), ...fields]), sessionChunks, machineChunks);
+}
+
+function copyIntoChunks(sessions: Iterable<LiveSession>): SessionCopy[][] {
   const chunks: SessionCopy[][] = [];
-  let chunk: SessionCopy[] = [];
-  // The cached results in the current chunk. Infinity makes the first session begin a chunk.
-  let count = Infinity;
+  let chunk: SessionCopy[] | undefined;
+  let resultsInChunk = 0;
   for (const { id, token, last, usedAtMs, results } of sessions) {
-    if (chunk.length === SESSIONS_PER_CHUNK || count >= RESULTS_PER_CHUNK) {
-      chunks.push((chunk = []));
-      count = 0;
+    if (chunk === undefined || chunk.length === SESSIONS_PER_CHUNK || resultsInChunk >= RESULTS_PER_CHUNK) {
+      chunk = [];
+      chunks.push(chunk);
+      resultsInChunk = 0;
     }
     chunk.push([id, token, last, usedAtMs, results]);
-    count += results.length;
+    resultsInChunk += results.length;
   }
   return chunks;
 }
 
-export function* allChunks(
+function* allChunks(
   header: Uint8Array,
   chunks: readonly SessionCopy[][],
-  state: Iterable<Uint8Array>,
+  machineChunks: Iterable<Uint8Array>,
 ): Iterable<Uint8Array> {
   yield header;
   for (const chunk of chunks) {
     yield encode(chunk.map(([id, token, last, usedAtMs, results]) => [id, token, last, usedAtMs, ...results]));
   }
-  yield* state;
+  yield* machineChunks;
+}
+
+// ---- reading --------------------------------------------------------------------------------------------------------
+
+/** A snapshot whose header has been read. The caller checks the versions before it reads the rest. */
+export interface OpenedSnapshot extends Header {
+  /** Call this once, before `machineChunks` is read. */
+  readonly readSessions: () => SessionRow[];
+  readonly machineChunks: Iterable<Uint8Array>;
+}
+
+/** Decodes the header chunk. `takeChunk` must return the next chunk of sessions each time that it is called. */
+export function openSnapshot(
+  header: Uint8Array,
+  takeChunk: () => Uint8Array,
+  machineChunks: Iterable<Uint8Array>,
+): OpenedSnapshot {
+  const [cluster, fields] = splitClusterTag(decodePooled(header) as unknown[]);
+  const [rules, sessionChunks, timeMs, ...limits] = fields as HeaderFields;
+
+  const readSessions = (): SessionRow[] => {
+    const rows: SessionRow[] = [];
+    for (let i = 0; i < sessionChunks; i++) rows.push(...(decodePooled(takeChunk()) as SessionRow[]));
+    return rows;
+  };
+  return { versions: { cluster, rules }, timeMs, limits, readSessions, machineChunks };
 }

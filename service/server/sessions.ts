@@ -9,12 +9,13 @@
 // - A *batch* holds the commands of one client request. A *bundle* is an entry with the batches of several clients.
 // - The *state machine version* says how commands are applied. Options and stored fields call it `rules`.
 // - The *cluster version* says which entries and snapshot fields kvraft itself may write (../versions.ts).
+//
+// session-table.ts holds the sessions and evicts them, session-chunks.ts has their snapshot format, and old-release.ts
+// has the rules for data that release 0.1 wrote.
 
 import {
   allowShadowing,
   charge,
-  decodePooled,
-  encode,
   Internal,
   InvariantError,
   mustPause,
@@ -22,15 +23,16 @@ import {
   type Steps,
 } from "../../runtime/index.js";
 import { LostResults } from "../lost-results.js";
-import { bytesOf, MAX_REPLY_BYTES, type Result } from "../results.js";
-import { dedup, Session } from "./dedup.js";
-import { LruMap } from "./lru-map.js";
-import { allChunks, chunksOf } from "./session-chunks.js";
+import { MAX_REPLY_BYTES, type Result } from "../results.js";
+import { dedup, type Session } from "./dedup.js";
+import { inCurrentFormat, OldEvictionPolicy, openOldSnapshot, PLAIN_FORMAT, UNVERSIONED } from "./old-release.js";
+import type { OldFormat } from "./old-release.js";
+import { openSnapshot, snapshotChunksOf, type SessionRow } from "./session-chunks.js";
+import { SessionTable, type EvictionPolicy } from "./session-table.js";
 import { restoreInto, snapshotOf } from "../deprecated-machine.js";
 import {
   BatchAt,
   BundleEntryAt,
-  clusterTag,
   CompareEntryAt,
   EndEntryAt,
   EntryKind,
@@ -43,17 +45,12 @@ import {
 } from "../entries.js";
 import { takeSessionChunks } from "../snapshot-header.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
-import type {
-  ApplyContext,
-  LogPosition,
-  Replicated,
-  StateLimits,
-  StateMachine,
-  WrittenLimits,
-} from "../state-machine.js";
+import type { ApplyContext, LogPosition, Replicated, StateLimits, StateMachine } from "../state-machine.js";
 import { listedChunks, type SnapshotChunks } from "../snapshot-chunks.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
 import { supports } from "../features.js";
+
+export type { OldFormat, SessionRow };
 
 /**
  * The result of a log entry, which depends on its kind:
@@ -64,24 +61,6 @@ import { supports } from "../features.js";
  * Null means that nothing was done, because the session does not exist or the session limit is reached.
  */
 export type Results = readonly (Result | Results)[] | null;
-
-/**
- * A client session as a snapshot stores it, with its last sequence number and the cached results that deduplicate
- * retries.
- */
-export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...results: Result[]];
-
-/** Converts the entries and snapshots of release 0.1, whose format depends on the kind of service. */
-export interface OldFormat<C> {
-  entry(entry: unknown): Entry<C>;
-  snapshot(snapshot: Uint8Array): { readonly sessions: readonly SessionRow[]; readonly parts: readonly Uint8Array[] };
-}
-
-/** The 0.1 format of user-defined state machines: commands without sessions, and the machine's own snapshot bytes. */
-const PLAIN: OldFormat<never> = {
-  entry: (command) => [EntryKind.plain, command as never],
-  snapshot: (chunk) => ({ sessions: [], parts: [chunk] }),
-};
 
 export interface SessionsOptions<C> {
   /** The newest state machine version that this server supports. */
@@ -124,11 +103,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** The highest state machine version that this server supports. */
   readonly #maxMachineVersion: number;
   readonly #oldFormat: OldFormat<C>;
-  readonly #maxResultBytes: number;
-  readonly #sessions = new LruMap<Session>();
-  #resultBytes = 0;
-  readonly #idleMs: number;
-  #machineVersion = 0;
+  readonly #sessions: SessionTable;
+  readonly #oldEviction: EvictionPolicy;
+  #machineVersion = UNVERSIONED;
   #clusterVersion = FIRST_CLUSTER_VERSION;
   #timeMs = 0;
   #limits = NO_LIMITS;
@@ -136,9 +113,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   constructor(machine: StateMachine<C, R>, options: SessionsOptions<C> = {}) {
     this.#machine = machine;
     this.#maxMachineVersion = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
-    this.#oldFormat = options.old ?? PLAIN;
-    this.#maxResultBytes = options.maxAnswerBytes ?? MAX_RESULT_BYTES;
-    this.#idleMs = options.idleMs ?? SESSION_IDLE_MS;
+    this.#oldFormat = options.old ?? PLAIN_FORMAT;
+    this.#sessions = new SessionTable(options.idleMs ?? SESSION_IDLE_MS, options.maxAnswerBytes ?? MAX_RESULT_BYTES);
+    this.#oldEviction = new OldEvictionPolicy(this.#sessions);
   }
 
   get hasStableSnapshots(): boolean {
@@ -185,10 +162,15 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
    * evicted.
    */
   hasRoom(maxSessions: number, timeMs = this.#timeMs): boolean {
-    if (this.#sessions.size < maxSessions) return true;
-    const { oldest } = this.#sessions;
-    return oldest !== undefined && oldest.usedAtMs + this.#idleMs <= timeMs;
+    return this.#sessions.hasRoom(maxSessions, timeMs);
   }
+
+  /** The table evicts by its own policy, except while the log is still that of release 0.1. */
+  get #eviction(): EvictionPolicy {
+    return this.#machineVersion === UNVERSIONED ? this.#oldEviction : this.#sessions;
+  }
+
+  // ---- applying entries ---------------------------------------------------------------------------------------------
 
   apply(written: Entry<C>, position: LogPosition): Results {
     return runToEnd(this[Internal.applyInSteps](written, position));
@@ -196,9 +178,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** @internal Like `apply`, but as a generator, which yields wherever the caller may pause for the event loop. */
   *[Internal.applyInSteps](stored: Entry<C>, { index, term }: LogPosition): Steps<Results> {
-    // Until its first version entry, a log is in the format of release 0.1.
-    const isOld = this.#machineVersion === 0 && !isVersionEntry(stored);
-    const entry = isOld ? this.#oldFormat.entry(stored) : stored;
+    const entry = inCurrentFormat(stored, this.#machineVersion, this.#oldFormat);
     const context = { index, term, rules: this.#machineVersion, limits: this.#limits };
 
     switch (entry[0]) {
@@ -207,12 +187,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.bundle:
         return yield* this.#applyBatches(entry[BundleEntryAt.batches], context);
       case EntryKind.open:
-        return this.#open(index, entry[OpenEntryAt.token], entry[OpenEntryAt.maxSessions], isOld);
+        return this.#open(index, entry[OpenEntryAt.token], entry[OpenEntryAt.maxSessions]);
       case EntryKind.end:
-        return this.#touch(entry[EndEntryAt.session], entry[EndEntryAt.token]) !== undefined &&
-          this.#drop(entry[EndEntryAt.session])
-          ? []
-          : null;
+        return this.#end(entry[EndEntryAt.session], entry[EndEntryAt.token]);
       case EntryKind.pass:
         // A no-op, which serves as the read barrier in the read mode "log".
         return [];
@@ -235,32 +212,27 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         this.#limits = limitsIn(limits);
         return [];
       }
-      case EntryKind.rules: {
-        const [cluster, [rules]] = splitClusterTag(entry.slice(1)) as [number, [number]];
-        this.#checkVersions({ cluster, rules }, `entry ${index}`);
-        const next = { cluster: Math.max(this.#clusterVersion, cluster), rules: Math.max(this.#machineVersion, rules) };
-        yield* this.#machine[Internal.prepareRules]?.(this.#machineVersionOf(next)) ?? [];
-        this.#setVersions(next);
+      case EntryKind.rules:
+        yield* this.#raiseVersions(versionsIn(entry), index);
         return [];
-      }
       default:
         // Skipping an unknown entry would make this replica diverge from those that understand it.
         throw new InvariantError(`entry ${index} has a kind that this release does not support; ${UPGRADE_ADVICE}`);
     }
   }
 
-  /**
-   * Opens a session. It evicts only idle sessions, because an active client that lost its session would open a new one,
-   * and so evict the next client. Entries of release 0.1 (`isOld`) evict active sessions too, as that release did.
-   */
-  #open(index: number, token: string, maxSessions: number, isOld: boolean): Results {
-    if (!isOld) {
-      while (this.#sessions.size >= maxSessions && this.hasRoom(maxSessions)) this.#dropOldest();
-      if (this.#sessions.size >= maxSessions) return null;
-    }
-    this.#sessions.add(index, new Session(index, token, 0, this.#timeMs));
-    if (isOld) this.#evictSessions(maxSessions);
-    return [index];
+  /** Opens a session, whose id is the `index` of its entry. */
+  #open(index: number, token: string, maxSessions: number): Results {
+    const isOpened = this.#eviction.open(index, token, maxSessions, this.#timeMs);
+    return isOpened ? [index] : null;
+  }
+
+  #end(id: number, token: Proof): Results {
+    const session = this.#sessions.touch(id, token, this.#timeMs);
+    if (session === undefined) return null;
+
+    this.#sessions.drop(session);
+    return [];
   }
 
   /**
@@ -276,23 +248,28 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     const machine = this.#machine;
     const resultsByBatch: Results[] = [];
     const isBounded = supports(this.#clusterVersion, "boundedResults");
-    let bytes = 0;
+    // The bytes of the results of all batches of this entry so far.
+    let entryBytes = 0;
+
     for (let at = 0; at < batches.length; at++) {
       const batch = batches[at] as Batch<C>;
       const firstSeq = batch[BatchAt.firstSeq];
       const slots = batch[BatchAt.slots];
-      const session = this.#touch(batch[BatchAt.session], batch[BatchAt.token]);
+      const session = this.#sessions.touch(batch[BatchAt.session], batch[BatchAt.token], this.#timeMs);
       if (session === undefined) {
         resultsByBatch.push(null);
         continue;
       }
+
+      // This batch may add one reply's worth of results, as long as the entry stays within its own limit.
+      const stopAtBytes = isBounded ? Math.min(entryBytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES) : Infinity;
       const results = new Array<Result>(slots.length);
-      const maxBytes = isBounded ? Math.min(bytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES) : Infinity;
       for (let i = 0; i < slots.length; i++) {
-        if (bytes >= maxBytes) {
+        if (entryBytes >= stopAtBytes) {
           results.length = i;
           break;
         }
+
         const command = slots[i] as C | null;
         const cached = dedup(session, firstSeq + i);
         if (cached !== undefined) {
@@ -300,81 +277,39 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         } else if (command === null) {
           results[i] = null;
         } else {
+          // Pause if the time slice is used up. Only a state machine that has `stepsOf` allows a pause within an entry.
           if (mustPause() && machine[Internal.stepsOf] !== undefined) yield;
           this[Internal.newCommands]++;
           charge(COMMAND_WORK);
+
+          // A long command comes as steps, between which it can pause too.
           const steps = machine[Internal.stepsOf]?.(command, context);
           const returned = steps === undefined ? machine.apply(command, context) : yield* steps;
           results[i] = this[Internal.lostResults].toCached(session.id, firstSeq + i, returned);
         }
+
         const result = results[i];
-        if (typeof result === "object" && result !== null) bytes += result.length;
+        const isEncoded = typeof result === "object" && result !== null;
+        if (isEncoded) entryBytes += result.length;
       }
-      if (results.length > 0) this.#cache(session, firstSeq + results.length - 1, results, context);
+
+      if (results.length > 0) this.#cache(session, firstSeq + results.length - 1, results);
       resultsByBatch.push(results);
     }
     return resultsByBatch;
   }
 
   /**
-   * Caches the results of a request that ends with the sequence number `last`, unless the session has already reached
-   * that number, in which case the request is a duplicate.
+   * Caches the results of a batch that ends with the sequence number `last`, unless the session has already reached
+   * that number, in which case the whole batch is a duplicate.
    */
-  #cache(session: Session, last: number, results: readonly Result[], { rules }: ApplyContext): void {
+  #cache(session: Session, last: number, results: readonly Result[]): void {
     if (last <= session.last) return;
-    this.#resultBytes += bytesOf(results) - bytesOf(session.results);
-    session.last = last;
-    session.results = results;
-    if (this.#resultBytes <= this.#maxResultBytes) return;
-    // Version 0 is a log of release 0.1, which evicted whole sessions instead of their results.
-    if (rules === 0) {
-      this.#evictSessions(Infinity);
-    } else {
-      this.#evictResults();
-    }
+    this.#sessions.cache(session, last, results);
+    if (!this.#sessions.resultsFit) this.#eviction.freeResults();
   }
 
-  /** Evicts cached results in LRU order. A client that retries such a command learns only that it was applied. */
-  #evictResults(): void {
-    while (this.#resultBytes > this.#maxResultBytes) {
-      const session = this.#sessions.sweep();
-      if (session === undefined) return;
-      this.#resultBytes -= bytesOf(session.results);
-      session.results = [];
-    }
-  }
-
-  /**
-   * Returns the session and marks it as most recently used. Returns undefined if it does not exist or the token is
-   * wrong.
-   */
-  #touch(id: number, token: Proof): Session | undefined {
-    const session = this.#sessions.get(id);
-    // A null token means that the leader has already verified the client's token.
-    if (session === undefined || (token !== null && session.token !== token)) return undefined;
-    session.usedAtMs = this.#timeMs;
-    this.#sessions.touch(session);
-    return session;
-  }
-
-  #drop(id: number): boolean {
-    this.#resultBytes -= bytesOf(this.#sessions.get(id)?.results ?? []);
-    return this.#sessions.delete(id);
-  }
-
-  /** Evicts the least recently used sessions, idle or not, as release 0.1 did. */
-  #evictSessions(maxSessions: number): void {
-    // Keep the newest session, which has just been opened or used.
-    while (this.#sessions.size > 1) {
-      if (this.#sessions.size <= maxSessions && this.#resultBytes <= this.#maxResultBytes) break;
-      this.#dropOldest();
-    }
-  }
-
-  #dropOldest(): void {
-    const { oldest } = this.#sessions;
-    if (oldest !== undefined) this.#drop(oldest.id);
-  }
+  // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /**
    * Captures the state at the time of the call. It must not be a generator, which would read the state only when
@@ -396,13 +331,13 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /** Puts the header and the sessions before the state machine's chunks. */
-  #withSessions(state: Iterable<Uint8Array>): Iterable<Uint8Array> {
-    const chunks = chunksOf(this.#sessions);
-    const header: Header = [this.#machineVersion, chunks.length, this.#timeMs, ...writtenLimits(this.#limits)];
-    return allChunks(encode([...clusterTag(this.#clusterVersion), ...header]), chunks, state);
+  #withSessions(machineChunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+    const versions = { cluster: this.#clusterVersion, rules: this.#machineVersion };
+    const header = { versions, timeMs: this.#timeMs, limits: writtenLimits(this.#limits) };
+    return snapshotChunksOf(header, this.#sessions, machineChunks);
   }
 
-  /** @internal */
+  /** @internal `restore` also takes a snapshot that is still on disk. */
   readonly [Internal.streamsRestore] = true;
 
   restore(chunks: SnapshotChunks): void | Promise<void> {
@@ -419,35 +354,45 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** `take` returns the next of the chunks that precede the state machine's. */
   #restore(chunks: SnapshotChunks, take: () => Uint8Array): void | Promise<void> {
     const first = take();
-    const old = chunks.isOld ? this.#oldFormat.snapshot(first) : undefined;
-    const [cluster, header] = splitClusterTag(old === undefined ? (decodePooled(first) as unknown[]) : OLD_HEADER);
-    const [rules, sessionChunks, timeMs, ...limits] = header as Header;
-    this.#checkVersions({ cluster, rules }, "the snapshot");
-    const rows = [...(old?.sessions ?? [])];
-    for (let i = 0; i < sessionChunks; i++) rows.push(...(decodePooled(take()) as SessionRow[]));
+    const { versions, timeMs, limits, readSessions, machineChunks } = chunks.isOld
+      ? openOldSnapshot(first, chunks, this.#oldFormat)
+      : openSnapshot(first, take, chunks);
+    this.#checkVersions(versions, "the snapshot");
+    const rows = readSessions();
+
+    // This object's own state changes only after the state machine has restored its part.
     const adopt = (): void => {
-      this.#setVersions({ cluster, rules });
+      this.#setVersions(versions);
       this.#timeMs = timeMs;
       this.#limits = limitsIn(limits);
-      this.#sessions.clear();
-      this.#resultBytes = 0;
-      for (const [id, token, last, usedAtMs, ...results] of rows) {
-        const session = new Session(id, token, last, usedAtMs);
-        session.results = results;
-        this.#sessions.add(id, session);
-        this.#resultBytes += bytesOf(results);
-      }
+      this.#sessions.restore(rows);
     };
-    const restoring = restoreInto(this.#machine, old?.parts ?? chunks);
+    const restoring = restoreInto(this.#machine, machineChunks);
     if (restoring instanceof Promise) return restoring.then(adopt);
     adopt();
+  }
+
+  // ---- versions -----------------------------------------------------------------------------------------------------
+
+  /** Applies the version entry at `index`. Neither version ever goes down. */
+  *#raiseVersions(wanted: Versions, index: number): Steps {
+    this.#checkVersions(wanted, `entry ${index}`);
+    const next = {
+      cluster: Math.max(this.#clusterVersion, wanted.cluster),
+      rules: Math.max(this.#machineVersion, wanted.rules),
+    };
+
+    // The state machine may have long work to do for the new version, which it does in steps that can pause.
+    const preparation = this.#machine[Internal.prepareRules]?.(this.#machineVersionOf(next));
+    if (preparation) yield* preparation;
+    this.#setVersions(next);
   }
 
   /**
    * A state machine that `followsClusterVersion` uses the cluster version as its own, except in a log of release 0.1.
    */
   #machineVersionOf({ cluster, rules }: Versions): number {
-    return rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
+    return rules > UNVERSIONED && this.#machine.followsClusterVersion ? cluster : rules;
   }
 
   #setVersions(versions: Versions): void {
@@ -472,12 +417,12 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
 export const UPGRADE_ADVICE = "run the release that the others run";
 
-/** The header in the first chunk of a snapshot: the fields that follow the cluster version tag. */
-type Header = [rules: number, sessionChunks: number, timeMs: number, ...limits: WrittenLimits];
-const OLD_HEADER: Header = [0, 0, 0, 0, 0, 0];
-
-function isVersionEntry(entry: unknown): boolean {
-  return Array.isArray(entry) && entry[0] === EntryKind.rules;
+/**
+ * Reads a version entry, which is `[kind, rules]`, with a tag for the cluster version in between if that is above 1.
+ */
+function versionsIn(entry: readonly unknown[]): Versions {
+  const [cluster, rest] = splitClusterTag(entry.slice(1));
+  return { cluster, rules: rest[0] as number };
 }
 
 // A user's subclass may have a property of its own with the name of this internal getter.
