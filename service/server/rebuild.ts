@@ -9,6 +9,9 @@ export interface StateCopy {
   readonly data: SnapshotBlob;
 }
 
+/** Stands for the index of a copy that will never be installed. The apply loop then skips all further entries. */
+export const NO_COPY = Infinity;
+
 /** Keeps the bytes of a copy of the state after the entry `index`, in memory or in a file. */
 export type CopyStore = (index: number, bytes: AsyncIterable<Uint8Array>) => Promise<SnapshotBlob>;
 

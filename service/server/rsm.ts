@@ -1,6 +1,6 @@
 // The replicated state machine layer: it connects a consensus log (Raft or Paxos) to a state machine.
 //
-// `submit` appends an entry to the log, and registers a *waiter* for its result under the entry's index. One apply loop
+// `submit` appends an entry to the log, and registers a *waiter* for its result (waiters.ts). One apply loop
 // consumes the committed entries and snapshots in order. It passes each entry to the state machine, which for a service
 // is `Sessions` (sessions.ts), and gives the result to the entry's waiter.
 //
@@ -21,35 +21,24 @@ import {
   HeapTooSmallError,
   Internal,
   InvalidArgumentError,
-  Queue,
-  RingMap,
   SnapshotBlob,
-  TimeSlicer,
-  turnsOf,
   type CallOptions,
   type Runtime,
   type Steps,
 } from "../../runtime/index.js";
 import { Gate, NotLeaderError, type ApplyMsg, type LogOptions, type ReplicatedLog } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/internal.js";
-import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
+import { OverloadedError, StateMachineError, StoppedError } from "../errors.js";
 import { openChunks, SnapshotChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
 import { ApplySlices } from "./apply-slices.js";
 import { Compaction } from "./compaction.js";
-import { Rebuild, type RebuildSource, type StateCopy } from "./rebuild.js";
+import { NO_COPY, Rebuild, type RebuildSource, type StateCopy } from "./rebuild.js";
 import type { MakeLog, ServerOptions } from "./rsm-options.js";
 import { StateAccess } from "./state-access.js";
+import { Waiters } from "./waiters.js";
 
 export type { MakeLog, ServerOptions };
-
-interface Waiter<R> {
-  readonly term: number;
-  /** The bytes that the entry added to the log. */
-  readonly bytes: number;
-  readonly resolve: (result: R) => void;
-  readonly reject: (error: Error) => void;
-}
 
 /** @internal How far a server's slow work has come. */
 export interface Progress {
@@ -60,10 +49,6 @@ export interface Progress {
 }
 
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
-/**
- * The most pending proposals of an earlier term that are rejected per event-loop tick. Each needs a costly stack trace.
- */
-const REJECT_SLICE = 512;
 /** Disk errors are not state machine failures. The log handles them: it stops the server, or waits for free space. */
 const DISK_ERRORS = ["DISK_FULL", "DISK_FAILED", "STORAGE_CLOSED"];
 
@@ -79,22 +64,14 @@ export class Rsm<E, R> {
   readonly [Internal.access] = new StateAccess(() => this.#unfinishedChange ?? this.#rebuild?.done ?? null);
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
-  readonly #rejections: TimeSlicer;
   /** Divides the applying of entries into time slices, between which the event loop runs. */
   readonly #slices: ApplySlices;
   readonly #compaction: Compaction;
   readonly #maxPendingBytes: number;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #stopListening: () => void;
-  /**
-   * The entries proposed here and not yet applied, by log index. Each records its term, because a later leader may
-   * reuse an index.
-   */
-  readonly #waiters = new RingMap<Waiter<R>>();
-  /** The total bytes of the entries that were proposed here and are not applied yet. */
-  #pendingBytes = 0;
-  /** The callers of `drained`, woken in FIFO order when the backpressure ends. */
-  readonly #drainWaiters = new Queue<() => void>();
+  /** The waiters of the entries that were proposed here and are not applied yet. */
+  readonly #waiters: Waiters<R>;
   #lastApplied = 0;
   /** @internal Called after the apply loop has applied entries or installed a snapshot, before it waits for more. */
   [Internal.onApplied]: (() => void) | undefined;
@@ -121,11 +98,16 @@ export class Rsm<E, R> {
       () => this.log.status(),
       () => this.log.stateSize(),
     );
-    this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
-    this.#compaction = new Compaction(this, machine, options, () => this.#beginSnapshot());
+    this.#compaction = new Compaction(this, machine, options, () => this.#snapshotOrFail());
     const { isFull } = this.#compaction;
     this[Internal.gate] = new Gate(this.#runtime.clock, () => isFull() && this.log.getState().isLeader);
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
+    this.#waiters = new Waiters({
+      clock: this.#runtime.clock,
+      maxBytes: this.#maxPendingBytes,
+      getState: () => this.log.getState(),
+      hasFailed: () => this.#failure !== null,
+    });
     this.#onFailure = options.onFailure;
 
     const { snapshot } = persister.load();
@@ -140,7 +122,7 @@ export class Rsm<E, R> {
     // them.
     this.log = engine({ ...options, peers, isFull }) as ReplicatedLog;
     this.#compaction.onStart();
-    this.#stopListening = this.log.onStateChange(() => this.#onStateChange());
+    this.#stopListening = this.log.onStateChange(() => this.#waiters.onLeadershipChange());
     void this.#applyLoop();
   }
 
@@ -151,7 +133,7 @@ export class Rsm<E, R> {
 
   /** Entries that were submitted here and are not applied yet, and their bytes. */
   get pending(): { readonly entries: number; readonly bytes: number } {
-    return { entries: this.#waiters.size, bytes: this.#pendingBytes };
+    return { entries: this.#waiters.size, bytes: this.#waiters.bytes };
   }
 
   /** Whether the state machine is restoring a snapshot, or is being rebuilt. It must not be queried meanwhile. */
@@ -201,7 +183,9 @@ export class Rsm<E, R> {
   submit(entry: E): Promise<R> {
     const refusal = this.#refuseIfUnavailable();
     if (refusal !== null) return refusal;
-    if (this.#isOverloaded()) return Promise.reject(new OverloadedError(this.#pendingBytes, this.#maxPendingBytes));
+    if (this.#waiters.isOverloaded()) {
+      return Promise.reject(new OverloadedError(this.#waiters.bytes, this.#maxPendingBytes));
+    }
     return this.#propose(entry);
   }
 
@@ -219,14 +203,14 @@ export class Rsm<E, R> {
         const before = this.log.stateSize();
         const { index, term, isLeader } = this.log.start(entry);
         if (!isLeader) return reject(new NotLeaderError(this.log.leaderHint()));
+
         // An earlier proposal that still waits at this index has had its entry truncated from this log.
-        this.#reject(index, true);
+        this.#waiters.reject(index, "maybeApplied");
         const bytes = this.log.stateSize() - before;
-        this.#waiters.set(index, { term, bytes, resolve, reject });
-        this.#pendingBytes += bytes;
+        this.#waiters.add(index, { term, bytes, resolve, reject });
       } finally {
         // Wake the next proposer that backpressure is holding, if there is capacity for another entry.
-        this.#wakeDrained();
+        this.#waiters.wakeProposers();
       }
     });
   }
@@ -256,8 +240,7 @@ export class Rsm<E, R> {
    * then call `submit`, which wakes the next waiter. Waking one at a time avoids a thundering herd.
    */
   drained(): Promise<void> {
-    if (!this.#isOverloaded()) return Promise.resolve();
-    return new Promise((resolve) => this.#drainWaiters.push(resolve));
+    return this.#waiters.drained();
   }
 
   /**
@@ -292,14 +275,23 @@ export class Rsm<E, R> {
    */
   rebuild(source: RebuildSource): Promise<void> {
     if (this.#rebuild === null) this[Internal.access].reportDivergence();
-    this.#rebuild ??= new Rebuild(this.#replaceState(source), () => (this.#rebuild = null));
+    this.#rebuild ??= this.#beginRebuild(source);
+
     // Fail the pending proposals, and abort the long reads that still use a view of the wrong state.
-    for (const [index] of this.#waiters) this.#reject(index, true);
+    this.#waiters.abandonUpTo(Infinity);
     this[Internal.access].endViews();
     return this.#rebuild.done;
   }
 
-  /** Fetches and installs the copy. Resolves to the last index that it covers, or Infinity if none was installed. */
+  #beginRebuild(source: RebuildSource): Rebuild {
+    const copyIndex = this.#replaceState(source);
+    const onDone = (): void => {
+      this.#rebuild = null;
+    };
+    return new Rebuild(copyIndex, onDone);
+  }
+
+  /** Fetches and installs the copy. Resolves to the last index that it covers, or to `NO_COPY` if there is none. */
   async #replaceState(source: RebuildSource): Promise<number> {
     // Keeps the log from sending any snapshot up to `#lastApplied` to another server, because its state is wrong.
     const withholdSnapshots = (): void => this.log[Internal.withholdSnapshots]?.(this.#lastApplied);
@@ -312,10 +304,10 @@ export class Rsm<E, R> {
 
       const copy = await source(this.#lastApplied);
       if (copy !== null) await this.#install(copy);
-      return copy?.index ?? Infinity;
+      return copy?.index ?? NO_COPY;
     } catch (error) {
       if (this.#failure === null && !(error instanceof StoppedError)) this.#fail(error as Error);
-      return Infinity;
+      return NO_COPY;
     }
   }
 
@@ -323,6 +315,8 @@ export class Rsm<E, R> {
   kill(): void {
     this.log.kill();
   }
+
+  // ---- the apply loop -----------------------------------------------------------------------------------------------
 
   /**
    * Feeds applyCh into the state machine: each message once and in order, until the log stops or the state machine
@@ -369,7 +363,7 @@ export class Rsm<E, R> {
   #apply(message: ApplyMsg & { type: "command" }): Promise<void> | undefined {
     return this.#slices.run(this.#stepsOf(message), (result) => {
       this.#lastApplied = message.index;
-      if (this.#waiters.size > 0) this.#resolve(message.index, message.term, result);
+      if (this.#waiters.size > 0) this.#waiters.onApplied(message.index, message.term, result);
       this.#compaction.snapshotIfLarge();
     });
   }
@@ -392,11 +386,19 @@ export class Rsm<E, R> {
 
   #onRunEnded(): void {
     this.#slices.onRunEnded(this.#lastApplied);
-    // "Loading" lasts from a restore until this server has caught up with the log. The heap is checked meanwhile.
-    if (this.#slices.isLoading && this.log.lag?.().isCurrent !== false) this.#slices.endLoad();
+
+    // While this server loads its state and catches up with the log, it checks that the state fits into the heap. Stop
+    // those checks once it has caught up, or at once if the log cannot tell.
+    if (this.#slices.isLoading) {
+      const isBehind = this.log.lag?.().isCurrent === false;
+      if (!isBehind) this.#slices.endLoad();
+    }
+
     this.#compaction.snapshotIfCaughtUp();
     this[Internal.onApplied]?.();
   }
+
+  // ---- restoring snapshots ------------------------------------------------------------------------------------------
 
   /** Replaces the state by the leader's snapshot, or by the copy that a rebuild has fetched. */
   async #install({ index: last, data }: StateCopy): Promise<void> {
@@ -407,117 +409,72 @@ export class Rsm<E, R> {
     this.#lastApplied = last;
 
     // The snapshot may or may not include the pending proposals up to its index. Their results are unavailable anyway.
-    for (const [index] of this.#waiters) if (index <= last) this.#reject(index, true);
+    this.#waiters.abandonUpTo(last);
   }
 
-  /** Restores a snapshot. Returns a promise only if the state machine restores asynchronously. */
+  /**
+   * Restores a snapshot that ends with the entry `index`. Returns a promise only if the restore is asynchronous. `name`
+   * describes the snapshot in an error.
+   */
   #restore(data: SnapshotBlob, index: number, name: string): void | Promise<void> {
-    const fail = (cause: unknown): never => {
-      throw failed(`restore ${name}`, cause);
-    };
     this[Internal.access].endViews();
     this.#slices.beginLoad(index);
     this.#compaction.onRestore(index, data.length);
-    // The first restore begins before the log exists.
-    const isFirst = this.log === undefined;
-    const restore = (chunks: SnapshotChunks): void | Promise<void> => {
+
+    // The constructor restores this server's own snapshot before it creates the log.
+    const isOwnSnapshot = this.log === undefined;
+    const restoreMachine = (chunks: SnapshotChunks): void | Promise<void> => {
       this.#chunksBeingRestored = chunks;
-      chunks[Internal.isOwnSnapshot] = isFirst;
-      chunks[Internal.guardHeap](this.#runtime[Internal.guardHeap], () => this.log?.stateSize() ?? 0);
+      chunks[Internal.isOwnSnapshot] = isOwnSnapshot;
+      // As the chunks are read, the runtime checks that the state, and the log that follows it, will fit into the heap.
+      const makeHeapCheck = this.#runtime[Internal.guardHeap];
+      chunks[Internal.guardHeap](makeHeapCheck, () => this.log?.stateSize() ?? 0);
       return this.#machine.restore(chunks, index);
     };
-    if (!data.isInMemory) {
-      const opened = openChunks(data, this.#runtime, this.#machine[Internal.streamsRestore] === true);
-      // Stopping the server closes the snapshot file, so a read error after that is no failure of the state machine.
-      const onError = (cause: unknown): Promise<never> =>
-        this.log.status().killed ? Promise.reject(new StoppedError("this server was stopped")) : fail(cause);
-      return opened.then(restore).then(() => data.release(), onError);
-    }
+    const fail = (cause: unknown): never => {
+      throw failed(`restore ${name}`, cause);
+    };
+    return data.isInMemory
+      ? this.#restoreFromMemory(data, restoreMachine, fail)
+      : this.#restoreFromDisk(data, restoreMachine, fail);
+  }
+
+  #restoreFromMemory(data: SnapshotBlob, restoreMachine: RestoreMachine, fail: Fail): void | Promise<void> {
+    // The state machine may restore synchronously or not, so its error may be thrown or be a rejection.
     try {
       const chunks = new SnapshotChunks(data, this.#runtime);
       // Now only `chunks` holds the bytes, if they are also on disk, and frees them as the state grows.
       data.release();
-      const restoring = restore(chunks);
+      const restoring = restoreMachine(chunks);
       if (restoring instanceof Promise) return restoring.catch(fail);
     } catch (cause) {
       fail(cause);
     }
   }
 
-  #resolve(index: number, term: number, result: R): void {
-    const waiter = this.#waiters.get(index);
-    if (waiter === undefined) return;
-    if (waiter.term !== term) return this.#reject(index, false);
-    this.#removeWaiter(index, waiter);
-    waiter.resolve(result);
+  #restoreFromDisk(data: SnapshotBlob, restoreMachine: RestoreMachine, fail: Fail): Promise<void> {
+    const isStreamed = this.#machine[Internal.streamsRestore] === true;
+    const opened = openChunks(data, this.#runtime, isStreamed);
+    // Stopping the server closes the snapshot file, so a read error after that is no failure of the state machine.
+    const onError = (cause: unknown): Promise<never> =>
+      this.log.status().killed ? Promise.reject(new StoppedError("this server was stopped")) : fail(cause);
+    return opened.then(restoreMachine).then(() => data.release(), onError);
   }
 
-  #removeWaiter(index: number, waiter: Waiter<R>): void {
-    this.#waiters.delete(index);
-    this.#pendingBytes -= waiter.bytes;
-    this.#wakeDrained();
-  }
+  // ---- failures -----------------------------------------------------------------------------------------------------
 
-  #wakeDrained(): void {
-    if (this.#drainWaiters.length === 0 || this.#isOverloaded()) return;
-    // Proposals held by backpressure wake each other in turn. A failure or lost leadership breaks that chain, so wake
-    // all.
-    const isOver = this.#failure !== null || !this.log.getState().isLeader;
-    for (let left = isOver ? this.#drainWaiters.length : 1; left > 0; left--) this.#drainWaiters.shift()?.();
-  }
-
-  /** Backpressure: a leader that cannot commit must not buffer its clients' commands without bound. */
-  #isOverloaded(): boolean {
-    return this.#pendingBytes >= this.#maxPendingBytes && this.log.getState().isLeader;
-  }
-
-  #beginSnapshot(): void {
+  /** Takes a snapshot that has become due. No caller awaits it, so a failure of the state machine stops the server. */
+  #snapshotOrFail(): void {
     this.snapshot().catch((cause: unknown) => {
-      if (!(cause instanceof StoppedError) && !DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
-        this.#fail(failed(`take a snapshot up to entry ${this.#lastApplied}`, cause));
-      }
+      const isStopOrDiskError =
+        cause instanceof StoppedError || DISK_ERRORS.includes((cause as { code?: string }).code ?? "");
+      if (!isStopOrDiskError) this.#fail(failed(`take a snapshot up to entry ${this.#lastApplied}`, cause));
       this.#compaction.onFailed();
     });
   }
 
-  /**
-   * Rejects the waiters of earlier terms. The new leader may or may not have their entries, and without further
-   * commands this server might never find out.
-   *
-   * Stepping down within a term rejects no waiter: the term has no other leader, the entry is still in this log, and
-   * the next leader may yet commit it. So a partitioned leader keeps its waiters until it sees a newer term. A caller
-   * that cannot wait for that must set a timeout.
-   */
-  #onStateChange(): void {
-    this.#rejections.renew();
-    this.#rejectStale();
-  }
-
-  readonly #rejectStale = (): void => {
-    const { term } = this.log.getState();
-    for (const [index, waiter] of this.#waiters) {
-      if (waiter.term === term) continue;
-      if (!this.#rejections.admit(this.#rejectStale)) break;
-      this.#reject(index, true);
-    }
-    this.#wakeDrained();
-  };
-
-  #reject(index: number, maybeApplied: boolean): void {
-    const waiter = this.#waiters.get(index);
-    if (waiter === undefined) return;
-    this.#removeWaiter(index, waiter);
-    const outcome = maybeApplied ? "may or may not be applied" : "was replaced and is not applied";
-    waiter.reject(
-      new LeadershipLostError(`leadership was lost: entry ${index} of term ${waiter.term} ${outcome}`, maybeApplied),
-    );
-  }
-
   #rejectAll(error: Error): void {
-    for (const [, { reject }] of this.#waiters) reject(error);
-    this.#waiters.clear();
-    this.#pendingBytes = 0;
-    this.#wakeDrained();
+    this.#waiters.rejectAll(error);
     this[Internal.gate].flush();
   }
 
@@ -531,6 +488,11 @@ export class Rsm<E, R> {
     this.#onFailure(error);
   }
 }
+
+/** Passes a snapshot's chunks to the state machine. */
+type RestoreMachine = (chunks: SnapshotChunks) => void | Promise<void>;
+/** Throws the error that says which snapshot could not be restored. */
+type Fail = (cause: unknown) => never;
 
 function toStateCopy(message: ApplyMsg & { type: "snapshot" }): StateCopy {
   return { index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) };
