@@ -27,7 +27,7 @@ import { Sequencer } from "./sequencer.js";
 import type { Results, Sessions } from "./sessions.js";
 import { chain, parseRead, parseWrite } from "./steps.js";
 import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
-import { WriteSharing } from "./write-sharing.js";
+import { WriterTracker } from "./write-sharing.js";
 
 export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly id: number;
@@ -45,7 +45,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #registrar: Registrar<C, R>;
   readonly #batcher: ProposalBatcher<C, R>;
   readonly #sequencer: Sequencer<C, R>;
-  readonly #sharing: WriteSharing;
+  readonly #writers: WriterTracker;
   readonly #queries: QueryHandler<Q, A>;
   /** The request in flight for each session id. */
   readonly #inFlight = new RingMap<InFlightRequest>();
@@ -66,11 +66,11 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.#upgrader = parts.upgrader;
     this.proposer = proposer;
     this.#registrar = new Registrar({ ...parts, proposer, maxSessions, mayPipeline: isBatching });
-    parts.rsm.log.onStateChange(() => this.#registrar.queue.callAll());
+    parts.rsm.log.onStateChange(() => this.#registrar.queue.wakeAll());
     this.#batcher = new ProposalBatcher(proposer, isBatching ? runtime.atTurnEnd : undefined);
     const hasSmallResult = (command: C): boolean => this.host.hasSmallResult?.(command) === true;
     this.#sequencer = new Sequencer({ ...parts, log: parts.rsm.log, proposer, hasSmallResult });
-    this.#sharing = new WriteSharing(runtime.clock);
+    this.#writers = new WriterTracker(runtime.clock);
     this.#queries = new QueryHandler<Q, A>(this);
   }
 
@@ -200,7 +200,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   #propose(write: Write<C>): Promise<Reply> {
     const { session, token, firstSeq, calls: slots } = write;
-    this.#sharing.onWrite(session);
+    this.#writers.onWrite(session);
     const proposed =
       write.oldestSeq === undefined
         ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots])
@@ -213,7 +213,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       if (refusal !== null) return refusal;
 
       // A reply has room for one mark, and the request to release the session matters more.
-      const marked = this.#registrar.withReleaseRequest(this.#sharing.mark(reply, session, slots));
+      const marked = this.#registrar.withReleaseRequest(this.#writers.mark(reply, session, slots));
       return lost.explain(marked, session, firstSeq);
     });
   }
@@ -241,7 +241,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       return proposer.refuseUnlessLeader() ?? (await proposer.passBarrier()) ?? proposer.replyTo(null);
     }
     const reply = await proposer.propose([EntryKind.end, session, this.#proofOf(session, token)], proposer.replyTo);
-    this.#registrar.queue.callNext();
+    this.#registrar.queue.wakeNext();
     return reply;
   }
 

@@ -61,7 +61,7 @@ export class Registrar<C, R> {
         // The leader has checked the reserve, so the entry's own limit only has to be high enough.
         const reply = await (hasRoom ? open(maxSessions) : this.shares.whileOpening(user, open(2 * maxSessions)));
         // Wake the next waiting client too, because many sessions may have become idle together.
-        if (state.hasRoom(maxSessions, proposer.logTime())) this.queue.callNext();
+        if (state.hasRoom(maxSessions, proposer.logTime())) this.queue.wakeNext();
         if (reply[0] === Status.ok) {
           const [status, server, [session]] = reply;
           this.shares.note(session as number, token, user);

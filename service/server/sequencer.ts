@@ -31,6 +31,11 @@ import type { Write } from "./steps.js";
 
 /** Approximate maximum bytes of the requests that share an entry. */
 const MAX_ENTRY_BYTES = 1 << 20;
+/**
+ * A batch's null slots repeat the session's cached results, which count towards the size of a reply. Up to this size,
+ * they leave ample room for the small results of new commands.
+ */
+const MAX_REPEATED_BYTES = MAX_REPLY_BYTES / 4;
 /** A request that has overtaken an earlier one waits this long for it. */
 const REORDER_MS = 200;
 
@@ -88,11 +93,10 @@ export class Sequencer<C, R> {
   add({ session, token, firstSeq, oldestSeq = firstSeq, calls }: Write<C>): Promise<Reply> {
     return new Promise((resolve, reject) => {
       const waiter = { firstSeq, oldestSeq, calls, resolve, reject };
-      if (!this.#options.state.isOwner(session, token)) {
-        resolve(this.#sendAgain);
-      } else if (!this.#join(session, waiter)) {
-        this.#park(session, waiter);
-      }
+      if (!this.#options.state.isOwner(session, token)) return resolve(this.#sendAgain);
+
+      const hasJoined = this.#join(session, waiter);
+      if (!hasJoined) this.#park(session, waiter);
     });
   }
 
@@ -142,7 +146,11 @@ export class Sequencer<C, R> {
 
   /** Whether each command before a request is applied, or the client has stopped waiting for all of them. */
   #needsNoEarlierEntry(session: number, { firstSeq, oldestSeq }: Waiter<C>): boolean {
-    return firstSeq === oldestSeq || firstSeq <= (this.#options.state[Internal.sessionOf](session)?.last ?? 0) + 1;
+    const awaitsNoEarlierReply = firstSeq === oldestSeq;
+    if (awaitsNoEarlierReply) return true;
+
+    const lastAppliedSeq = this.#options.state[Internal.sessionOf](session)?.last ?? 0;
+    return firstSeq <= lastAppliedSeq + 1;
   }
 
   /**
@@ -151,9 +159,11 @@ export class Sequencer<C, R> {
    */
   #advance(run: Run<C>): void {
     while (run.waiters.length > 0) {
-      if (!this.#proposeNext(run)) break;
+      const isProposed = this.#proposeNext(run);
+      if (!isProposed) break;
     }
     if (run.proposed > 0) return;
+
     for (const { resolve } of run.waiters.splice(0)) resolve(this.#sendAgain);
     if (this.#runs.get(run.session) === run) this.#runs.delete(run.session);
   }
@@ -217,8 +227,11 @@ export class Sequencer<C, R> {
     const { log, state, hasSmallResult } = this.#options;
     // This is Raft's Log Matching Property. With Paxos, a later entry can be chosen even if an earlier one is not.
     if (log.service.name !== "Raft") return false;
-    // A batch ends early once its results fill a reply. A cancelled command may have a result from an earlier copy.
-    if (bytesOf(state[Internal.sessionOf](session)?.results ?? []) > MAX_REPLY_BYTES / 4) return false;
+
+    // A batch ends early once its results fill a reply, so both the repeated and the new results must be small.
+    const cachedResults = state[Internal.sessionOf](session)?.results ?? [];
+    if (bytesOf(cachedResults) > MAX_REPEATED_BYTES) return false;
+    // A cancelled command (null) may have a result of any size, from an earlier copy of its request.
     return commands.every((command) => command !== null && hasSmallResult(command));
   }
 }

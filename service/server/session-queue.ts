@@ -18,7 +18,7 @@ export class SessionQueue {
    */
   readonly #front: (() => void)[] = [];
   readonly #waiting = new Queue<() => void>();
-  /** Waiting clients that `callAll` has yet to wake. It wakes only a limited number per tick. */
+  /** Waiting clients that `wakeAll` has yet to wake. It wakes only a limited number per tick. */
   readonly #toWake = new Queue<() => void>();
   /** How many clients should be asked to release their sessions. */
   #releasesWanted = 0;
@@ -52,13 +52,13 @@ export class SessionQueue {
   }
 
   /** Wakes the first client that waits for a session, because one may be free. */
-  callNext(): void {
+  wakeNext(): void {
     this.#takeFirst()?.();
     this.#updateTimer();
   }
 
   /** Wakes all clients that wait for a session, because leadership may have changed. */
-  callAll(): void {
+  wakeAll(): void {
     this.#releasesWanted = 0;
     while (this.#queuedCount > 0) this.#toWake.push(this.#takeFirst() as () => void);
     this.#updateTimer();
@@ -91,7 +91,7 @@ export class SessionQueue {
 
   readonly #poll = (): void => {
     this.#pollTimer = undefined;
-    this.callNext();
+    this.wakeNext();
   };
 
   /** Wakes up to `WAKE_SLICE` clients. Then `admit` returns false, and schedules this function for a later tick. */

@@ -7,14 +7,19 @@ import { fitsReserve, Shares, type Clock } from "../../runtime/index.js";
 /** The sessions that have ended are looked for at most this often, because that visits all of them. */
 const PRUNE_INTERVAL_MS = 1000;
 
-interface SessionTable {
+/** Users are noted only once this fraction of `maxSessions` is in use. */
+const NOTE_FROM_FRACTION = 1 / 4;
+/** With this many times `maxSessions` noted, many of the noted sessions must have ended, so they are pruned at once. */
+const PRUNE_AT_FACTOR = 2;
+
+interface OpenSessions {
   readonly size: number;
   /** Whether the session exists and has this token, which is its client's secret. */
   isOwner(id: number, token: string): boolean;
 }
 
 export class SessionShares {
-  readonly #table: SessionTable;
+  readonly #table: OpenSessions;
   readonly #clock: Clock;
   /** The known sessions of each user, and its registrations from the reserve that are in progress. */
   readonly #counts: Shares;
@@ -23,7 +28,7 @@ export class SessionShares {
   #opening = 0;
   #prunedAtMs = -Infinity;
 
-  constructor(table: SessionTable, clock: Clock, maxSessions: number) {
+  constructor(table: OpenSessions, clock: Clock, maxSessions: number) {
     this.#table = table;
     this.#clock = clock;
     this.#counts = new Shares(maxSessions);
@@ -32,8 +37,11 @@ export class SessionShares {
   /** Notes the user of a session. That is skipped while there is plenty of room, because every write passes here. */
   note(id: number, token: string, user: string): void {
     const { limit } = this.#counts;
-    if (this.#table.size < limit / 4 || this.#known.has(id) || !this.#table.isOwner(id, token)) return;
-    if (this.#known.size >= 2 * limit) this.#prune();
+    const hasPlentyOfRoom = this.#table.size < limit * NOTE_FROM_FRACTION;
+    if (hasPlentyOfRoom || this.#known.has(id)) return;
+    if (!this.#table.isOwner(id, token)) return;
+
+    if (this.#known.size >= PRUNE_AT_FACTOR * limit) this.#prune();
     this.#known.set(id, { token, user });
     this.#counts.change(user, 1);
   }
@@ -43,9 +51,14 @@ export class SessionShares {
    */
   mayUseReserve(user: string): boolean {
     if (this.#clock.now() - this.#prunedAtMs >= PRUNE_INTERVAL_MS) this.#prune();
+
     const { limit, total } = this.#counts;
     const held = this.#counts.heldBy(user);
-    return total > 2 * held && fitsReserve(limit, this.#table.size + this.#opening, held, 1);
+    const heldByOthers = total - held;
+    if (heldByOthers <= held) return false;
+
+    const inUse = this.#table.size + this.#opening;
+    return fitsReserve(limit, inUse, held, /* amount */ 1);
   }
 
   /** Counts a registration from the reserve until it has ended. */

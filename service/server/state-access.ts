@@ -56,8 +56,13 @@ export class StateAccess {
   whenReadable(read: () => unknown, limits: WaitLimits<unknown> = IN_BACKGROUND): unknown {
     const change = this.#changeInProgress();
     if (change === null) return read();
+
+    const refusal = limits.refuse?.() ?? null;
+    if (refusal !== null) return refusal;
+
+    const wait = limits.timed?.() ?? change;
     const retry = (): unknown => this.whenReadable(read, limits);
-    return limits.refuse?.() ?? (limits.timed?.() ?? change).then(retry, limits.onError);
+    return wait.then(retry, limits.onError);
   }
 
   /**

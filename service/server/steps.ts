@@ -90,5 +90,12 @@ export interface NodeSteps<C, Q> {
 
 /** Returns a function that passes a request through those of the steps that exist, and then to `last`. */
 export function chain<T>(steps: readonly (Step<T> | undefined)[], last: Next<T>): Next<T> {
-  return steps.reduceRight<Next<T>>((next, step) => (step ? (request) => step(request, next) : next), last);
+  // Build the chain from its end, because each step needs the function that follows it.
+  let first = last;
+  for (const step of steps.toReversed()) {
+    if (!step) continue;
+    const proceed = first;
+    first = (request) => step(request, proceed);
+  }
+  return first;
 }

@@ -80,14 +80,21 @@ export class WallClocks {
    */
   get isFresh(): boolean {
     const bounds = this.#bounds;
-    return bounds?.term === this.#options.leadingTerm() && Math.max(...this.#elapsedSince(bounds.ended)) < MAX_AGE_MS;
+    const term = this.#options.leadingTerm();
+    if (bounds === undefined || bounds.term !== term) return false;
+
+    const ageMs = Math.max(...this.#elapsedSince(bounds.ended));
+    return ageMs < MAX_AGE_MS;
   }
 
   /** Returns a lower bound of the present time, or 0 if there is none. Call `poll` first. */
   earliestMs(): number {
     const bounds = this.#bounds;
     if (bounds === undefined || bounds.earliestMs === 0) return 0;
-    return bounds.earliestMs + Math.floor(Math.max(0, Math.min(...this.#elapsedSince(bounds.ended))));
+
+    // The slower clock shows a negative time if the wall clock has been set back.
+    const slowerMs = Math.min(...this.#elapsedSince(bounds.ended));
+    return bounds.earliestMs + Math.floor(Math.max(0, slowerMs));
   }
 
   /**
@@ -95,7 +102,8 @@ export class WallClocks {
    * have too.
    */
   get hasJumped(): boolean {
-    const [monotonicMs, wallMs] = this.#bounds === undefined ? [0, 0] : this.#elapsedSince(this.#bounds.began);
+    if (this.#bounds === undefined) return false;
+    const [monotonicMs, wallMs] = this.#elapsedSince(this.#bounds.began);
     return Math.abs(wallMs - monotonicMs) > JUMP_MS;
   }
 
@@ -106,8 +114,16 @@ export class WallClocks {
 
   /** Starts a poll if the last one is old, or if a clock was set. */
   refresh(): void {
-    const [monotonicMs, wallMs] = this.#bounds === undefined ? [Infinity, 0] : this.#elapsedSince(this.#bounds.ended);
-    if (!this.isFresh || monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
+    if (this.#needsPoll()) void this.poll();
+  }
+
+  #needsPoll(): boolean {
+    if (this.#bounds === undefined) return true;
+
+    const [monotonicMs, wallMs] = this.#elapsedSince(this.#bounds.ended);
+    const isOld = !this.isFresh || monotonicMs > REFRESH_MS;
+    const wasClockSet = Math.abs(wallMs - monotonicMs) > TOLERANCE_MS;
+    return isOld || wasClockSet;
   }
 
   /** Returns an upper bound of the present time, or 0 if there is none. It calls `refresh`. */
@@ -115,7 +131,9 @@ export class WallClocks {
     this.refresh();
     const bounds = this.#bounds;
     if (bounds === undefined || bounds.latestMs === 0 || !this.isFresh) return 0;
-    return bounds.latestMs + Math.ceil(Math.max(...this.#elapsedSince(bounds.began)));
+
+    const fasterMs = Math.max(...this.#elapsedSince(bounds.began));
+    return bounds.latestMs + Math.ceil(fasterMs);
   }
 
   /** Resolves once a majority has answered, or this server no longer leads. Concurrent callers share one poll. */
@@ -142,20 +160,32 @@ export class WallClocks {
   readonly #round = (): void => {
     const { leadingTerm, method, runtime, voters } = this.#options;
     const term = leadingTerm();
+    // A candidate means that a majority has answered, and the other voters have had the rest of a round to do so.
     if (this.#candidate !== undefined || term === 0) return this.close();
+
     const poll = this.#poll;
     const others = voters();
-    const majority = ((others.length + 1) >> 1) + 1;
+    const voterCount = others.length + 1;
+    const majority = Math.floor(voterCount / 2) + 1;
     const began = this.#now();
     const answers: unknown[] = [];
     const onAnswer = (answer: unknown): void => {
-      if (this.#poll !== poll || answers.push(answer) < majority) return;
+      if (this.#poll !== poll) return;
+      answers.push(answer);
+      if (answers.length < majority) return;
+
+      // A voter without a wall clock answers null. The majority with the lowest times shows at most `latestMs`, and the
+      // majority with the highest times shows at least `earliestMs`.
       const times = answers.filter(isCount).sort((a, b) => a - b);
       const latestMs = times[majority - 1] ?? 0;
       const earliestMs = times.at(-majority) ?? 0;
       this.#candidate = { term, began, latestMs, ended: this.#now(), earliestMs };
-      if (answers.length > others.length || (latestMs > 0 && latestMs - earliestMs <= TOLERANCE_MS)) this.close();
+
+      const haveAllAnswered = answers.length >= voterCount;
+      const doClocksAgree = latestMs > 0 && latestMs - earliestMs <= TOLERANCE_MS;
+      if (haveAllAnswered || doClocksAgree) this.close();
     };
+
     if (others.length > 0) this.#timer = runtime.clock.setTimeout(this.#round, ROUND_MS);
     onAnswer(began.wallMs);
     for (const voter of others) {

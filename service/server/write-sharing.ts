@@ -14,7 +14,7 @@ const RECENT_MS = 1000;
 /** A client lets its next request grow only after one that was larger than this, so other replies need no mark. */
 const GROWING_BYTES = 16 << 10;
 
-export class WriteSharing {
+export class WriterTracker {
   readonly #clock: Clock;
   /** The session of the latest write, and the time of that write. */
   #lastSession = 0;

@@ -157,7 +157,7 @@ describe("sessions", () => {
       const waits = Array.from({ length: 5000 }, wait);
       await ticks.runtime.clock.sleep(1010);
       expect(ticks.timers).toBe(5);
-      queue.callAll();
+      queue.wakeAll();
       await Promise.all(waits);
       expect(ticks.most).toBe(WAKE_SLICE);
       expect(order).toEqual([...waits.keys()]);
