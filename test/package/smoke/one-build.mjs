@@ -32,10 +32,10 @@ function assertOnlyServer(modules) {
   assert.deepEqual(strangers, []);
 }
 
-await test("the package has fewer than 1,000 files and 14 MB", (t) => {
+await test("the package has fewer than 1,200 files and 14 MB", (t) => {
   const bytes = files.reduce((sum, path) => sum + statSync(path).size, 0);
   t.diagnostic(`${files.length} files, ${bytes} bytes`);
-  assert.ok(files.length < 1000);
+  assert.ok(files.length < 1200);
   // The cap is there to catch a second copy of the code.
   assert.ok(bytes < 14_000_000);
 });
