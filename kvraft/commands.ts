@@ -368,8 +368,8 @@ export type ReadResult = readonly [value: Value, version: number] | null;
 export const ReadResultAt = { value: 0, version: 1 } as const;
 /**
  * The result of the query `entry`. From cluster version 2 on, a key with a lease also has that lease's TTL, and its id
- * unless it is dedicated to the key. These two follow the row here. Only a list, which has many rows, puts them inside
- * each row.
+ * unless it is dedicated to the key. Here these two follow the row, whereas a list, which has many rows, puts them
+ * inside each row.
  */
 export type EntryResult = readonly [revision: number, row: TimedKeyValue | null, ttlMs?: number, lease?: number];
 /** One page of a list, and the revision at which it was read. */

@@ -5,16 +5,23 @@
 import { factsOf } from "./command-table.js";
 import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";
 
-/**
- * A reading of the TTL clock by the leader of `term`. At that moment, the wall clocks of a majority showed at most
- * `wallMs`, which is 0 if the leader does not know them. From cluster version 4 on, a checkpoint has `confirmed` if the
- * leader has just counted downtime, or null in its place if the leader ignores downtime.
- */
-export type Stamp = readonly [term: number, clockMs: number, wallMs: number, confirmed?: ConfirmedTime | null];
+/** A reading of the TTL clock by the leader of `term`. */
+export type Stamp = readonly [
+  term: number,
+  clockMs: number,
+  /** At that moment, the wall clocks of a majority showed at most this time. 0 if the leader does not know them. */
+  wallMs: number,
+  /**
+   * Only a checkpoint has this field, from cluster version 4 on. (A checkpoint is the entry by which a leader logs its
+   * clocks.) It is null if the leader is configured to ignore downtime, and missing if there is nothing new to report.
+   */
+  confirmed?: ConfirmedTime | null,
+];
 
 /**
- * The result of counting downtime: a majority's wall clocks are at least `offsetMs` ahead of the TTL clock. It applies
- * only to TTLs that started at or before `upToMs` on the TTL clock.
+ * What a leader has learned by asking the servers for their wall clocks, to find out how long the cluster was down: a
+ * majority's wall clocks are at least `offsetMs` ahead of the TTL clock. That downtime counts only for the TTLs that
+ * started at or before `upToMs` on the TTL clock.
  */
 export type ConfirmedTime = readonly [offsetMs: number, upToMs: number];
 
@@ -25,8 +32,8 @@ export function stampOf(op: WriteOp | LeaderOp): Stamp | undefined {
 }
 
 /**
- * Adds a stamp to a checkpoint, or to a write that `setsTtl`. A putFor has its queue in the stamp's position, so it is
- * converted to the equivalent put.
+ * Adds a stamp to a checkpoint, or to a write that `setsTtl`. A putFor is converted to the equivalent put, because a
+ * stamp would be mistaken for its optional last field, `queue`. A putFor that does have a `queue` is never stamped.
  */
 export function withStamp<T extends WriteOp | LeaderOp>(op: T, stamp: Stamp): T {
   const [kind, ...fields] = op;

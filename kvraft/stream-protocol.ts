@@ -5,6 +5,9 @@
 // server gives each stream a random epoch, so a client notices when its stream was lost and created again. It then
 // subscribes anew under another token. Events are numbered from 0 and kept until a poll acknowledges them, so every
 // query here can be retried.
+//
+// A *recall* is the notice that a replica has diverged from the others, and may have served wrong data. It ends the
+// watches that may have got such data. Each recall has an index, which is higher for a later one.
 
 import { isCount } from "../runtime/index.js";
 import type { RevisionRow } from "./commands.js";
@@ -12,8 +15,12 @@ import type { RevisionRow } from "./commands.js";
 /** The kinds of stream queries. They continue the numbering of `QueryKind`. */
 export const StreamKind = { watch: 5, awaitPermit: 6, poll: 7, unsubscribe: 8 } as const;
 
-/** Subscribes a watch or a lock waiter. `isResumed` is true if a leader has accepted this subscription before. */
+/**
+ * Subscribes a watch or a lock waiter. The client picks the `id`, which each event of the subscription repeats.
+ * `isResumed` is true if a leader has accepted this subscription before.
+ */
 export type SubscribeQuery =
+  /** Watches the keys with `prefix`, beginning with the changes of revision `from`. */
   | readonly [
       kind: typeof StreamKind.watch,
       token: string,
@@ -59,8 +66,8 @@ export const UnsubscribeQueryAt = { token: 1, ids: 2 } as const;
 export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
 
 /**
- * Null if the stream is gone. `next`: each watch that has caught up has now received all its changes before this
- * revision.
+ * The reply to a poll, or null if the server no longer has the stream. `next` is a revision: with this reply, each
+ * watch that has caught up has received all its changes before `next`. It is 0 in a reply that makes no such promise.
  */
 export type PollResult = readonly [next: number, events: readonly StreamEvent[]] | null;
 
@@ -84,13 +91,18 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
   /**
    * The watch has caught up with the store, and gets each further change as it is applied. `recall` is the index of the
-   * last recall: a notice that a diverged replica may have served wrong data, which ends the watches concerned.
+   * last recall, if there has been any.
    */
   | readonly [id: number, kind: typeof EventKind.synced, recall?: number]
   /** The watch is no longer synced. It will catch up from the history, beginning at `next`. */
   | readonly [id: number, kind: typeof EventKind.lagging, next: number]
-  /** With `recall`, a watch that has been synced since that recall may subscribe again as a new one. */
+  /**
+   * The watch has ended, because the server cannot deliver revision `wanted`. `oldest` is the first that it can
+   * deliver. `recall` is set if a recall has ended a resumed watch. If the watch has been synced since that recall, its
+   * data is sound, and the client may subscribe it again as a new watch.
+   */
   | readonly [id: number, kind: typeof EventKind.compacted, wanted: number, oldest: number, recall?: number]
+  /** The client may no longer read the subscription's keys. */
   | readonly [id: number, kind: typeof EventKind.denied, why: string]
   /** A lock waiter's wait is over. `isAdmitted` is true if it has a permit, and false if its key was deleted. */
   | readonly [id: number, kind: typeof EventKind.permit, isAdmitted: boolean]
@@ -98,7 +110,7 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.repeated, position: number];
 
 export const StreamEventAt = { id: 0 } as const;
-/** A plain constant, because TypeScript narrows a union by no other kind of named index. */
+/** The position of an event's kind. TypeScript narrows a union by a plain constant, but not by an object's property. */
 export const EVENT_KIND_AT = 1;
 export const ChangesEventAt = { id: 0, kind: 1, changes: 2 } as const;
 export const SyncedEventAt = { id: 0, kind: 1, recall: 2 } as const;
@@ -108,10 +120,11 @@ export const RepeatedEventAt = { id: 0, kind: 1, position: 2 } as const;
 export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
 /**
- * A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it.
+ * Before it watches, a client sends a *probe*, the query `[QueryKind.changes, prefix, 0]`. A leader that serves streams
+ * appends this flag to its reply. Older clients ignore the flag.
  */
 export const HAS_STREAMS = 1;
-/** From cluster version 3 on, the cluster version follows that flag, at this position. */
+/** From cluster version 3 on, the reply to a probe also has the cluster version, at this position. */
 export const PROBE_VERSION_AT = 3;
 export const MAX_UNSUBSCRIBE_IDS = 1000;
 const MAX_TOKEN_LENGTH = 64;

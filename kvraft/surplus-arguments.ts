@@ -10,7 +10,7 @@ export function checkSurplus(call: string, surplus: readonly unknown[]): void {
 
 /**
  * Whether a call's arguments are those that `Array.prototype.map` and `forEach` pass, as in `keys.map(clerk.get,
- * clerk)`.
+ * clerk)`. The index and the array are then not the caller's mistake, and must not be reported as surplus.
  */
 export function isArrayCallback(first: unknown, index: unknown, array: unknown): boolean {
   return typeof index === "number" && Array.isArray(array) && array[index] === first;

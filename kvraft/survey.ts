@@ -1,6 +1,7 @@
 // The results of the queries `sizes` and `leases`, with which the command line surveys a store: it pages through the
 // sizes of the keys, or through the leases. Each page shows the latest revision, so no compaction can interrupt a
-// survey. A key or lease that stays unchanged meanwhile appears exactly once, except that an empty lease may repeat.
+// survey. A key or lease that stays unchanged meanwhile appears exactly once. Only a lease without keys may repeat,
+// because the server walks those in a table whose entries move when another lease ends.
 
 import type { Int64 } from "./etcd-commands.js";
 
@@ -24,5 +25,5 @@ export type SharedLeaseRow = readonly [
 
 /** The first cursor of a walk over the keys. */
 export const FIRST_KEY = "";
-/** The first cursor of a walk over the leases without keys. */
+/** The first cursor of a walk over the leases without keys. That walk goes backwards, from the end of the table. */
 export const FIRST_EMPTY_LEASE = Number.MAX_SAFE_INTEGER;

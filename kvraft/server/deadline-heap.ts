@@ -14,7 +14,8 @@ export class DeadlineHeap {
   }
 
   /**
-   * Returns the earliest deadline of the leases that pass `test`, at or below `slot`. It visits only the earlier ones.
+   * Returns the earliest deadline among the leases that pass `test`, in the subtree whose root is `slot`. The search
+   * does not descend below a lease that passes, because its children have later deadlines.
    */
   nextOf(test: (lease: Granted) => boolean, slot = 0): number {
     const lease = this.#leases[slot];

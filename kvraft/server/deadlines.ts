@@ -1,9 +1,11 @@
 // When each lease expires on one leader's monotonic clock.
 //
-// There are two kinds of lease. The lease behind a key's TTL is usually a packed record: its deadline follows from the
-// leader's timestamp on its write, and the store keeps those records in order already (store/leases/ttl-leases.ts). Any
-// other lease is an object, whose deadline the leader sets and keeps in a heap. term-expiry.ts takes the due leases of
-// both kinds from here.
+// Deadlines come from two places, and this class presents them to term-expiry.ts as one queue:
+// - The TTLs of keys. The store has these in a queue of its own, ordered by their end on the replicated TTL clock
+//   (store/leases/ttl-leases.ts). This class only converts their ends to the monotonic clock.
+// - All other leases. The leader sets their deadlines itself, and keeps them in a heap.
+//
+// A lease that is due moves from its queue to `ending`, and stays there while its expiry is in flight.
 
 import type { Int64 } from "../etcd-commands.js";
 import type { Granted } from "../store/leases/leases.js";
@@ -43,7 +45,7 @@ export class Deadlines {
     return origin === Infinity ? undefined : origin + this.#ttls().endOf(lease);
   }
 
-  /** Sets a deadline, except that of a key's TTL. */
+  /** Sets a lease's deadline. It does nothing for a key's TTL, whose deadline the store determines. */
   set(lease: Granted, time: number): void {
     if (!isTtlLease(lease)) this.#heap.set(lease, time);
   }
@@ -52,10 +54,14 @@ export class Deadlines {
     this.#heap.delete(lease);
   }
 
-  /** Marks leases with about `maxKeys` keys that are due at `nowMs` as ending, and returns them, the earliest first. */
+  /**
+   * Moves leases that are due at `nowMs` to `ending`, and returns their ids, the earliest first. It stops once they
+   * have `maxKeys` keys in total.
+   */
   takeDue(nowMs: number, maxKeys: number): Int64[] {
     const taken: { readonly id: Int64; readonly time: number }[] = [];
     let keysLeft = maxKeys;
+    /** Returns whether the lease is in `ending` now, so that it may leave its queue. */
     const take = (lease: Granted): boolean => {
       if (this.ending.has(lease.id)) return true;
       if (keysLeft <= 0) return false;
@@ -66,9 +72,10 @@ export class Deadlines {
       keysLeft -= Math.max(1, lease.keyCount);
       return true;
     };
+
     const ttls = this.#ttls();
-    // The store's records of TTLs are visited a page at a time. A page may have nothing that is due, so the number of
-    // steps needs a bound too.
+    // One step takes one lease from the heap, or searches one page of the store's TTLs. A page may have nothing that is
+    // due, and then `keysLeft` does not fall. So `maxKeys` also serves as a limit for the number of steps.
     for (let steps = 0; steps < maxKeys && this.next <= nowMs; steps++) {
       if (this.#heap.next <= this.#nextTtl) {
         take(this.#heap.first as Granted);
@@ -82,8 +89,8 @@ export class Deadlines {
   }
 
   /**
-   * Removes a lease from `ending`. A key's TTL that still exists returns to the store's queue, which outlives this
-   * leader's term.
+   * Removes a lease from `ending`. `takeDue` has taken a key's TTL out of the store's queue, which outlives this
+   * leader's term. So if that TTL still exists, `save` puts it back.
    */
   release(id: Int64): void {
     this.ending.delete(id);

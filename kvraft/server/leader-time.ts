@@ -12,18 +12,21 @@
 // From cluster version 4 on, a leader counts downtime again after a suspend of its machine, and when wall clocks that
 // were behind at its start have been corrected. At any other time, setting a wall clock changes no TTL.
 //
-// If most wall clocks are behind after downtime, no key is lost. The downtime still counts later: when the clocks are
-// corrected, if they were over a second behind and the leader is the same, and otherwise with the next downtime. If
-// they are ahead after downtime, keys lose that much time. If they are behind at a write, its deadline is too early, so
-// the first downtime after the correction can end the key. If they are ahead at a write, that key counts less downtime.
-// A correction of the followers' clocks can take a minute to reach new deadlines.
+// Wall clocks can be wrong. If most of them are...
+// - behind after downtime, no key is lost, and the downtime counts later. It counts when the clocks are corrected, if
+//   they were over a second behind and the leader is still the same. Otherwise it counts with the next downtime.
+// - ahead after downtime, keys lose that much time.
+// - behind when a key is written, its wall-clock deadline is too early. Once the clocks are corrected, the next
+//   downtime can expire the key.
+// - ahead when a key is written, less downtime counts for that key.
+// After the followers' clocks are corrected, it can take a minute until new deadlines reflect that.
 
 import type { WallClocks } from "../../service/internal.js";
 import type { ConfirmedTime, Stamp } from "../stamps.js";
 import type { Granted, Leases } from "../store/leases/leases.js";
 import { ttlStartOf } from "../store/leases/ttl-clock.js";
 
-/** The wall clocks are behind if they show this much less than the last stamp. */
+/** The wall clocks count as behind if they show this much less than the last stamp. */
 const BEHIND_MS = 1000;
 
 export class LeaderTime {
@@ -31,15 +34,13 @@ export class LeaderTime {
   readonly startedAt: number;
   /** When this leader last counted downtime, on its monotonic clock. */
   countedAt: number;
-  /**
-   * The result of that count, or undefined if the wall clocks gave none. It is a pair. The first number is the
-   * wall-clock time minus the TTL clock. The downtime applies only to the TTLs that had started by the second number.
-   */
+  /** The result of that count, or undefined if the wall-clock time was unknown. */
   confirmed: ConfirmedTime | undefined;
   readonly #leases: Leases;
   readonly #wallClocks: WallClocks | undefined;
-  /** The lease clock and the TTL clock at `startedAt`. */
+  /** The lease clock at `startedAt`. */
   readonly #leaseClockMs: number;
+  /** The TTL clock at `startedAt`. Each suspend adds a millisecond, to move that clock forward; see `recount`. */
   #ttlClockMs: number;
   /** The wall-clock time of the previous leader's last stamp, as long as the wall clocks are behind it. */
   #awaitedWallMs: number | undefined;
@@ -89,10 +90,11 @@ export class LeaderTime {
   }
 
   /**
-   * Returns when a key's TTL ends on the monotonic clock, or Infinity if the counted downtime does not concern the
-   * lease.
+   * Some downtime counts only for certain TTLs, and is therefore not included in the TTL clock. If such extra downtime
+   * shortens this lease, returns its deadline on the monotonic clock. Otherwise returns Infinity.
    */
   countedDeadlineOf({ epoch, ttlMs }: Granted): number {
+    // A lease's `epoch` holds its start time, and says by which of the two clocks it counts.
     const startMs = ttlStartOf(epoch);
     if (startMs === undefined || this.confirmed === undefined) return Infinity;
     const [, upToMs] = this.confirmed;
@@ -101,8 +103,8 @@ export class LeaderTime {
   }
 
   /**
-   * Whether a TTL from an earlier term seems to start in the future. That happens if its shard has passed through a
-   * group below cluster version 3, which does not keep the TTL clock.
+   * Whether a TTL from an earlier term seems to start in the future. That happens only in a sharded store, whose
+   * keys move between Raft groups: a group below cluster version 3 passes them on without the TTL clock.
    */
   hasLostClock({ epoch }: Granted): boolean {
     return (ttlStartOf(epoch) ?? 0) > this.#ttlClockMs;
@@ -116,14 +118,16 @@ export class LeaderTime {
   }
 
   /**
-   * Counts downtime again. Poll the wall clocks first. A suspend shortens all TTLs. A correction shortens only those of
-   * earlier terms, because this leader has written the others under the wrong clock.
+   * Counts downtime again, after a suspend or a correction of the wall clocks. Poll the wall clocks first. A suspend
+   * shortens all TTLs. A correction shortens only the TTLs of earlier terms, because this leader's own began after the
+   * downtime.
    */
   recount(nowMs: number, wasSuspended: boolean): void {
     if (this.isCorrected(nowMs)) this.#awaitedWallMs = undefined;
     const earliestMs = this.#wallClocks?.earliestMs() ?? 0;
     const upToMs = wasSuspended ? this.#ttlClockAt(nowMs) : this.#ttlClockMs;
-    // The writes before and after a suspend must not share a reading.
+
+    // Only the writes up to `upToMs` lose the time of a suspend, so a later write must get a higher reading.
     if (wasSuspended) this.#ttlClockMs++;
     this.countedAt = nowMs;
     if (earliestMs > 0) this.#confirm([earliestMs - this.#ttlClockAt(nowMs), upToMs]);

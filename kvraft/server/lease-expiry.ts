@@ -1,6 +1,6 @@
 // Lease expiry on one server, across changes of leadership. While the server leads, a `TermExpiry` (term-expiry.ts)
 // holds that term's deadlines and timer. This file starts and stops it, passes it the store's lease events, and tells
-// requests when they must wait, as for a new leader to delete the keys whose TTL has run out.
+// requests when they must wait. For example, they wait while a new leader deletes the keys whose TTL has run out.
 
 import { supports } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
@@ -13,9 +13,12 @@ import { TermExpiry, type LeaseExpiryOptions } from "./term-expiry.js";
 
 export type { LeaseExpiryOptions };
 
-/** Carries the times of grants and keep-alives from one leader to the next, if both run on one machine. */
+/**
+ * Carries the times of grants and keep-alives from one leader to the next, outside the log. That is possible if
+ * processes on one machine share a data directory and take turns as its leader (server/shared/lease-ledger.ts).
+ */
 export interface RenewalRecord {
-  /** Called before the holder gets its reply. */
+  /** Called for each grant and keep-alive, before the holder gets its reply. */
   onKept(lease: Granted): void;
   onEnded(lease: Granted): void;
   /** Returns Infinity for an unknown lease. */
@@ -36,12 +39,12 @@ export class LeaseExpiry implements LeaseListener {
     this.#options = { ...options, maxRemainingMs: (lease) => this.record?.remainingMs(lease) ?? Infinity };
   }
 
-  /** See `TermExpiry.lagMs`. It is 0 unless this server leads. */
+  /** How long the earliest lease that still exists is overdue. It is 0 unless this server leads. */
   get lagMs(): number {
     return this.#expiry?.lagMs ?? 0;
   }
 
-  /** See `TermExpiry.holdsReads`. */
+  /** Whether expiry is so late that a read must check `isOverdue`, and wait for an overdue key to be deleted. */
   get holdsReads(): boolean {
     return this.#expiry?.holdsReads === true;
   }
@@ -55,9 +58,11 @@ export class LeaseExpiry implements LeaseListener {
     const term = this.#options.leadingTerm();
     if (term !== (this.#expiry?.term ?? 0)) this.close();
     if (term === 0) return;
+
     if (this.#options.leases().size > 0) {
       this.#expiry ??= new TermExpiry(this.#options, term);
     } else if (!this.#options.replica.isReadable) {
+      // The store may only seem to have no leases, because it is in the middle of an entry or a restore.
       this.#options.replica.whenReadable(() => this.check());
     }
   }
@@ -69,12 +74,17 @@ export class LeaseExpiry implements LeaseListener {
   untilCaughtUp(ops: readonly (WriteOp | null)[] = []): Promise<void> | null {
     const { clusterVersion, leadingTerm, leases, wallClocks } = this.#options;
     if (wallClocks === undefined || !this.#countsDowntime) return null;
+
+    // A write that sets a TTL gets a stamp with the wall-clock time, so the leader needs a recent poll of the clocks.
     const needsStamp = ops.some(setsTtl);
     if (needsStamp && !wallClocks.isFresh) return wallClocks.poll();
-    // A deadline is permanent, so it must not come from a jump of this server's clock alone.
+    // From cluster version 4 on ("ttlDeadlines"), that stamp fixes the key's wall-clock deadline for good. So if this
+    // server's clock has jumped, the leader asks the other servers first.
     if (needsStamp && supports(clusterVersion(), "ttlDeadlines") && wallClocks.hasJumped) return wallClocks.poll();
+
     this.#expiry?.checkClocks();
     if (this.#expiry?.isCaughtUp === true || (!needsStamp && leases().ttlClock.leases === 0)) return null;
+
     this.check();
     const term = leadingTerm();
     // A deposed server must not answer. The read barrier usually redirects the client, but a read at an earlier
@@ -92,15 +102,23 @@ export class LeaseExpiry implements LeaseListener {
     return stamp === undefined ? op : (withStamp(op as WriteOp, stamp) as T);
   }
 
+  /** Whether TTLs run on while the cluster has no leader. That takes wall clocks and cluster version 3. */
   get #countsDowntime(): boolean {
     return this.#options.wallClocks !== undefined && supports(this.#options.clusterVersion(), "ttlDowntime");
   }
 
-  /** A server may lead before it has restored the snapshot that it began with. The expiry begins only after that. */
+  /**
+   * The store calls this when a snapshot has replaced its leases. A server may become the leader before it has restored
+   * its first snapshot, and then expiry begins here.
+   */
   onReplaced(): void {
     this.check();
   }
 
+  /**
+   * The store calls this for each grant and keep-alive. It always passes `lease`, here and to `onEnded`, although
+   * `LeaseListener` declares it as optional.
+   */
   onKept(_id: Int64, _ttlMs: number, lease?: Granted): void {
     if (this.#expiry === null) this.check();
     this.#expiry?.restart(lease as Granted);
@@ -112,13 +130,15 @@ export class LeaseExpiry implements LeaseListener {
     this.record?.onEnded(lease as Granted);
   }
 
+  /** Whether this leader has proposed the lease's expiry. */
   isEnding(id: Int64): boolean {
     return this.#expiry?.deadlines.ending.has(id) === true;
   }
 
   /**
-   * Logs the first renewal of each lease in this term. Returns null if the keep-alives can be served now, and otherwise
-   * resolves when the caller should check again.
+   * Logs the first keep-alive of each lease in this term. That entry makes the next leader give the lease its full TTL,
+   * so later keep-alives need no entry. Returns null if the keep-alives can be served now, and otherwise resolves when
+   * the caller should check again.
    */
   logRenewals(ids: readonly Int64[]): Promise<void> | null {
     const { clusterVersion, leases } = this.#options;
@@ -133,7 +153,9 @@ export class LeaseExpiry implements LeaseListener {
     return unlogged.length === 0 ? null : expiry.renew(unlogged);
   }
 
-  /** Whether this leader has applied the entries of earlier terms, and a keep-alive for the lease needs no entry. */
+  /**
+   * Whether the log of this term already shows that the lease is being renewed, so that a keep-alive needs no entry.
+   */
   isRenewing(lease: Granted): boolean {
     return this.#expiry !== null && this.#options.leases().isRenewing(lease, this.#expiry.term);
   }
@@ -148,6 +170,10 @@ export class LeaseExpiry implements LeaseListener {
     return Math.max(0, deadline === undefined ? leases().remainingMs(lease, leases().clockMs) : deadline - clock.now());
   }
 
+  /**
+   * Returns `remainingMs` as reads report it to clients: a whole number, and at most the TTL. Below cluster version 3,
+   * reads do not report it, and the result is undefined.
+   */
   timeLeft(lease: Granted): number | undefined {
     if (!supports(this.#options.clusterVersion(), "ttlCalls")) return undefined;
     return Math.min(lease.ttlMs, Math.ceil(this.remainingMs(lease)));

@@ -1,10 +1,14 @@
 // Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to
 // write all of them.
 //
-// If another user attached a key that the lease's holder may not write, the holder could therefore no longer renew its
-// lease. Lease ids are no secret, because etcd's API shows the lease of every key. So the leader records the owner with
-// each grant, and refuses to attach a key that the owner may not write. Ownership itself gives no right, and users may
-// share a lease. A lease that is dedicated to one key has no owner, so attaching to it takes the right to that key.
+// That rule alone would let one user break another's lease. Say Alice opens a lease, and Bob attaches a key that Alice
+// may not write: Alice can no longer renew it. Bob can learn the id, because etcd's API shows the lease of every key.
+// So the leader records who opened each lease, its *owner*, and refuses to attach a key that the owner may not write.
+//
+// Ownership itself gives no right, and users may share a lease. A lease that is dedicated to one key (`isOwn`) has no
+// owner, so attaching to it takes the right to that key.
+//
+// Like a `Guard`, each check here returns the reason for a denial, or null if the caller is allowed.
 
 import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
@@ -51,42 +55,58 @@ const FOREIGN_LEASE = "this lease has a key that the caller may not write; open 
  * leaders committed.
  */
 export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Query> {
-  /** A prefix of a key's text need not be a prefix of its bytes, for example if it ends within a surrogate pair. */
+  /**
+   * Converts a prefix from text to its stored form. Returns undefined unless the stored `key` begins with the result,
+   * which can fail even for a prefix of the key's text, such as one that ends within a surrogate pair.
+   */
   const storedPrefix = (key: string, text: string | undefined): string | undefined => {
     const prefix = text === undefined ? undefined : store.leases.encodeKey(text);
     return prefix !== undefined && key.startsWith(prefix) ? prefix : undefined;
   };
-  /** Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes. */
-  const ofLease = (caller: Caller, id: Int64): string | null => {
+
+  /** Checks that the caller may write every key of a lease. */
+  const checkLeaseKeys = (caller: Caller, id: Int64): string | null => {
     const lease = store.leases.get(id);
     for (let key = lease?.keyFrom(""); key !== undefined;) {
       const text = fromByteString(key);
+      // The guard judges only commands, so ask it whether the caller could delete the key.
       if (guard.command(caller, [OpKind.delete, text]) !== null) return FOREIGN_LEASE;
+
+      // The keys are sorted, so skip all that lie under the same writable prefix. Without one, go on to the next key.
       const prefix = storedPrefix(key, guard.writablePrefix?.(userOf(caller), text));
       const next = prefix === undefined ? `${key}\0` : prefixEnd(prefix);
       key = next === "" ? undefined : lease?.keyFrom(next);
     }
     return null;
   };
-  const ofOwner = (id: number, key: string): string | null => {
+
+  /** Checks that the owner of a lease, if it has one, may write a key. */
+  const checkOwner = (id: number, key: string): string | null => {
     const owner = store.leases.get(id)?.owner;
     if (owner === undefined || guard.writablePrefix?.(owner, key) !== undefined) return null;
     const shown = JSON.stringify(key.slice(0, 100));
     return `the user that opened this lease may not write ${shown}, and could no longer renew the lease; open another lease for this key`;
   };
-  const ofAttachment = (caller: Caller, op: WriteOp): string | null => {
+
+  /** Checks each key that a write attaches to a lease. */
+  const checkAttachments = (caller: Caller, op: WriteOp): string | null => {
     if (guard.writablePrefix === undefined || !usesLease(op)) return null;
     const checked = new Set<number>();
     for (const put of op[0] === OpKind.transaction ? stepsIn(op) : [op]) {
       const id = leaseOfPut(put);
       if (id === undefined) continue;
       const isShared = store.leases.get(id)?.isOwn !== true;
-      const why = isShared ? ofOwner(id, put[OpAt.key] as string) : checked.has(id) ? null : ofLease(caller, id);
+      const why = isShared
+        ? checkOwner(id, put[OpAt.key] as string)
+        : checked.has(id)
+          ? null
+          : checkLeaseKeys(caller, id);
       if (why !== null) return why;
       checked.add(id);
     }
     return null;
   };
+
   return {
     // A new leader checks lease permissions only once it has caught up: a lease that it has not applied would seem to
     // have no keys, so any caller would be allowed.
@@ -95,11 +115,11 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),
     command: (caller, op) =>
       op[0] === OpKind.revoke
-        ? ofLease(caller, op[RevokeAt.lease])
-        : (guard.command(caller, op) ?? ofAttachment(caller, op)),
+        ? checkLeaseKeys(caller, op[RevokeAt.lease])
+        : (guard.command(caller, op) ?? checkAttachments(caller, op)),
     question: (caller, query) =>
       query[0] === QueryKind.renewLease
-        ? ofLease(caller, query[RenewLeaseQueryAt.lease])
+        ? checkLeaseKeys(caller, query[RenewLeaseQueryAt.lease])
         : guard.question(caller, query),
   };
 }
@@ -107,10 +127,12 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
 /** Returns the writes with the caller as the owner of each lease that they open. No user may name another owner. */
 export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
   const user = userOf(caller);
-  const isOwned = (op: WriteOp | null): op is Grant =>
+  // A node grants etcd leases on behalf of its clients. So if the user is "", an etcdGrant keeps the owner that it
+  // names.
+  const needsOwner = (op: WriteOp | null): op is Grant =>
     op?.[0] === OpKind.grant || (op?.[0] === OpKind.etcdGrant && user !== "");
-  return ops.some(isOwned)
-    ? ops.map((op) => (isOwned(op) ? ([op[0], op[GrantAt.lease], op[GrantAt.ttlMs], user] as Grant) : op))
+  return ops.some(needsOwner)
+    ? ops.map((op) => (needsOwner(op) ? ([op[0], op[GrantAt.lease], op[GrantAt.ttlMs], user] as Grant) : op))
     : ops;
 }
 

@@ -1,12 +1,13 @@
 // Notifies the waiters of a lock or semaphore when they get a permit, at a constant cost for any length of the wait
 // queue.
 //
-// The leader reads a queue once, when its first waiter subscribes, and then follows it through the store's dispatcher
-// of watches (store/watches/fanout.ts). New keys always have the highest creation revision, so insertion order is queue
-// order. A long queue is read in slices from a copy-on-write view, and its changes wait until that is done.
+// A *wait queue* is the set of keys under a lock's prefix, in the order of their creation. Its first `permits` keys
+// hold the lock. A `LockWaiter` is one client's subscription, on its watch stream, which ends when the client's key
+// gets a permit or is deleted. All waiters of one queue share a `QueueIndex`.
 //
-// A wait queue is the set of keys under a lock's prefix, and its first `permits` keys hold the lock. A `LockWaiter` is
-// one client's subscription, on its watch stream, to the fate of its key.
+// The index reads its queue once, when the first waiter subscribes, and then follows the changes as a watch does
+// (store/watches/fanout.ts). A new key always has the highest creation revision, so it simply goes to the end. A long
+// queue is read in slices from a copy-on-write view, and the changes that arrive meanwhile are applied afterwards.
 
 import {
   charge,
@@ -37,6 +38,7 @@ import { EventKind } from "../stream-protocol.js";
  * again.
  */
 const MAX_REREAD_KEYS = 32;
+/** A larger index is kept for this long after its last waiter. */
 const IDLE_INDEX_MS = 2000;
 /** A wait queue with more keys than this is read in slices. */
 const MAX_KEYS_AT_ONCE = 1024;
@@ -49,12 +51,9 @@ class QueueIndex implements Subscriber {
   next = 0;
   /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
   readonly waiters = new KeyMap<LockWaiter[]>();
-  /**
-   * The number of keys read to load this wait queue that have not been counted yet toward the work limit per event loop
-   * turn.
-   */
+  /** The keys that loading has read. The next waiter reports them as its own work, and resets this count. */
   steps = 0;
-  /** The rest of the work of reading a long queue. */
+  /** The generator that reads the queue, or undefined once it has finished. */
   loading: Steps | undefined;
   readonly #store: KvStore;
   readonly #onLoading: (index: QueueIndex) => void;
@@ -87,23 +86,23 @@ class QueueIndex implements Subscriber {
 
   onChanges(changes: StoredRevision): void {
     if (this.loading === undefined) {
-      this.#follow(changes);
+      this.#applyChanges(changes);
     } else {
       this.#missed.push(changes);
     }
   }
 
-  #follow([revision, ...rows]: StoredRevision): void {
+  #applyChanges([revision, ...rows]: StoredRevision): void {
     charge(rows.length);
     for (const row of rows) {
       // A row with only its key is a delete. Any other row is a put.
       const isCreated = row.length > 1 && row[KeyValueAt.created] === revision;
       if (!isInQueue(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
-      const wasThere = this.#holding.delete(row[0]) || this.#cancel(row[0]);
+      const wasThere = this.#holding.delete(row[0]) || this.#removeWaiting(row[0]);
       if (wasThere) this.#notify(row[0], false);
       if (isCreated) this.#waiting.add(row[0]);
     }
-    this.#admit();
+    this.#fillPermits();
   }
 
   /** The dispatcher has skipped a revision with too many changes, so the queue is read again. */
@@ -111,7 +110,7 @@ class QueueIndex implements Subscriber {
     this.#load();
   }
 
-  #cancel(key: string): boolean {
+  #removeWaiting(key: string): boolean {
     // Drop the iterator over the waiting keys: in V8 an idle iterator keeps its Set's old hash tables in memory after a
     // rehash.
     if (this.#waiting.has(key)) this.#head = undefined;
@@ -159,16 +158,18 @@ class QueueIndex implements Subscriber {
       }
       if (mustPause()) yield;
     }
+
+    // `#hold` has already ended the waiters of the holders. So this reaches only the waiters whose key is gone.
     for (const key of awaited) if (!this.#waiting.has(key)) this.#notify(key, false);
     for (const changes of this.#missed) {
-      this.#follow(changes);
+      this.#applyChanges(changes);
       if (mustPause()) yield;
     }
     this.#missed = [];
     this.loading = undefined;
   }
 
-  #admit(): void {
+  #fillPermits(): void {
     while (this.#holding.size < this.permits && this.#waiting.size > 0) {
       const key = (this.#head ??= this.#waiting.values()).next().value as string;
       this.#waiting.delete(key);
@@ -194,9 +195,10 @@ export class QueueIndexes {
   readonly #idle = new Map<QueueIndex, number>();
   readonly #loading = new Set<QueueIndex>();
   readonly #onLoading: (index: QueueIndex) => void;
+  /** The time of the last call of `expire`. */
   #now = 0;
 
-  /** `onWork` is called when a long queue waits for `work`. */
+  /** `onWork` asks the owner to call `work`, because a long queue has to be read. */
   constructor(store: KvStore, onWork: () => void) {
     this.#store = store;
     this.#onLoading = (index) => {
@@ -293,7 +295,7 @@ export class LockWaiter implements Subscription {
     return weightOf(this.#key);
   }
 
-  /** Joins the queue's index, or replies at once if the wait is over. Returns the cost, counted as bytes of events. */
+  /** Joins the queue's index, or replies at once if the wait is over. Returns the work done; see `STEP_BYTES`. */
   catchUp(): number {
     this.#stream.lagging.delete(this);
     const { store } = this.#stream.host;
@@ -310,6 +312,7 @@ export class LockWaiter implements Subscription {
     return work;
   }
 
+  /** Tells the client that its key has a permit (`isAdmitted`), or that the key is gone. */
   end(isAdmitted: boolean): void {
     this.#stream.end(this, [this.id, EventKind.permit, isAdmitted]);
   }

@@ -42,6 +42,7 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
     try {
       await clock.sleep(INTERVAL_MS, signal);
       const suspects = new Set([...leases().owners].filter((owner) => !writers.has(owner)));
+      // `objects` includes every lease that has an owner.
       const all = suspects.size === 0 ? [] : leases().objects.slice();
       for (let at = 0; at < all.length; at += SLICE_LEASES) {
         const isSuspect = ({ owner = "" }: Granted): boolean => suspects.has(owner);
@@ -57,21 +58,25 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
 
 async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]): Promise<void> {
   const { clusterVersion, maxIds, propose, replica, term, writers } = options;
+  // A lease that has ended meanwhile has left the lease table, and its `slot` there is -1.
   const isEmpty = ({ keyCount, slot }: Granted): boolean => slot >= 0 && keyCount === 0;
   if (!suspects.some(isEmpty)) return;
-  // A lease of a new user can arrive here before the user does.
+
+  // This node's replica of the users may not have a new user yet, so confirm the suspicion with a linearizable read.
   const current = await writers.read();
   const orphans = suspects.filter(({ owner = "" }) => !current.has(owner));
   const expire = (batch: readonly Granted[]): Promise<unknown> | undefined => {
     const ids = batch.filter(isEmpty).map(({ id }) => id);
     if (ids.length === 0) return undefined;
     const op = [OpKind.expire, term, ids] as const;
-    // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted
-    // too.
+    // A put that was authorized before its user was removed may precede this entry in the log, and attach a key. The
+    // final `true` is `ifEmpty`, which spares the lease then. Below cluster version 3, that key is deleted too.
     return propose(supports(clusterVersion(), "expireIfEmpty") ? [...op, true] : op);
   };
-  // A paused transaction may have deleted keys that its rollback brings back.
+
   for (let at = 0; at < orphans.length; at += maxIds) {
+    // A long transaction is applied in slices. Between two of them a lease may seem empty, and yet get its keys back by
+    // a rollback. So wait until no entry is half applied. `{}` means that the wait has no limits.
     await replica.whenReadable(() => expire(orphans.slice(at, at + maxIds)), {});
   }
 }

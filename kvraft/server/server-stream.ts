@@ -4,7 +4,11 @@
 // watch has caught up with the store, and gets its changes as they are applied (store/watches/fanout.ts). When the
 // client falls behind, the watch stops queuing and catches up from the history later, at the client's pace. That
 // backpressure applies per watch, so a busy watch cannot push a quiet one on the same stream out of the history. A new
-// subscription gets its first step at once, however full the stream is.
+// subscription gets its first step of catching up at once, however full the stream is.
+//
+//     newcomer ──► lagging (reads pages of the history) ◄──► synced (gets changes as they are applied)
+//
+// stream-hub.ts owns the streams, and decides when each may work and reply.
 
 import { Internal } from "../../runtime/index.js";
 import { ChangesResultAt } from "../commands.js";
@@ -16,19 +20,24 @@ import { EventKind, REPEATS_SUFFIX, type StreamEvent } from "../stream-protocol.
 import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type Sender, type StoredEvent } from "./stream-outbox.js";
 
 /**
- * The overhead in bytes of each event and each changed key. The CPU budget per event loop turn is measured in these
- * bytes too.
+ * The overhead in bytes that is counted for each event and each changed key.
+ *
+ * Sending an event takes CPU time in proportion to its size, so streams also measure their *work* in bytes. Work that
+ * produces no event is estimated as a multiple of this constant.
  */
 export const STEP_BYTES = 100;
-/** Beyond the bytes that each watch is guaranteed, these limits per watch, per stream and for all streams apply. */
+/** The limits of queued bytes per watch, per stream and for all streams. A watch always gets `GUARANTEED_BYTES`. */
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 16 << 20;
-const MAX_GROUP_BYTES = 64 << 20;
+const MAX_TOTAL_BYTES = 64 << 20;
 /** A stream may queue this many bytes even if other clients have used up the limit for all streams. */
 const GUARANTEED_STREAM_BYTES = 64 << 10;
 /** A stream that has queued less than this, and has no lagging watch, is served ahead of busy streams. */
 const LIGHT_STREAM_BYTES = 16 << 10;
-/** Indexing this many changes of the history takes a few milliseconds. */
+/**
+ * The store indexes its history lazily, when a read first needs it. One slice indexes this many changes, which takes a
+ * few milliseconds.
+ */
 export const MAX_INDEXED_AT_ONCE = 4096;
 
 /** The services that a stream needs from the server that owns it. */
@@ -47,7 +56,7 @@ export interface Subscription extends Sender {
   /** The number of watches that the subscription counts as, toward `maxWatches`. */
   readonly weight: number;
   /**
-   * Does one step of catching up with the store, and returns its cost. Once caught up, the subscription leaves
+   * Does one step of catching up with the store, and returns the work done. Once caught up, the subscription leaves
    * `lagging`. Without `hasRoom`, it queues only the bytes that it is guaranteed.
    */
   catchUp(hasRoom: boolean): number;
@@ -119,12 +128,12 @@ export class ServerStream {
   #isBelowLimits({ queuedBytes }: Subscription): boolean {
     const { bytes } = this.#outbox;
     if (bytes < GUARANTEED_STREAM_BYTES) return true;
-    return queuedBytes < MAX_WATCH_BYTES && bytes < MAX_STREAM_BYTES && this.host.queuedBytes < MAX_GROUP_BYTES;
+    return queuedBytes < MAX_WATCH_BYTES && bytes < MAX_STREAM_BYTES && this.host.queuedBytes < MAX_TOTAL_BYTES;
   }
 
   push(subscription: Subscription, event: StoredEvent, bytes = STEP_BYTES): void {
     if (this.isClosed) return;
-    this.#outbox.push(subscription, event, bytes, this.#nextToDispatch());
+    this.#outbox.push(subscription, event, bytes, this.#firstUndispatchedRevision());
     this.host.queuedBytes += bytes;
     this.host.onReady(this);
   }
@@ -166,10 +175,13 @@ export class ServerStream {
     return work;
   }
 
-  /** Returns the next reply; see `StreamOutbox.peek`. Its events stay queued until they are acknowledged. */
+  /**
+   * Returns the next reply, whose events stay queued until they are acknowledged. With that reply, the synced watches
+   * have all their changes before the revision `next`.
+   */
   peek(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; next: number; bytes: number } {
     const { events, bytes } = this.#outbox.peek(maxBytes, check);
-    return { events, next: this.#outbox.next ?? this.#nextToDispatch(), bytes };
+    return { events, next: this.#outbox.next ?? this.#firstUndispatchedRevision(), bytes };
   }
 
   /**
@@ -180,7 +192,8 @@ export class ServerStream {
     this.isClosed = true;
   }
 
-  #nextToDispatch(): number {
+  /** Returns the first revision whose changes the store has not handed to all synced watches yet. */
+  #firstUndispatchedRevision(): number {
     const { fanout, revision } = this.host.store;
     return fanout.firstPending ?? revision + 1;
   }
@@ -195,6 +208,7 @@ export class StreamWatch implements Subscription, Subscriber {
   readonly #stream: ServerStream;
   readonly id: number;
   readonly prefix: string;
+  /** The revision from which the watch catches up, or from which it became synced. */
   next: number;
   queuedBytes = 0;
   unsentBytes = 0;
@@ -211,6 +225,7 @@ export class StreamWatch implements Subscription, Subscriber {
     return weightOf(this.prefix);
   }
 
+  /** The store calls this for each revision that concerns a synced watch. */
   onChanges(changes: StoredRevision, bytes: number): void {
     const stream = this.#stream;
     const size = bytes + changes.length * STEP_BYTES;
@@ -221,6 +236,7 @@ export class StreamWatch implements Subscription, Subscriber {
     stream.push(this, [this.id, EventKind.lagging, this.next]);
   }
 
+  /** The store calls this in place of `onChanges` for a revision with too many changes to deliver. */
   onTooLarge(revision: number): void {
     this.#stream.end(this, [this.id, EventKind.compacted, revision, revision + 1]);
   }
@@ -266,8 +282,9 @@ export class StreamWatch implements Subscription, Subscriber {
     const nothing = [this.next, []] as const;
     if (this.next > revision) return nothing;
     if (hasRoom || this.next < history.oldest) return storedChangesFrom(view, this.prefix, this.next);
-    // Without room, the watch reads only its guaranteed bytes. A revision that exceeds them is reported as compacted,
-    // but it only has to wait for room.
+
+    // Without room, the watch reads only its guaranteed bytes. If the first revision alone exceeds them,
+    // `storedChangesFrom` returns "compacted". The revision is still there, so the watch just waits for room.
     const page = storedChangesFrom({ ...view, maxReplyBytes: GUARANTEED_BYTES }, this.prefix, this.next);
     return page.length === 1 ? nothing : page;
   }

@@ -44,9 +44,9 @@ const LEASES_PER_ENTRY = 1000;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
- * Bytes of history that a snapshot keeps per byte of `maxRaftState`. MIT's 6.824 labs allow a snapshot of 500 bytes if
- * `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes about 15 in a snapshot, so five
- * times the log's size fits.
+ * Bytes of history that a snapshot keeps per byte of `maxRaftState`. MIT's 6.824 labs allow a snapshot of only 500
+ * bytes if `maxRaftState` is 1,000. With this factor, such a snapshot keeps 5,000 bytes of history. A small change
+ * counts as 260 of those, so that is 19 changes. Each takes about 15 bytes once it is encoded, or 285 bytes in all.
  */
 const SAVED_PER_LOG_BYTE = 5;
 
@@ -93,7 +93,10 @@ export interface KVServerStatus {
   readonly bytes: number;
   /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
   readonly heapBytes: number;
-  /** The memory that long text takes beyond `bytes`. A node lowers its default limit by it. */
+  /**
+   * Long text values can take extension memory than `bytes` counts for them. This is the difference. A node lowers its
+   * default limit by it.
+   */
   readonly uncountedBytes?: number;
   /** The estimated memory of the history, which serves watches and reads at earlier revisions. */
   readonly historyBytes: number;
@@ -128,7 +131,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   /** @internal */
   protected readonly host: StoreHost;
   /** The last term in which this server, as the leader, had applied all entries of earlier leaders. */
-  #currentTerm = 0;
+  #caughtUpTerm = 0;
 
   constructor(
     options: KVServerOptions,
@@ -140,20 +143,25 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     super(settingsOf(options, store, () => this.hasCaughtUpAsLeader, extension));
     this.store = store;
     this.host = new StoreHost(streams, this.#hostLogOf(options));
+
+    // The base class's RPC handlers pass queries and writes through the host.
     this[HANDLERS].host = this.host;
     this.raft.onStateChange(() => this.host.onStateChange());
+
+    // The guard cannot judge leases until a new leader has caught up, so start on that at once.
     if (options.guard !== undefined) {
-      this.raft.onStateChange(() => this.#catchUp());
-      this.#catchUp();
+      this.raft.onStateChange(() => this.#startCatchingUp());
+      this.#startCatchingUp();
     }
   }
 
   /**
-   * @internal Whether this server leads and has applied all entries of earlier leaders. It is tracked only with a guard
-   * or wall clocks.
+   * @internal Whether this server leads and has applied all entries of earlier leaders. It becomes true only after
+   * `#passBarrier`. A server with a guard calls that when it is elected, and one with wall clocks before its first
+   * write.
    */
   get hasCaughtUpAsLeader(): boolean {
-    return this.#currentTerm === this.raft.getState().term;
+    return this.#caughtUpTerm === this.raft.getState().term;
   }
 
   status(): KVServerStatus {
@@ -172,14 +180,15 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   }
 
   /**
-   * @internal Ends the leases for which `isMeant` is true, with their keys, but no TTL of a key. Rejects as `read` and
-   * `commit` do.
+   * @internal Ends the leases that `shouldEnd` selects, and deletes their keys. The TTLs of single keys are not offered
+   * to `shouldEnd`. Rejects as `read` and `commit` do.
    */
-  async endLeases(isMeant: (lease: Granted) => boolean): Promise<void> {
-    const ids = await this.read(() => this.store.leases.objects.flatMap((lease) => (isMeant(lease) ? lease.id : [])));
+  async endLeases(shouldEnd: (lease: Granted) => boolean): Promise<void> {
+    const ids = await this.read(() => this.store.leases.objects.flatMap((lease) => (shouldEnd(lease) ? lease.id : [])));
     for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
       const batch = ids.slice(at, at + LEASES_PER_ENTRY);
       const { propose, leadingTerm } = this.host.log;
+      // The command `expire`, which ends many leases in one entry, came with the lease clock in cluster version 2.
       if (supports(this.versions.cluster, "leaseClock")) {
         await propose([OpKind.expire, leadingTerm(), batch]);
       } else {
@@ -200,6 +209,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.host.streams.stop();
   }
 
+  /** Collects all that the `StoreHost` needs from this server: the log, its leadership, and the clocks. */
   #hostLogOf(options: KVServerOptions): HostLog {
     const { runtime, ttlIgnoresDowntime = false } = options;
     const leadingTerm = (): number => (this.raft.getState().isLeader ? this.raft.getState().term : 0);
@@ -218,28 +228,30 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),
-      // Whether no expiry from an earlier leader can still take effect. Raft guarantees that. Paxos can choose an
-      // earlier leader's entry late, but that entry cannot name a lease that was granted after this leader caught up.
+      // Whether no expiry from an earlier leader can still take effect. Raft guarantees that. But the option `engine`
+      // may replace Raft with Paxos, which can choose an earlier leader's entry late. Such an entry is harmless only
+      // for leases that were granted after this leader caught up, because it cannot name them.
       isFenced: () => this.raft.service.name === "Raft" || this.hasCaughtUpAsLeader,
       replica: this,
       writers: options.guard?.[Internal.writers],
       hasOwners: options.guard?.writablePrefix !== undefined,
       catchUp: () => (this.hasCaughtUpAsLeader ? null : this.#passBarrier()),
+      // A new log has no cluster version until its first entry sets one. This writes that entry if it is missing.
       begin: () => this[HANDLERS].beginLog(),
       readIndex: () => this.#readIndex(),
     };
   }
 
   /**
-   * The caller is about to wait for a follower to apply this index, and will probably serve more reads and watches
-   * there.
+   * Answers a follower's ReadIndex query with the applied index. The follower will wait until it has applied that
+   * index, and will probably serve more reads and watches. So for a while, the leader announces each commit at once.
    */
   #readIndex(): number {
     this.raft.announceCommits?.(ANNOUNCE_COMMITS_MS);
     return this.lastApplied;
   }
 
-  #catchUp(): void {
+  #startCatchingUp(): void {
     if (this.raft.getState().isLeader && !this.hasCaughtUpAsLeader) this.#passBarrier().catch(() => {});
   }
 
@@ -248,31 +260,36 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
    */
   #passBarrier(): Promise<unknown> {
     const { term } = this.raft.getState();
-    return this.read(() => (this.#currentTerm = term));
+    return this.read(() => (this.#caughtUpTerm = term));
   }
 }
 
 /**
  * Describes the store as a replicated service: Put and Append are among its commands, and Get is one of its queries.
  */
-function settingsOf(options: KVServerOptions, store: KvStore, isCurrent: () => boolean, more?: Extension): Settings {
+function settingsOf(
+  options: KVServerOptions,
+  store: KvStore,
+  isCurrent: () => boolean,
+  extension?: Extension,
+): Settings {
   const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
   const { historyBytes = DEFAULT_HISTORY_BYTES, ...limits } = options.limits ?? NO_LIMITS;
   return {
     ...options,
     name: KV_SERVICE,
     stateMachine: store,
-    isCommand: (op) => more?.isCommand(op) === true || isWriteOp(op),
-    isQuery: (query) => isQuery(query) || isStreamQuery(query) || more?.isQuery(query) === true,
-    guard: guard && (more?.guard(guard) ?? guard),
+    isCommand: (op) => extension?.isCommand(op) === true || isWriteOp(op),
+    isQuery: (query) => isQuery(query) || isStreamQuery(query) || extension?.isQuery(query) === true,
+    guard: guard && (extension?.guard(guard) ?? guard),
     limits: { ...limits, historyBytes },
     old: oldFormat,
   };
 }
 
 /**
- * @internal Returns the size at which a store is full, if it goes on putting the same fraction of its bytes on the
- * heap.
+ * @internal Returns the size at which a store will be full. It has one limit for all its bytes, and one for those on
+ * the heap. The estimate assumes that the fraction on the heap stays the same.
  */
 export function maxBytesOf({ bytes, heapBytes, limits }: KVServerStatus): number {
   const byHeap = heapBytes === 0 ? Infinity : Math.floor((limits.heapBytes ?? Infinity) * (bytes / heapBytes));
@@ -302,7 +319,11 @@ export function maxReplyBytesOf({ config }: KVServerOptions): number {
  */
 export function startKVServer(options: KVServerOptions): KVServer;
 export function startKVServer(options: KVServerOptions, ...surplus: unknown[]): KVServer {
+  // `configs.map(startKVServer)` passes an index and the array as well. Any other surplus argument is a mistake.
   const [index, array] = surplus;
+
+  // If an argument that is described here is wrong and causes a TypeError, `withArguments` throws an error that names
+  // the argument and shows `usage` instead.
   const usage = "startKVServer({ servers, me, persister, maxRaftState, runtime })";
   const bytes = options?.maxRaftState;
   const maxRaftState = argument(bytes, "a number of bytes, or -1 for no snapshots", bytes === -1 || bytes > 0);
