@@ -1,25 +1,20 @@
 // Converts between a key's text, which the Clerk uses, and its bytes, which the store keeps and etcd's clients use.
 //
-// The conversion is one-to-one, so every Clerk call can name every key. The bytes of a text are its UTF-8, with one
-// exception, as in Python's "surrogateescape": the 128 private-use characters U+10FE80 to U+10FEFF stand for the bytes
-// 0x80 to 0xFF if those are not valid UTF-8. A run of such escapes that would spell an ordinary character is no escape,
-// and stands for its own UTF-8.
+// The bytes of a text are normally its UTF-8. But etcd's clients may write keys that are not valid UTF-8, and the Clerk
+// must be able to name those too. So 128 private-use *escape characters* stand for single bytes (key-escapes.ts), which
+// makes the conversion one-to-one.
 //
-// Cluster version 2 sorts keys by their bytes. When the version rises, each node reorders the keys with characters from
-// U+E000 on. They keep their values, leases and history, and watches continue. A list or a transaction in progress
-// starts over, and a scan fails with COMPACTED.
+// Cluster version 1 stores some keys in another form, which the last section of this file describes.
 
 import { isBytes, isWellFormed, mustBe } from "../runtime/index.js";
 import type { ByteString } from "./etcd-commands.js";
+import { decodeWithEscapes, encodeWithEscapes, isContinuation } from "./key-escapes.js";
 
 const NOT_ASCII = /[\u0080-\uffff]/;
 /** The first UTF-16 code unit of every escape character. */
 const HIGH_SURROGATE = "\udbff";
 /** The first three of the four bytes of an escape character. */
 const ESCAPE_START = /\xf4\x8f[\xba\xbb]/;
-/** The lead bytes of U+E000 to U+FFFF, and the last byte of an escape character. */
-const SHIFTED_BYTES = /[\xee\xef]|(?<=\xf4\x8f[\xba\xbb])[\x80-\xbf]/g;
-const SHIFTED = /[\u0100-\u01ff]/;
 
 /** Whether a key is ASCII. Such a key is the same string as text and as bytes. */
 export function isAscii(key: string): boolean {
@@ -43,30 +38,19 @@ export function utf16LengthOf(key: string): number {
   if (isAscii(key)) return key.length;
   let length = 0;
   for (let i = 0; i < key.length; i++) {
+    // The mask makes this work for the keys of cluster version 1 too.
     const byte = key.charCodeAt(i) & 0xff;
-    if (byte >> 6 !== 2) length += byte >= 0xf0 ? 2 : 1;
+    if (isContinuation(byte)) continue;
+    const beginsSurrogatePair = byte >= 0xf0;
+    length += beginsSurrogatePair ? 2 : 1;
   }
   return length;
 }
 
 /** Returns the bytes that a Clerk's key, prefix or bound stands for from cluster version 2 on. */
 export function toByteString(text: string): ByteString {
-  if (!text.includes(HIGH_SURROGATE)) return utf8Of(text);
-  const utf8 = Buffer.from(text);
-  // The zeros after a run keep `needsEscapes` from reading a character that reaches beyond it.
-  const bytes = Buffer.alloc(utf8.length);
-  let length = 0;
-  for (let at = 0; at < utf8.length;) {
-    const start = at;
-    const runStart = length;
-    for (; isEscapeAt(utf8, at); at += 4) bytes[length++] = unescapedAt(utf8, at);
-    if (at === start) {
-      bytes[length++] = utf8[at++] as number;
-    } else if (!needsEscapes(bytes, runStart, length)) {
-      length = runStart + utf8.copy(bytes, runStart, start, at);
-    }
-  }
-  return bytes.toString("latin1", 0, length);
+  const mayHaveEscapes = text.includes(HIGH_SURROGATE);
+  return mayHaveEscapes ? encodeWithEscapes(text) : utf8Of(text);
 }
 
 /**
@@ -74,94 +58,11 @@ export function toByteString(text: string): ByteString {
  */
 export function fromByteString(key: ByteString): string {
   if (isAscii(key)) return key;
-  const bytes = Buffer.from(key, "latin1");
-  // Latin-1 keeps the low byte of each character, which undoes the shift of cluster version 1.
+  const bytes = unshiftedBytesOf(key);
+  // Cluster version 1 has no escapes, so its keys are plain UTF-8.
   if (isVersion1Key(key)) return bytes.toString();
-  return (ESCAPE_START.test(key) ? undefined : decodeUtf8(key)) ?? decodeWithEscapes(bytes);
-}
-
-function decodeWithEscapes(bytes: Buffer): string {
-  const utf8 = Buffer.allocUnsafe(4 * bytes.length);
-  let length = 0;
-  for (let at = 0; at < bytes.length;) {
-    const ordinary = ordinaryLength(bytes, at);
-    let end = at + (ordinary || 1);
-    if (ordinary === 0) while (end < bytes.length && ordinaryLength(bytes, end) === 0) end++;
-    for (const isEscaped = ordinary === 0 && needsEscapes(bytes, at, end); at < end; at++) {
-      const byte = bytes[at] as number;
-      if (isEscaped) {
-        utf8[length++] = 0xf4;
-        utf8[length++] = 0x8f;
-        utf8[length++] = 0xb8 + (byte >> 6);
-      }
-      utf8[length++] = isEscaped ? byte & 0xbf : byte;
-    }
-  }
-  return utf8.toString("utf8", 0, length);
-}
-
-/** Whether the UTF-8 of an escape character begins at a position. */
-function isEscapeAt(bytes: Uint8Array, at: number): boolean {
-  if (at + 4 > bytes.length || bytes[at] !== 0xf4 || bytes[at + 1] !== 0x8f) return false;
-  return ((bytes[at + 2] as number) | 1) === 0xbb && (bytes[at + 3] as number) >> 6 === 2;
-}
-
-/** Returns the byte that the escape character at a position stands for. */
-function unescapedAt(bytes: Uint8Array, at: number): number {
-  return (((bytes[at + 2] as number) & 1) << 6) | (bytes[at + 3] as number);
-}
-
-/**
- * Whether a non-empty run of bytes is written as escapes. It must hold no ordinary character. The UTF-8 of escape
- * characters is escaped too, if those characters already stand for other bytes.
- */
-function needsEscapes(bytes: Uint8Array, from: number, to: number): boolean {
-  for (let at = from; at < to; at++) if (ordinaryLength(bytes, at) > 0) return false;
-  for (let at = from; at < to; at += 4) if (!isEscapeAt(bytes, at)) return true;
-  const inner = new Uint8Array((to - from) / 4).map((_, i) => unescapedAt(bytes, from + 4 * i));
-  return needsEscapes(inner, 0, inner.length);
-}
-
-/** Returns the length of the UTF-8 character at a position, or 0 if there is none or it is an escape character. */
-function ordinaryLength(bytes: Uint8Array, at: number): number {
-  const lead = bytes[at] ?? 0xff;
-  if (lead < 0x80) return 1;
-  if (lead < 0xc2 || lead > 0xf4) return 0;
-  const length = lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : 4;
-  let code = lead & (0x7f >> length);
-  for (let i = 1; i < length; i++) {
-    const byte = bytes[at + i] ?? 0;
-    if (byte >> 6 !== 2) return 0;
-    code = (code << 6) | (byte & 0x3f);
-  }
-  const isOverlong = code < (length === 4 ? 0x10000 : length === 3 ? 0x800 : 0x80);
-  const isExcluded = (code >= 0xd800 && code <= 0xdfff) || (code >= 0x10fe80 && code <= 0x10feff) || code > 0x10ffff;
-  return isOverlong || isExcluded ? 0 : length;
-}
-
-/**
- * Returns the form in which cluster version 1 stores a key: its UTF-8, with 0x100 added to some bytes. That sorts
- * U+E000 to U+FFFF after the characters above them, as UTF-16 does, and marks every key that is stored differently in
- * cluster version 2.
- */
-export function toVersion1Key(text: string): string {
-  if (isAscii(text)) return text;
-  return utf8Of(text).replace(SHIFTED_BYTES, (byte) => String.fromCharCode(0x100 + byte.charCodeAt(0)));
-}
-
-/** Whether UTF-16 order and byte order can disagree on which keys come before this text. */
-export function dependsOnOrder(text: string): boolean {
-  return /[\ud800-\uffff]/.test(text);
-}
-
-/** Whether a stored key has a form that only cluster version 1 uses. */
-export function isVersion1Key(key: string): boolean {
-  return SHIFTED.test(key);
-}
-
-/** Returns the form that a key of cluster version 1 has in cluster version 2. */
-export function upgradedKey(key: string): ByteString {
-  return ESCAPE_START.test(key) ? toByteString(fromByteString(key)) : Buffer.from(key, "latin1").toString("latin1");
+  if (ESCAPE_START.test(key)) return decodeWithEscapes(bytes);
+  return decodeUtf8(key) ?? decodeWithEscapes(bytes);
 }
 
 /**
@@ -192,4 +93,47 @@ export function prefixEnd(prefix: string): string {
   if (end === 0) return "";
   // Unlike `+`, `join` returns a flat string, which is faster to compare.
   return [prefix.slice(0, end - 1), String.fromCharCode(prefix.charCodeAt(end - 1) + 1)].join("");
+}
+
+// ---- keys in cluster version 1 --------------------------------------------------------------------------------------
+//
+// Cluster version 1 sorts keys as JavaScript compares strings, by UTF-16 code units. Version 2 sorts them by their
+// bytes. The orders differ in one respect: UTF-16 puts U+E000 to U+FFFF after the characters above U+FFFF.
+//
+// So version 1 stores a key as its UTF-8, but *shifts* some bytes by adding 0x100 to them:
+// - The lead bytes of U+E000 to U+FFFF, which makes those characters sort last.
+// - The last byte of each escape character, which version 1 treats as ordinary text. That marks the key for the
+//   upgrade.
+//
+// When the version rises, each node converts and reorders the keys with shifted bytes. They keep their values, leases
+// and history, and watches continue. A list or a transaction in progress starts over, and a scan fails with COMPACTED.
+
+const BYTES_TO_SHIFT = /[\xee\xef]|(?<=\xf4\x8f[\xba\xbb])[\x80-\xbf]/g;
+const SHIFTED_BYTE = /[\u0100-\u01ff]/;
+
+/** Returns the form in which cluster version 1 stores a key. */
+export function toVersion1Key(text: string): string {
+  if (isAscii(text)) return text;
+  return utf8Of(text).replace(BYTES_TO_SHIFT, (byte) => String.fromCharCode(0x100 + byte.charCodeAt(0)));
+}
+
+/** Whether UTF-16 order and byte order can disagree on which keys come before this text. */
+export function dependsOnOrder(text: string): boolean {
+  return /[\ud800-\uffff]/.test(text);
+}
+
+/** Whether a stored key has shifted bytes, and so has a form that only cluster version 1 uses. */
+export function isVersion1Key(key: string): boolean {
+  return SHIFTED_BYTE.test(key);
+}
+
+/** Returns the form that a key of cluster version 1 has in cluster version 2. */
+export function upgradedKey(key: string): ByteString {
+  if (ESCAPE_START.test(key)) return toByteString(fromByteString(key));
+  return unshiftedBytesOf(key).toString("latin1");
+}
+
+/** Returns the bytes of a stored key of either version. Latin-1 keeps only the low byte, which undoes any shift. */
+function unshiftedBytesOf(key: string): Buffer {
+  return Buffer.from(key, "latin1");
 }
