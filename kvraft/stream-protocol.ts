@@ -11,6 +11,7 @@
 
 import { isCount } from "../runtime/index.js";
 import type { RevisionRow } from "./commands.js";
+import { isPositive } from "./field-checks.js";
 
 /** The kinds of stream queries. They continue the numbering of `QueryKind`. */
 export const StreamKind = { watch: 5, awaitPermit: 6, poll: 7, unsubscribe: 8 } as const;
@@ -131,29 +132,36 @@ const MAX_TOKEN_LENGTH = 64;
 
 /** Whether a query that has passed validation belongs to a stream. */
 export function isForStream(query: unknown): query is StreamQuery {
-  const kind = typeof query === "string" ? 0 : (query as StreamQuery)[0];
+  if (typeof query === "string") return false;
+  const kind = (query as StreamQuery)[0];
   return kind >= StreamKind.watch && kind <= StreamKind.unsubscribe;
 }
 
 /** Validates a query from a client. */
 export function isStreamQuery(query: unknown): boolean {
   if (!Array.isArray(query)) return false;
-  const [kind, token, first, second, ...rest] = query as unknown[];
+  const [kind, token, ...fields] = query as unknown[];
   if (typeof token !== "string" || token.length > MAX_TOKEN_LENGTH) return false;
+
   switch (kind) {
-    case StreamKind.watch:
-    case StreamKind.awaitPermit:
-      return (
-        query.length === (kind === StreamKind.watch ? 6 : 7) &&
-        typeof rest.pop() === "boolean" &&
-        isCount(first) &&
-        typeof second === "string" &&
-        rest.every((count) => isCount(count) && count > 0)
-      );
-    case StreamKind.poll:
-      return query.length === 4 && isCount(first) && isCount(second);
-    case StreamKind.unsubscribe:
-      return query.length === 3 && Array.isArray(first) && first.length <= MAX_UNSUBSCRIBE_IDS && first.every(isCount);
+    case StreamKind.watch: {
+      const [id, prefix, from, isResumed] = fields;
+      const areNumbersValid = isCount(id) && isPositive(from);
+      return query.length === 6 && areNumbersValid && typeof prefix === "string" && typeof isResumed === "boolean";
+    }
+    case StreamKind.awaitPermit: {
+      const [id, key, created, permits, isResumed] = fields;
+      const areNumbersValid = isCount(id) && isPositive(created) && isPositive(permits);
+      return query.length === 7 && areNumbersValid && typeof key === "string" && typeof isResumed === "boolean";
+    }
+    case StreamKind.poll: {
+      const [epoch, received] = fields;
+      return query.length === 4 && isCount(epoch) && isCount(received);
+    }
+    case StreamKind.unsubscribe: {
+      const [ids] = fields;
+      return query.length === 3 && Array.isArray(ids) && ids.length <= MAX_UNSUBSCRIBE_IDS && ids.every(isCount);
+    }
     default:
       return false;
   }

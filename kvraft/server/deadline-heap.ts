@@ -60,12 +60,21 @@ export class DeadlineHeap {
   #sift(start: number, lease: Granted, time: number): void {
     const times = this.#times;
     let hole = start;
-    while (hole > 0 && (times[(hole - 1) >> 1] as number) > time) hole = this.#fill(hole, (hole - 1) >> 1);
+
+    // Up, while the parent is later.
+    while (hole > 0) {
+      const parent = (hole - 1) >> 1;
+      if ((times[parent] as number) <= time) break;
+      hole = this.#fill(hole, parent);
+    }
+
+    // Down, while a child is earlier.
     for (let child = 2 * hole + 1; child < times.length; child = 2 * hole + 1) {
       if (child + 1 < times.length && (times[child + 1] as number) < (times[child] as number)) child++;
       if ((times[child] as number) >= time) break;
       hole = this.#fill(hole, child);
     }
+
     this.#leases[hole] = lease;
     times[hole] = time;
     lease.heapIndex = hole;
@@ -73,7 +82,9 @@ export class DeadlineHeap {
 
   /** Moves the heap entry at `from` into the vacant slot `hole`, and returns the slot that is vacant now. */
   #fill(hole: number, from: number): number {
-    (this.#leases[hole] = this.#leases[from] as Granted).heapIndex = hole;
+    const moved = this.#leases[from] as Granted;
+    this.#leases[hole] = moved;
+    moved.heapIndex = hole;
     this.#times[hole] = this.#times[from] as number;
     return from;
   }

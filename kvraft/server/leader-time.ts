@@ -50,15 +50,26 @@ export class LeaderTime {
     const { ttlClock } = leases;
     this.#leases = leases;
     this.#wallClocks = wallClocks;
-    this.startedAt = this.countedAt = startedAt;
+    this.startedAt = startedAt;
+    this.countedAt = startedAt;
     this.#leaseClockMs = leases.clockMs;
     this.#ttlClockMs = ttlClock.readAt(earliestMs);
-    this.#confirm(earliestMs === 0 ? undefined : [earliestMs - this.#ttlClockMs, this.#ttlClockMs]);
-    if (earliestMs > 0 && earliestMs < ttlClock.wallMs - BEHIND_MS) this.#awaitedWallMs = ttlClock.wallMs;
+
+    if (earliestMs === 0) {
+      this.#confirm(undefined);
+    } else {
+      const offsetMs = earliestMs - this.#ttlClockMs;
+      this.#confirm([offsetMs, this.#ttlClockMs]);
+    }
+
+    const areClocksBehind = earliestMs > 0 && earliestMs < ttlClock.wallMs - BEHIND_MS;
+    if (areClocksBehind) this.#awaitedWallMs = ttlClock.wallMs;
   }
 
+  /** Records the result of counting downtime. The store's queue of TTLs needs it too, to compute when each ends. */
   #confirm(confirmed: ConfirmedTime | undefined): void {
-    this.confirmed = this.#leases.ttls.confirmed = confirmed;
+    this.#leases.ttls.confirmed = confirmed;
+    this.confirmed = confirmed;
   }
 
   /** The TTL clock at `startedAt`. */
@@ -98,8 +109,12 @@ export class LeaderTime {
     const startMs = ttlStartOf(epoch);
     if (startMs === undefined || this.confirmed === undefined) return Infinity;
     const [, upToMs] = this.confirmed;
-    const extraMs = startMs > upToMs ? 0 : this.#leases.ttlClock.extraMs(startMs, this.confirmed);
-    return extraMs === 0 ? Infinity : this.startedAt + (startMs - this.#ttlClockMs) + ttlMs - extraMs;
+    if (startMs > upToMs) return Infinity;
+    const extraDowntimeMs = this.#leases.ttlClock.extraMs(startMs, this.confirmed);
+    if (extraDowntimeMs === 0) return Infinity;
+
+    const monotonicStart = this.startedAt + (startMs - this.#ttlClockMs);
+    return monotonicStart + ttlMs - extraDowntimeMs;
   }
 
   /**

@@ -83,14 +83,18 @@ export class LeaseExpiry implements LeaseListener {
     if (needsStamp && supports(clusterVersion(), "ttlDeadlines") && wallClocks.hasJumped) return wallClocks.poll();
 
     this.#expiry?.checkClocks();
-    if (this.#expiry?.isCaughtUp === true || (!needsStamp && leases().ttlClock.leases === 0)) return null;
+    if (this.#expiry?.isCaughtUp === true) return null;
+    // If no key has a TTL and no write sets one, there is nothing to catch up on.
+    const runningTtls = leases().ttlClock.leases;
+    if (runningTtls === 0 && !needsStamp) return null;
 
     this.check();
     const term = leadingTerm();
     // A deposed server must not answer. The read barrier usually redirects the client, but a read at an earlier
     // revision may skip that barrier. The pause keeps the retries of such a read from spinning.
     if (term === 0) return this.#options.clock.sleep(DEPOSED_PAUSE_MS);
-    return (this.#expiry ??= new TermExpiry(this.#options, term)).catchUp();
+    this.#expiry ??= new TermExpiry(this.#options, term);
+    return this.#expiry.catchUp();
   }
 
   /**

@@ -95,12 +95,10 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
     for (const put of op[0] === OpKind.transaction ? stepsIn(op) : [op]) {
       const id = leaseOfPut(put);
       if (id === undefined) continue;
-      const isShared = store.leases.get(id)?.isOwn !== true;
-      const why = isShared
-        ? checkOwner(id, put[OpAt.key] as string)
-        : checked.has(id)
-          ? null
-          : checkLeaseKeys(caller, id);
+
+      const isDedicated = store.leases.get(id)?.isOwn === true;
+      if (isDedicated && checked.has(id)) continue;
+      const why = isDedicated ? checkLeaseKeys(caller, id) : checkOwner(id, put[OpAt.key] as string);
       if (why !== null) return why;
       checked.add(id);
     }
@@ -110,9 +108,13 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
   return {
     // A new leader checks lease permissions only once it has caught up: a lease that it has not applied would seem to
     // have no keys, so any caller would be allowed.
-    canJudge: (caller, ops = [], queries = []) =>
-      (guard.canJudge?.(caller, ops, queries) ?? true) &&
-      (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),
+    canJudge: (caller, ops = [], queries = []) => {
+      const canJudgeKeys = guard.canJudge?.(caller, ops, queries) ?? true;
+      if (!canJudgeKeys) return false;
+      if (isCurrent()) return true;
+      const involvesLease = ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease);
+      return !involvesLease;
+    },
     command: (caller, op) =>
       op[0] === OpKind.revoke
         ? checkLeaseKeys(caller, op[RevokeAt.lease])

@@ -42,6 +42,10 @@ const MAX_REREAD_KEYS = 32;
 const IDLE_INDEX_MS = 2000;
 /** A wait queue with more keys than this is read in slices. */
 const MAX_KEYS_AT_ONCE = 1024;
+/** The estimated work of joining an index, as a number of events. */
+const JOIN_STEPS = 4;
+/** The direction in which `sortItems` sorts. */
+const ASCENDING = 1;
 
 /** The keys of one wait queue, divided into those that hold a permit and those that wait. */
 class QueueIndex implements Subscriber {
@@ -52,7 +56,7 @@ class QueueIndex implements Subscriber {
   /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
   readonly waiters = new KeyMap<LockWaiter[]>();
   /** The keys that loading has read. The next waiter reports them as its own work, and resets this count. */
-  steps = 0;
+  keysRead = 0;
   /** The generator that reads the queue, or undefined once it has finished. */
   loading: Steps | undefined;
   readonly #store: KvStore;
@@ -72,7 +76,7 @@ class QueueIndex implements Subscriber {
     this.#onLoading = onLoading;
     this.prefix = prefix;
     this.permits = permits;
-    this.#load();
+    this.load();
     store.fanout.add(this);
   }
 
@@ -95,19 +99,25 @@ class QueueIndex implements Subscriber {
   #applyChanges([revision, ...rows]: StoredRevision): void {
     charge(rows.length);
     for (const row of rows) {
-      // A row with only its key is a delete. Any other row is a put.
-      const isCreated = row.length > 1 && row[KeyValueAt.created] === revision;
-      if (!isInQueue(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
-      const wasThere = this.#holding.delete(row[0]) || this.#removeWaiting(row[0]);
-      if (wasThere) this.#notify(row[0], false);
-      if (isCreated) this.#waiting.add(row[0]);
+      const key = row[0];
+      if (!isInQueue(this.prefix, key)) continue;
+
+      // A row with only its key is a delete, and any other row is a put. A put to an existing key keeps its place.
+      const isDeleted = row.length === 1;
+      const isCreated = !isDeleted && row[KeyValueAt.created] === revision;
+      if (!isDeleted && !isCreated) continue;
+
+      // One revision may delete a key and create it again, so a created key loses its old place too.
+      const wasThere = this.#holding.delete(key) || this.#removeWaiting(key);
+      if (wasThere) this.#notify(key, false);
+      if (isCreated) this.#waiting.add(key);
     }
     this.#fillPermits();
   }
 
   /** The dispatcher has skipped a revision with too many changes, so the queue is read again. */
   onTooLarge(): void {
-    this.#load();
+    this.load();
   }
 
   #removeWaiting(key: string): boolean {
@@ -117,17 +127,23 @@ class QueueIndex implements Subscriber {
     return this.#waiting.delete(key);
   }
 
-  #load(): void {
+  /** Discards what the index holds, and reads the queue from the store. */
+  load(): void {
     const { queues, revision, view } = this.#store;
     const keys = queues.keysOf(view.encodeKey(this.prefix));
-    this.steps += Math.min(keys.length, MAX_KEYS_AT_ONCE);
+    this.keysRead += Math.min(keys.length, MAX_KEYS_AT_ONCE);
+
     this.#holding.clear();
     this.#waiting.clear();
     this.#head = undefined;
     this.#missed = [];
     this.next = revision + 1;
+
+    // The store changes between two slices, so a long queue is read from a copy-on-write view.
     const isLong = keys.length > MAX_KEYS_AT_ONCE;
-    this.loading = this.#read(keys, isLong ? view.items.copy().lazy() : view.items, [...this.waiters.keys()]);
+    const items = isLong ? view.items.copy().lazy() : view.items;
+    const awaited = [...this.waiters.keys()];
+    this.loading = this.#read(keys, items, awaited);
     if (isLong) {
       this.#onLoading(this);
     } else {
@@ -142,13 +158,17 @@ class QueueIndex implements Subscriber {
       items.push(view.get(key) as Item);
       if (mustPause()) yield;
     }
-    const sorting = sortItems(items, SortTarget.created, 1, Infinity);
-    let next = sorting.next();
-    for (; next.done !== true; next = sorting.next()) {
-      charge(Math.ceil(next.value));
+
+    // Sort by creation revision, with no limit. The sort yields the work that it has done, and returns the items.
+    const sorting = sortItems(items, SortTarget.created, ASCENDING, Infinity);
+    let step = sorting.next();
+    for (; step.done !== true; step = sorting.next()) {
+      charge(Math.ceil(step.value));
       if (mustPause()) yield;
     }
-    for (const item of next.value) {
+    const oldestFirst = step.value;
+
+    for (const item of oldestFirst) {
       charge(1);
       const key = fromByteString(item.key);
       if (this.#holding.size < this.permits) {
@@ -161,6 +181,7 @@ class QueueIndex implements Subscriber {
 
     // `#hold` has already ended the waiters of the holders. So this reaches only the waiters whose key is gone.
     for (const key of awaited) if (!this.#waiting.has(key)) this.#notify(key, false);
+
     for (const changes of this.#missed) {
       this.#applyChanges(changes);
       if (mustPause()) yield;
@@ -171,7 +192,8 @@ class QueueIndex implements Subscriber {
 
   #fillPermits(): void {
     while (this.#holding.size < this.permits && this.#waiting.size > 0) {
-      const key = (this.#head ??= this.#waiting.values()).next().value as string;
+      this.#head ??= this.#waiting.values();
+      const key = this.#head.next().value as string;
       this.#waiting.delete(key);
       this.#hold(key);
     }
@@ -212,8 +234,9 @@ export class QueueIndexes {
     const [index] = this.#loading;
     if (index === undefined) return false;
     this.#loading.delete(index);
-    if (index.loading !== undefined && runSlice(index.loading, new WorkBudget(SLICE_WORK / 2)).done !== true) {
-      this.#loading.add(index);
+    if (index.loading !== undefined) {
+      const slice = runSlice(index.loading, new WorkBudget(SLICE_WORK / 2));
+      if (slice.done !== true) this.#loading.add(index);
     }
     return true;
   }
@@ -246,7 +269,7 @@ export class QueueIndexes {
 
   /** Reads all queues again, after a snapshot has replaced the state. */
   reload(): void {
-    for (const index of this.#indexes.values()) index.onTooLarge();
+    for (const index of this.#indexes.values()) index.load();
   }
 
   /** Drops the indexes that have been idle for too long. */
@@ -299,16 +322,21 @@ export class LockWaiter implements Subscription {
   catchUp(): number {
     this.#stream.lagging.delete(this);
     const { store } = this.#stream.host;
-    const isQueued = isInQueue(this.prefix, this.#key) && store.queues.lengthOf(this.prefix) !== undefined;
-    if (!isQueued || store.query(this.#key) === null) {
+    const isQueueMember = isInQueue(this.prefix, this.#key) && store.queues.lengthOf(this.prefix) !== undefined;
+    // A bare key is the query for its value, and the result is null if the key does not exist.
+    const isQueued = isQueueMember && store.query(this.#key) !== null;
+    if (!isQueued) {
       this.end(false);
       return STEP_BYTES;
     }
-    const index = (this.#index = this.#indexes.acquire(this.prefix, this.#permits));
+
+    const index = this.#indexes.acquire(this.prefix, this.#permits);
+    this.#index = index;
     index.waiters.set(this.#key, [...(index.waiters.get(this.#key) ?? []), this]);
     if (index.holds(this.#key)) this.end(true);
-    const work = (4 + index.steps) * STEP_BYTES;
-    index.steps = 0;
+
+    const work = (JOIN_STEPS + index.keysRead) * STEP_BYTES;
+    index.keysRead = 0;
     return work;
   }
 

@@ -40,6 +40,10 @@ const LIGHT_STREAM_BYTES = 16 << 10;
  */
 export const MAX_INDEXED_AT_ONCE = 4096;
 
+/** The work of reading a page of the history, in events: the initial seek, and each record that is visited. */
+const SEEK_STEPS = 4;
+const STEPS_PER_RECORD = 1 / 8;
+
 /** The services that a stream needs from the server that owns it. */
 export interface StreamHost {
   readonly store: KvStore;
@@ -147,9 +151,10 @@ export class ServerStream {
 
   /** Drops the events that the client has. Returns false for a delayed duplicate of an earlier poll. */
   acknowledge(received: number): boolean {
-    const { bytes } = this.#outbox;
+    const bytesBefore = this.#outbox.bytes;
     const isCurrent = this.#outbox.acknowledge(received, ({ id }) => this.#ending.delete(id));
-    this.host.queuedBytes += this.#outbox.bytes - bytes;
+    const freedBytes = bytesBefore - this.#outbox.bytes;
+    this.host.queuedBytes -= freedBytes;
     return isCurrent;
   }
 
@@ -229,7 +234,12 @@ export class StreamWatch implements Subscription, Subscriber {
   onChanges(changes: StoredRevision, bytes: number): void {
     const stream = this.#stream;
     const size = bytes + changes.length * STEP_BYTES;
-    if (stream.hasCapacity(this)) return stream.push(this, [this.id, EventKind.changes, changes], size);
+    if (stream.hasCapacity(this)) {
+      stream.push(this, [this.id, EventKind.changes, changes], size);
+      return;
+    }
+
+    // The client is too slow. The watch stops listening, and will read this revision from the history later.
     this.detach();
     this.next = changes[0];
     stream.lagging.add(this);
@@ -243,14 +253,17 @@ export class StreamWatch implements Subscription, Subscriber {
 
   catchUp(hasRoom: boolean): number {
     const stream = this.#stream;
-    const { fanout, history, revision } = stream.host.store;
+    const { history, revision } = stream.host.store;
+
+    // The history must be indexed before the watch can read it.
     if (history.unindexedFor(this.next) > MAX_INDEXED_AT_ONCE) {
       history.index(MAX_INDEXED_AT_ONCE);
       stream.host.onReady(stream);
       // This step has used up the turn's budget.
       return Infinity;
     }
-    const stepsBefore = history.steps;
+
+    const recordsBefore = history.steps;
     const bytesBefore = this.queuedBytes;
     const page = this.#nextPage(hasRoom);
     stream.lagging.delete(this);
@@ -265,16 +278,24 @@ export class StreamWatch implements Subscription, Subscriber {
       if (this.next <= revision) {
         stream.lagging.add(this);
       } else {
-        fanout.add(this);
-        // A recall is the notice that a diverged replica may have served wrong data. The client gets the index of the
-        // last recall, so that it knows which recalls precede this watch.
-        const { recall } = stream.host.store[Internal.hooks];
-        stream.push(this, recall ? [this.id, EventKind.synced, recall.index] : [this.id, EventKind.synced]);
+        this.#becomeSynced();
       }
     }
-    // Estimates the CPU cost: visiting a history record is much cheaper than an event, and the initial seek costs
-    // several events.
-    return this.queuedBytes - bytesBefore + ((history.steps - stepsBefore) / 8 + 4) * STEP_BYTES;
+
+    const eventBytes = this.queuedBytes - bytesBefore;
+    const visitedRecords = history.steps - recordsBefore;
+    return eventBytes + (visitedRecords * STEPS_PER_RECORD + SEEK_STEPS) * STEP_BYTES;
+  }
+
+  /**
+   * Starts to listen to the store, and tells the client. The event names the last recall (a notice that a diverged
+   * replica may have served wrong data), so that the client knows that this recall precedes the watch.
+   */
+  #becomeSynced(): void {
+    const { store } = this.#stream.host;
+    store.fanout.add(this);
+    const { recall } = store[Internal.hooks];
+    this.#stream.push(this, recall ? [this.id, EventKind.synced, recall.index] : [this.id, EventKind.synced]);
   }
 
   #nextPage(hasRoom: boolean): ReturnType<typeof storedChangesFrom> {
