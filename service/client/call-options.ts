@@ -3,7 +3,7 @@ import type { Call, Claim, Reads, Span } from "./call.js";
 
 /**
  * The options of one `submit` or `query` call of a `Client`. The names `claim`, `isExact`, `onBegin`, `reads`, `route`
- * and `span` are reserved.
+ * and `span` are reserved, because kvraft passes options of its own under them.
  */
 export interface ServiceCallOptions extends CallOptions {
   /** The name of the call in error messages. Default: "the call". */
@@ -44,16 +44,16 @@ export interface InternalCallOptions extends ServiceCallOptions {
    * of the client's earlier calls.
    */
   readonly claim?: Claim | undefined;
-  /**
-   * `route` picks the call's shard, `reads` says what a query needs of its key, and `isExact` marks a watch of a single
-   * key. See `RoutingOptions`.
-   */
+  /** In a sharded service, chooses the call's shard: by its number, or by a key that it holds. */
   readonly route?: string | number | undefined;
+  /** Says whether the caller of a query needs only the key's value, or its version too. */
   readonly reads?: Reads | undefined;
+  /** Marks a watch of a single key, as opposed to a prefix. */
   readonly isExact?: boolean | undefined;
 }
 
 type Names = readonly (keyof InternalCallOptions)[];
+/** `Clerk`, the client of the key/value store, passes these with every call. */
 const IN_EVERY_CLERK_CALL: Names = ["name", "key", "span", "route", "signal", "timeoutMs", "reads"];
 const OCCASIONAL: Names = ["claim", "isTracked", "longPoll", "onBegin", "isUrgent", "goesFirst", "isExact"];
 const DEPRECATED: Names = ["waits", "isPart"];

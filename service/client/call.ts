@@ -1,27 +1,33 @@
-// `Call`, the record of one pending command or query in a client, and the functions that finish it. client.ts creates a
-// call, key-order.ts may hold it back, and a batcher (batcher.ts) sends it. To "end" a call is to resolve or reject it.
-// A batcher has other names too: it is a call's `carrier`, it implements `CallQueue`, and it is one of the `lanes`, as
-// `Client` calls its pool of batchers. In a sharded service, a `CallRouter` takes the batcher's place.
+// `Call`, the record of one pending command or query in a client, and the functions that end it.
+//
+//   client.ts        key-order.ts                  batcher.ts            this file
+//   creates a call   holds it back while earlier   sends it, together    `settle` resolves it, `fail` rejects it,
+//                    calls on its key conflict     with other calls      and `endEarly` cancels it
+//
+// In a sharded service, a router (`CallRouter`) takes the batcher's place. It relays each call through a second client,
+// which is connected to the replica group that holds the call's shard.
 
 import type { CallOptions, Internal, KeySet, LastReply } from "../../runtime/index.js";
 
-/** A queue that sends calls of one kind to the servers. */
+/** A batcher or a router: it takes calls, and sends them to the servers. */
 export interface CallQueue {
   add(call: Call): void;
-  /** Called when one of the queue's calls is cancelled or times out. */
+  /** Called when one of the queue's calls has been cancelled, for example by its time limit or its abort signal. */
   onLimit(): void;
   /** @internal True if a `CallRouter` has taken the call. */
   readonly isRouted?: boolean;
-  /** @internal A queue that relays its call through another client says here whether that client has sent it. */
+  /** @internal Returns whether a relayed call has been sent by the second client. Only a router's queue has this. */
   hasSent?(): boolean;
-  /** @internal A queue that relays its call through another client says here what the call is waiting for. */
+  /** @internal Returns what the servers last said to the second client. Only a router's queue has this. */
   lastReplies?(): readonly LastReply[];
 }
 
 /**
- * @internal Relays calls to the groups of a sharded service, in place of a pool's batchers. It receives each call once
- * the client's call order allows it, and must keep the order of one client's commands and `goesFirst` queries within a
- * shard.
+ * @internal Relays calls to the groups of a sharded service, in place of a pool's batchers.
+ *
+ * The client hands over a call once no earlier call holds it back. From then on the router keeps the order: within one
+ * shard, a client's commands take effect in the order in which the router received them. A query with the option
+ * `goesFirst` keeps its place among those commands too.
  */
 export interface CallRouter extends CallQueue {
   /** The number of shards, or undefined until the router has routed a call. */
@@ -33,7 +39,7 @@ export interface CallRouter extends CallQueue {
   close(): Promise<void>;
 }
 
-/** Whether the caller of a query needs only its key's value, or the version too. See `QueryForwarder`. */
+/** Whether the caller of a query needs only its key's value, or the version too. */
 export type Reads = "value" | "version";
 
 /** @internal The options of a call that a `CallRouter` or a `QueryForwarder` reads. */
@@ -41,17 +47,19 @@ export interface RoutingOptions extends CallOptions {
   /** The name of the call in error messages. It selects no behaviour. */
   readonly name?: string;
   readonly reads?: Reads | undefined;
-  /** The position of the multi-call operation that makes the call. */
+  /** Set if the call is part of an operation of several calls, such as a transaction. */
   readonly claim?: Claim | undefined;
   /**
-   * The number of the call's shard, or a key whose folder (the prefix that decides its shard) the call must stay
-   * within. Default: the call's first key.
+   * Chooses the call's shard. Default: the shard of the call's first key.
+   * - A number is the shard itself.
+   * - A string is a key. The call must stay within that key's folder, which is the prefix that decides its shard.
    */
   readonly route?: string | number | undefined;
   /** True if a watch is for exactly one key. Its prefix then need not name a folder. */
   readonly isExact?: boolean | undefined;
   readonly longPoll?: boolean;
   readonly isUrgent?: boolean;
+  /** Marks a query whose result must not reflect the client's later commands. */
   readonly goesFirst?: boolean;
 }
 
@@ -60,18 +68,21 @@ export interface CallOwner {
   /** Called when a call ends. `error` is undefined if the call succeeded. */
   onOver(call: Call, error?: Error): void;
   /**
-   * Called when a query must be resent in its own request, because its result may take long or be too large for a
-   * batch.
+   * Asks the client to resend a query alone, in a request of its own. A batcher calls this if the query's result may
+   * take long, or is too large for a batch.
    */
   onAlone(call: Call): void;
   /**
-   * @internal Called when a router has taken a `goesFirst` query, which then need not hold back the calls of other
-   * shards.
+   * @internal Called when a router has taken a `goesFirst` query. The router keeps the query's order within its shard,
+   * so the client can stop holding back its later calls.
    */
   onRouted(): void;
   /**
-   * @internal Called before a command fails because its group's cluster version is too low. `takeBack` removes the
-   * client's other unsent commands for that shard from the router, and returns them in order.
+   * @internal A router calls this just before a command fails because it needs a newer version than its group runs.
+   *
+   * If the command is a transaction's commit, the transaction may run again, and later commands must not overtake it.
+   * The client then calls `takeBack`, which removes its other unsent commands for that shard from the router and
+   * returns them in order.
    */
   onTooNew(call: Call, takeBack: () => Call[]): void;
   /**
@@ -86,8 +97,8 @@ export interface Span {
   /** The call also touches every key that begins with one of these prefixes. */
   readonly prefixes?: readonly string[];
   /**
-   * @internal Set if a command has increments: those of `keys` that it only increments, so that it need not follow
-   * other increments of them.
+   * @internal The keys among `keys` that the command only increments, if there are any. Increments commute, so two
+   * commands that only increment a key need not wait for each other.
    */
   readonly [Internal.commuting]?: KeySet;
 }
@@ -114,8 +125,9 @@ export interface Claim {
   /** @internal Like `add` for a write, but later commands that only increment the key do not wait. */
   addIncrement(key: string): void;
   /**
-   * @internal Lets later commands go before the operation ends, because its last command holds its keys from now on.
-   * The operation keeps its position.
+   * @internal Stops blocking later calls, although the operation has not ended. Call it once the operation has
+   * submitted its final command: later calls are then ordered behind that command, as behind any other. The operation
+   * keeps its position.
    */
   yieldKeys(): void;
   /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */
@@ -139,34 +151,41 @@ export interface Call {
   carrier: CallQueue;
   readonly owner: CallOwner;
   readonly isCommand: boolean;
-  /** The command or query itself, or null once the call has ended. */
+  /** The payload: the command or query itself. It is null once the call has ended. */
   what: unknown;
-  /** The number of commands that the client had made when this call began, including this call. */
+  /**
+   * For a command, 1 if it is the client's first command, 2 if it is the second, and so on. The client uses this only
+   * to tell whether a command that succeeded is newer than one that failed.
+   */
   readonly number: number;
   readonly bytes: number;
   key: string | undefined;
-  /** @internal */
+  /** @internal Replaces `key` if the call touches several keys or a prefix. */
   readonly span: Span | undefined;
   /** @internal */
   readonly options: RoutingOptions;
   /**
-   * @internal The call's position among all calls of its client, for key-order.ts. It is never sent, and is not the
-   * sequence number by which the servers deduplicate a command: command-batcher.ts assigns that one.
+   * @internal The call's position among all commands and queries of its client, by which key-order.ts decides which
+   * call waits for which. It is never sent to the servers.
    */
   readonly sequence: number;
   /** @internal The call's bookkeeping in `KeyOrder`, which orders a client's calls on the same key. */
   ticket: object | undefined;
-  /** Only `settle` and `fail` may call `resolve` and `reject`, which ensures that a call ends once. */
+  /**
+   * Only `settle` and `fail` may call `resolve` and `reject`, which ensures that a call ends once. They also pass the
+   * call, so that one callback can serve many calls. The type `never` admits a callback for any type of result.
+   */
   resolve: (result: never, call?: Call) => void;
   reject: (error: Error, call?: Call) => void;
   /** Stops watching the call's deadline and abort signal. */
   release: (() => void) | undefined;
-  /** @internal Learns of the call's end before the caller does, and must deliver the ending, at once or later. */
+  /** @internal Intercepts the call's result or error. The caller gets it only when this hook calls `ending.deliver`. */
   onEnd: ((call: Call, ending: Ending) => void) | undefined;
   /** Whether a server may receive the call, now or later. The network can deliver a duplicate even after a refusal. */
   wasSent: boolean;
   /** Whether the call is held back by earlier calls on the same key, or by a query that must precede later commands. */
   isHeld: boolean;
+  /** Whether the call has ended: it has succeeded, failed or been cancelled. */
   isOver: boolean;
 }
 
@@ -178,9 +197,11 @@ export function slotsToSend(calls: readonly Call[]): unknown[] {
   return calls.map((call) => (call.isOver ? null : call.what));
 }
 
+/** Ends a call successfully. Does nothing if the call has already ended. */
 export function settle(call: Call, result: unknown): void {
   const { resolve, onEnd } = call;
-  if (!end(call)) return;
+  if (!tryEnd(call)) return;
+
   if (onEnd === undefined) {
     resolve(result as never, call);
   } else {
@@ -188,9 +209,11 @@ export function settle(call: Call, result: unknown): void {
   }
 }
 
+/** Ends a call with an error. Does nothing if the call has already ended. */
 export function fail(call: Call, error: Error): void {
   const { reject, onEnd } = call;
-  if (!end(call, error)) return;
+  if (!tryEnd(call, error)) return;
+
   if (onEnd === undefined) {
     reject(error, call);
   } else {
@@ -204,14 +227,17 @@ export function endEarly(call: Call, errorOf: (maybeApplied: boolean) => Error):
   call.carrier.onLimit();
 }
 
-function end(call: Call, error?: Error): boolean {
+/** Marks a call as ended, and tells its client. Returns false if the call had already ended. */
+function tryEnd(call: Call, error?: Error): boolean {
   if (call.isOver) return false;
   call.isOver = true;
   call.release?.();
+
   // A finished call may stay in a queue for a long time, so drop its payload.
   call.what = null;
   call.release = undefined;
   call.resolve = call.reject = nothing;
+
   call.owner.onOver(call, error);
   return true;
 }

@@ -5,11 +5,14 @@
 // batcher, and so one session, because only a session's sequence numbers keep them in order. That includes a command
 // that has timed out: a copy may still be in the network, and must not be applied after a later command.
 //
-// An Append passes `submit`, `#call` and `begin`. It waits in key-order.ts if an earlier read of its key is pending,
-// and then goes to command-batcher.ts.
+// The path of a call:
 //
-// A Get passes `query`, `#call` and `begin`. Its query is a bare string, the key. It waits in key-order.ts if an
-// earlier write of its key is pending, and then goes to query-batcher.ts.
+//   submit --+                       waits in key-order.ts while an     +--> command-batcher.ts
+//            +--> #call --> begin --> earlier call on its key conflicts -+
+//   query ---+                                                          +--> query-batcher.ts
+//
+// In a sharded service, a *router* (`CallRouter` in call.ts) takes the place of both batchers. A client may also have a
+// *forwarder* (`QueryForwarder`), which answers a query from the results of the client's own earlier commands.
 
 import {
   allowShadowing,
@@ -65,14 +68,18 @@ export interface ClientOptions extends BatcherPoolOptions {
   /** @internal Answers a query from a replica in this process, or returns undefined if it must be sent. */
   readonly [Internal.readLocally]?: (query: never) => unknown;
   /**
-   * @internal Whether a query that is resent as a long poll still makes this client's later commands on its key wait.
+   * @internal A server may decline to answer a query in a batch, because the result will take long or is large. The
+   * client then resends the query alone. If this is true, later commands on the query's key keep waiting for it.
    */
   readonly [Internal.keepsOrder]?: boolean;
   /**
-   * @internal Creates the part of the client that answers queries which wait behind its own commands (key-order.ts).
+   * @internal Creates the client's forwarder.
    */
   readonly [Internal.forwardReads]?: (control: OrderControl) => QueryForwarder;
-  /** @internal Whether a closing client still accepts calls, because its owner decides which are too late. */
+  /**
+   * @internal While this returns true, the client accepts calls even after `close`. The object that wraps the client
+   * then refuses new work itself, and lets running work finish.
+   */
   readonly [Internal.isDraining]?: () => boolean;
   /** @internal The timeout of each call that has none of its own, except a long poll. Default: Infinity. */
   readonly [Internal.defaultTimeoutMs]?: number;
@@ -130,29 +137,33 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
   readonly #keepsOrder: boolean;
   readonly #isDraining: ClientOptions[typeof Internal.isDraining];
-  /** Answers queries that wait behind this client's own commands, from the results of those commands. */
   readonly #forwarder: QueryForwarder | undefined;
+
   readonly #pool: BatcherPool;
-  /** The batcher pool, for subclasses. */
+  /** The client's pool of batchers, under the name by which subclasses know it. */
   protected readonly lanes: BatcherPool;
   readonly #ownsPool: boolean;
   /** The batchers that took the last command and the last query. */
   #commandBatcher: CommandBatcher | undefined;
   #queryBatcher: QueryBatcher | undefined;
-  /** The number of pending commands. */
-  #commands = 0;
+
+  #pendingCommands = 0;
+  /** The `Call.number` of the newest command. */
+  #lastCommandNumber = 0;
   /**
-   * `#newest` counts the client's commands. `#newestInDoubt` is that count when a sent command last failed, and is
-   * reset to 0 once a later command succeeds. While it is above 0, the failed command may still be in flight, so the
-   * client keeps its batcher.
+   * A command that fails after it was sent is *in doubt*: a copy may still be in the network. The client must then stay
+   * in the same batcher and session, until a command that it made after the failure has succeeded.
+   *
+   * This is the `#lastCommandNumber` at the time of the failure, or 0 if no command is in doubt.
    */
-  #newest = 0;
-  #newestInDoubt = 0;
+  #inDoubtUpTo = 0;
+
   readonly #order = new KeyOrder();
   /** The last position given out in this client's call order. It is not the sequence number of a session. */
   #sequence = 0;
   /** Holds back later calls while a query with the option `goesFirst` is pending. */
   #barrier: OrderBarrier | undefined;
+
   /** The number of pending calls, and of running operations of several calls (see `track`). */
   #pending = 0;
   /** The pending long polls, which `close` cancels instead of waiting for them. */
@@ -174,6 +185,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#keepsOrder = options[Internal.keepsOrder] === true;
     this.#isDraining = options[Internal.isDraining];
     this.#forwarder = options[Internal.forwardReads]?.(this.#orderControl());
+
     this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
     this.#ownsPool = pool === undefined;
   }
@@ -199,8 +211,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * @internal Describes what the servers last said, for a timeout that belongs to no request. A router knows that only
-   * per request.
+   * @internal Describes what the servers last said. It is for the message of a timeout that the caller raises itself,
+   * outside any call. For a sharded service the list is empty, because there is no call to tell which group is meant.
    */
   [Internal.lastReplies](): readonly LastReply[] {
     return this[Internal.router] === undefined ? this.#lastReplies() : [];
@@ -234,12 +246,12 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Whether a replica in this process may answer a query. It may not if the query may have to follow an earlier call of
-   * this client, or must fail, for example because its signal is aborted.
+   * Whether a replica in this process may answer a query. A query takes the normal path instead if it might have to
+   * wait for an earlier call of this client, or if it must fail, for example because its signal is aborted.
    */
   #mayReadLocally(options: InternalCallOptions): boolean {
     if (this.#readLocally === undefined || this.#closing !== undefined) return false;
-    if (this.#commands > 0 && this.#order.mayFollowCommand(options)) return false;
+    if (this.#pendingCommands > 0 && this.#order.mayFollowCommand(options)) return false;
     if (this.#forwarder?.isAnswering(options.key) === true) return false;
     return options.claim === undefined && this.#barrier?.isOpen !== false && refusal("query", options) === undefined;
   }
@@ -292,15 +304,18 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   close(options: CallOptions = {}): Promise<void> {
     const refused = invalidOptions("close", options, CALL_OPTIONS) ?? refusal("close", options);
     if (refused) return Promise.reject(refused);
-    this.#closing ??= this.#end();
+    this.#closing ??= this.#finishAndClose();
     return withDeadline(this.#clock, "close", options, this.#closing);
   }
 
-  async #end(): Promise<void> {
+  async #finishAndClose(): Promise<void> {
     for (const call of this.#longPolls) endEarly(call, () => new ClosedError());
     await this.idle();
+
+    // The forwarder may still hold back the results of calls that have ended.
     const delivering = this.#forwarder?.delivered();
     if (delivering !== undefined) await delivering;
+
     this.#onClosed?.();
     if (this.#ownsPool) await this.#pool.close();
   }
@@ -314,7 +329,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * Whether a closing client still accepts this call. It never accepts a long poll, which `close` would wait for
    * forever.
    */
-  #drains({ longPoll }: InternalCallOptions): boolean {
+  #acceptsWhileDraining({ longPoll }: InternalCallOptions): boolean {
     return longPoll !== true && this.#isDraining?.() === true;
   }
 
@@ -323,7 +338,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     if (invalid) return Promise.reject(invalid);
     const { name = "the call", isTracked = options.isPart === true } = options;
     // A tracked call is a step of an operation that `close` waits for, so a closing client still accepts it.
-    const isOpen = this.#closing === undefined || (isTracked && this.#pending > 0) || this.#drains(options);
+    const isOpen =
+      this.#closing === undefined || (isTracked && this.#pending > 0) || this.#acceptsWhileDraining(options);
     const refused = isOpen ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
     // If code inside a simulation calls a real client, the call never completes, like any real I/O of such code.
@@ -354,16 +370,16 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /**
    * @internal Sends a call for a `CallRouter`, whose client has validated and ordered it. It has no promise, because a
-   * second one for each routed call is costly: `ends` is called synchronously when the call ends.
+   * second one for each routed call is costly. One of the `callbacks` is called synchronously when the call ends.
    */
   relay(
     isCommand: boolean,
     what: unknown,
     bytes: number,
     options: RoutingOptions,
-    ends: Pick<Call, "resolve" | "reject">,
+    callbacks: Pick<Call, "resolve" | "reject">,
   ): Call {
-    return this.#relay(isCommand, what, bytes, options, ends);
+    return this.#relay(isCommand, what, bytes, options, callbacks);
   }
 
   #relay(
@@ -371,9 +387,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     what: unknown,
     bytes: number,
     options: RoutingOptions,
-    ends: Pick<Call, "resolve" | "reject">,
+    callbacks: Pick<Call, "resolve" | "reject">,
   ): Call {
-    const call = this.#newCall(isCommand, what, bytes, options, ends.resolve, ends.reject);
+    const call = this.#newCall(isCommand, what, bytes, options, callbacks.resolve, callbacks.reject);
     this.#pending++;
     call.carrier.add(call);
     return call;
@@ -391,7 +407,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       owner: this.#owner,
       isCommand,
       carrier: this.#batcherFor(isCommand, bytes, options),
-      number: this.#newest,
+      number: this.#lastCommandNumber,
       what,
       bytes,
       key: options.key,
@@ -419,6 +435,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   #watchDeadline(call: Call, name: string, options: CallOptions, resolve: (result: Promise<never>) => void): void {
     call.release = watchDeadline(this.#clock, name, options, (error) => {
+      // Reject through `rejectAtCaller`, so that the error's stack names the caller instead of a timer.
       call.reject = (reason) => resolve(rejectAtCaller(reason));
       endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? this.#lastReplies()));
     });
@@ -462,15 +479,15 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #batcherFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
     const pool = this.#pool;
     if (pool[Internal.router] !== undefined) {
-      if (isCommand) this.#commands++;
+      if (isCommand) this.#pendingCommands++;
       return pool[Internal.router];
     }
     if (!isCommand) {
       if (isUrgent === true) return pool.forUrgent(bytes);
       return longPoll === true ? pool.forLongPoll() : (this.#queryBatcher = pool.forQuery(this.#queryBatcher, bytes));
     }
-    this.#newest++;
-    const mayMove = this.#commands++ === 0 && this.#newestInDoubt === 0;
+    this.#lastCommandNumber++;
+    const mayMove = this.#pendingCommands++ === 0 && this.#inDoubtUpTo === 0;
     if (mayMove || this.#commandBatcher === undefined) {
       this.#commandBatcher = pool.forCommand(this.#commandBatcher, bytes);
     }
@@ -483,10 +500,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#forwarder?.add(call);
   }
 
+  /** Returns the operations by which the forwarder inspects this client's call order, and makes calls of its own. */
   #orderControl(): OrderControl {
     return {
       commandsOn: (key) => this.#order.commandsOn(key),
-      hasCommandOn: (span) => this.#commands > 0 && this.#order.hasCommandOn(span),
+      hasCommandOn: (span) => this.#pendingCommands > 0 && this.#order.hasCommandOn(span),
       followsRange: (query) => this.#order.followsRange(query),
       followsClaim: (call) => this.#order.followsClaim(call),
       query: (what, onEnd) =>
@@ -510,42 +528,44 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     onOver: (call, error) => {
       if (this.#longPolls.size > 0) this.#longPolls.delete(call);
       if (call.isCommand) {
-        this.#commands--;
+        this.#pendingCommands--;
         if (error !== undefined && call.wasSent) {
-          this.#newestInDoubt = this.#newest;
-        } else if (error === undefined && call.number > this.#newestInDoubt) {
-          this.#newestInDoubt = 0;
+          this.#inDoubtUpTo = this.#lastCommandNumber;
+        } else if (error === undefined && call.number > this.#inDoubtUpTo) {
+          this.#inDoubtUpTo = 0;
         }
       }
       this.#sendAll(this.#order.leave(call));
-      this.#openBarrier();
+      this.#beginUnblockedCalls();
       if (call.carrier instanceof LongPoller) this.#pool.free(call.carrier);
       this.#onFinished();
     },
     onAlone: (call) => {
       // A finished call needs no resending, and no longer blocks other calls on its key.
       if (call.isOver) return;
-      // A query resent as a long poll may be waiting for this client's later command on its key, so it must not block
-      // that command.
+
+      // The query is resent as a long poll. Its result may depend on this client's next command on its key, so by
+      // default it stops blocking that command.
       if (!this.#keepsOrder) {
         this.#sendAll(this.#order.leave(call));
         call.key = undefined;
       }
+
       call.carrier = this.#pool[Internal.router] ?? this.#pool.forLongPoll();
       call.carrier.add(call);
     },
-    onRouted: () => this.#openBarrier(),
+    onRouted: () => this.#beginUnblockedCalls(),
     onTooNew: (call, takeBack) => {
       if (this.#order.isFinal(call)) this.#sendAll(this.#order.reclaim(call, takeBack()));
     },
     moveTo: (batcher: CommandBatcher, count) => {
-      if (count < this.#commands || this.#newestInDoubt > 0) return false;
+      if (count < this.#pendingCommands || this.#inDoubtUpTo > 0) return false;
       this.#commandBatcher = batcher;
       return true;
     },
   };
 
-  #openBarrier(): void {
+  #beginUnblockedCalls(): void {
     if (this.#barrier !== undefined) for (const next of this.#barrier.open()) this.begin(next);
   }
 
@@ -555,4 +575,5 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 }
 
+// A user's subclass may have its own `router` property. Assigning it would throw, because `Client` has only a getter.
 allowShadowing(Client.prototype, ["router"]);

@@ -1,5 +1,5 @@
-// The client's half of exactly-once (dissertation §6.3). A session is lab 3's client id, and a sequence number its
-// request id.
+// The client's half of exactly-once commands (Raft dissertation §6.3). The client opens a session on the servers, and
+// gives each command the session's next sequence number.
 //
 // A client cannot tell a lost request from a lost reply. So a command is numbered once, and every retry has the same
 // session and number, by which the servers recognize it (service/server/dedup.ts). For the same reason, a command that
@@ -8,7 +8,8 @@
 // Example: session 7 sends two appends as numbers 4 and 5, and the leader commits them and dies. The retry brings 4 and
 // 5 to the next leader, which applies neither again, and returns their cached results.
 //
-// `attempt` makes one try. The loop around it is in batcher.ts.
+// `attempt` makes one try, and retry-loop.ts repeats it. Normally the batcher awaits each reply before it sends the
+// next request. If round trips are long, it *pipelines* instead: it sends later requests without waiting (pipeline.ts).
 
 import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
@@ -40,18 +41,21 @@ import { VersionCheck } from "./version-check.js";
  */
 const IDLE_FRACTION = 1 / 3;
 /**
- * Commands overlap if a client makes one while its previous one is pending. A request is pipelined if it is sent
- * without awaiting the replies to earlier ones. The batcher does that only for this many requests after the last
- * overlap, because a pipelined request cannot share a log entry with those of other sessions.
+ * Pipelining helps only if a client's commands *overlap*, which means that it makes one while the previous one is
+ * pending. It also has a cost: the leader cannot put a pipelined request into one log entry with the requests of other
+ * sessions. So the batcher stops pipelining after this many requests without an overlap.
  */
 const PIPELINED_REQUESTS = 16;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
-/**
- * How a request was sent. `isCopy` means that one of its commands had been sent before, and `hasMore` that it is an
- * earlier part of a split request.
- */
-type Attempt = Readonly<Record<"isPipelined" | "isCopy" | "hasMore", boolean>>;
+/** How a request was sent. */
+interface Attempt {
+  readonly isPipelined: boolean;
+  /** Whether one of its commands had been sent before. */
+  readonly isCopy: boolean;
+  /** Whether it is a part of a split request, and further parts follow. */
+  readonly hasMore: boolean;
+}
 
 /**
  * Batches commands in a client session, so that each is applied exactly once and in the order in which it was added.
@@ -61,6 +65,7 @@ export class CommandBatcher extends Batcher {
   protected override readonly requestKind = "command";
   readonly #runtime: Runtime;
   readonly #versions = new VersionCheck(this, this.options);
+
   /** The session id, or 0 if there is no session. */
   #session = 0;
   /** The session's random secret, which each request must present. */
@@ -72,19 +77,23 @@ export class CommandBatcher extends Batcher {
   #nextToken = "";
   #nextSeq = 1;
   /** Whether the leader has asked this client to end its session, because other clients are waiting for one. */
-  #shouldRelease = false;
-  /** Whether the last request got its reply. If so, the servers treat any delayed copy of a request as a duplicate. */
+  #shouldEndSession = false;
+  /**
+   * Whether the servers have answered the request with the highest sequence numbers. If so, they treat any delayed copy
+   * of a request as a duplicate.
+   */
   #isAcknowledged = true;
   #sessionUsedAt = 0;
-  #sessionIdleMs = 0;
+  #idleTimeoutMs = 0;
+
   readonly #pipeline = new Pipeline(this.options);
   /** The current request, until its commands have been sent for the first time. Only that attempt is pipelined. */
-  #fresh: Request | undefined;
+  #unsentRequest: Request | undefined;
   /** The command that got the highest sequence number. */
-  #newest: Call | undefined;
+  #lastNumbered: Call | undefined;
   #requestsSinceOverlap = Infinity;
   /** Whether `#fillPipeline` is scheduled for the end of this tick. */
-  #isFillDue = false;
+  #isFillScheduled = false;
 
   constructor(options: BatcherOptions, runtime: Runtime) {
     super(options);
@@ -96,15 +105,19 @@ export class CommandBatcher extends Batcher {
   }
 
   /**
-   * Makes the next request open a new session. The request in flight keeps its own, because it may have been applied.
+   * Treats the session as expired, so that the next request opens a new one. The request in flight stays in the old
+   * session, because it may have been applied.
    */
   retireSession(): void {
     this.#sessionUsedAt = -Infinity;
   }
 
-  /** @internal Ends the session after the current request, or at once if there is none. */
+  /**
+   * @internal Gives up the session, because other clients are waiting for one. A busy batcher does so after its current
+   * request. An idle batcher does so at once, unless a request may still be in the network.
+   */
   releaseSession(): void {
-    if (!this.isIdle) this.#shouldRelease = true;
+    if (!this.isIdle) this.#shouldEndSession = true;
     if (!this.isIdle || this.needsSession || !this.#isAcknowledged) return;
     // Unlike `leave`, this bypasses `send`, which the next request may need at any moment. If it fails, the session
     // expires.
@@ -117,8 +130,8 @@ export class CommandBatcher extends Batcher {
     super.add(call);
     this.options.window.onCommand(call.owner);
     this.#noteOverlap(call);
-    if (this.#isFillDue || !this.#pipeline.isOpen) return;
-    this.#isFillDue = true;
+    if (this.#isFillScheduled || !this.#pipeline.isOpen) return;
+    this.#isFillScheduled = true;
     this.atTurnEnd(this.#fillPipeline);
   }
 
@@ -133,64 +146,65 @@ export class CommandBatcher extends Batcher {
   protected override nextRequest(): Request {
     const { clock, window } = this.options;
     window.beginRequest(clock.now());
-    this.#fresh = this.#pipeline.shift() ?? super.nextRequest();
-    return this.#fresh;
+    this.#unsentRequest = this.#pipeline.shift() ?? super.nextRequest();
+    return this.#unsentRequest;
   }
 
   protected attempt(request: Request): Promise<boolean> {
     // A request that already has its sequence numbers must stay in its session.
-    if (request.firstSeq !== 0) return this.#request(request);
+    if (request.firstSeq !== 0) return this.#sendCommands(request);
     if (this.needsSession || this.#mayHaveExpired || request.calls.some(this.#versions.isTooNew)) {
-      return this.#openSessionFor(request);
+      return this.#prepareAndSend(request);
     }
     this.#sessionUsedAt = this.options.clock.now();
-    this.#number(request);
-    return this.#request(request);
+    this.#assignSequenceNumbers(request);
+    return this.#sendCommands(request);
   }
 
   /** Makes the first attempt of a request that must wait for a check of the cluster version, or for a new session. */
-  async #openSessionFor(request: Request): Promise<boolean> {
+  async #prepareAndSend(request: Request): Promise<boolean> {
     if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
     if (hasEnded(request)) return true;
     const now = this.options.clock.now();
-    if (this.#mayHaveExpired && !(await this.#abandon())) return false;
+    if (this.#mayHaveExpired && !(await this.#dropIdleSession())) return false;
     this.#sessionUsedAt = now;
     if (this.needsSession && !(await this.#register())) return false;
-    this.#number(request);
-    return this.#request(request);
+    this.#assignSequenceNumbers(request);
+    return this.#sendCommands(request);
   }
 
   /**
    * Sends numbered commands once. Returns false if they must be retried, which keeps their session and their numbers.
    * `hasMore` means that the rest of a split request follows in the same session.
    */
-  async #request(request: Request, hasMore = false): Promise<boolean> {
+  async #sendCommands(request: Request, hasMore = false): Promise<boolean> {
     if (hasEnded(request)) return true;
     const { calls, firstSeq } = request;
     const { clock, window } = this.options;
     // `early` is the copy of the request that the pipeline sends, possibly before the request's turn has come.
     const early = this.#shouldPipeline(request) ? this.#pipeline.open(request) : undefined;
-    this.#fresh = undefined;
+    this.#unsentRequest = undefined;
     const isCopy = early?.isCopy ?? calls.some((call) => call.wasSent);
     const sentAt = clock.now();
     this.#isAcknowledged = false;
     let reply: Reply | null;
     try {
-      reply = await (early === undefined ? this.#sendAlone(request) : this.#awaitEarly(request, early));
+      reply = await (early === undefined ? this.#sendUnpipelined(request) : this.#awaitPipelined(request, early));
     } catch (error) {
       return this.#recover(error, request, { isPipelined: early !== undefined, isCopy, hasMore });
     }
-    // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a
-    // leader holds every committed entry, and its log could not have taken such an entry from another leader.
+
+    // "refused" means that the leader's log cannot hold this request as an entry. No earlier copy can have been applied
+    // either: every committed entry is in the leader's log, so that log would hold an entry that it cannot hold.
     if (reply?.[0] === Status.refused) return this.#split(new EncodeError(reply[RefusedReplyAt.why]), request, hasMore);
     if (reply?.[0] === Status.ok && early === undefined && !isCopy) window.sample(bytesOf(calls), clock.now() - sentAt);
-    const answered = this.#settle(calls, firstSeq, reply, isCopy);
+    const answered = this.#endCalls(calls, firstSeq, reply, isCopy);
     if (answered === null) return false;
     // The reply may hold only the first results. The servers cache the rest until the next request.
     if (answered < calls.length) {
-      return this.#request({ calls: calls.slice(answered), firstSeq: firstSeq + answered }, hasMore);
+      return this.#sendCommands({ calls: calls.slice(answered), firstSeq: firstSeq + answered }, hasMore);
     }
-    if (this.#shouldRelease && !hasMore && this.#isAcknowledged) await this.leave();
+    if (this.#shouldEndSession && !hasMore && this.#isAcknowledged) await this.leave();
     return true;
   }
 
@@ -200,7 +214,7 @@ export class CommandBatcher extends Batcher {
       // The new leader may run an earlier release, which cannot take pipelined requests. So turn pipelining off for
       // this session, and resend. If the error has another cause, it will occur again.
       this.#pipeline.session = null;
-      return this.#request(request);
+      return this.#sendCommands(request);
     }
     // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
     if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
@@ -220,12 +234,12 @@ export class CommandBatcher extends Batcher {
       return true;
     }
     const half = calls.length >> 1;
-    const isDone = await this.#request({ calls: calls.slice(0, half), firstSeq }, true);
-    return isDone && this.#request({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
+    const isDone = await this.#sendCommands({ calls: calls.slice(0, half), firstSeq }, true);
+    return isDone && this.#sendCommands({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
   }
 
   /** Ends the calls that a reply decides. Returns the number of its results, or null if it is not a leader's reply. */
-  #settle(calls: readonly Call[], firstSeq: number, reply: Reply | null, isCopy: boolean): number | null {
+  #endCalls(calls: readonly Call[], firstSeq: number, reply: Reply | null, isCopy: boolean): number | null {
     if (reply?.[0] === Status.expired) {
       // This copy of the request was not applied, but an earlier attempt or a network duplicate may have been. Retrying
       // in a new session could apply the commands twice, so the calls fail.
@@ -251,27 +265,29 @@ export class CommandBatcher extends Batcher {
     if (mark === OTHERS_WRITE[0]) this.options.window.resetRequestBytes();
     // `LEAVE` asks this client to end its session, because other clients are waiting for one.
     if (mark === LEAVE[0]) {
-      this.#shouldRelease = true;
+      this.#shouldEndSession = true;
       this.options.onSessionsScarce?.();
     }
     return results.length;
   }
 
   get #mayHaveExpired(): boolean {
-    return this.options.clock.now() - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_FRACTION;
+    return this.options.clock.now() - this.#sessionUsedAt > this.#idleTimeoutMs * IDLE_FRACTION;
   }
 
   /** Assigns the session's next sequence numbers to the commands of a request. */
-  #number(request: Request): void {
+  #assignSequenceNumbers(request: Request): void {
     request.firstSeq = this.#nextSeq;
     this.#nextSeq += request.calls.length;
-    this.#newest = request.calls.at(-1);
+    this.#lastNumbered = request.calls.at(-1);
     this.#requestsSinceOverlap++;
     this.#noteOverlap(this.firstQueued);
   }
 
+  /** Records an overlap if the client of the command `next` is still waiting for the last numbered command. */
   #noteOverlap(next: Call | undefined): void {
-    if (this.#newest?.isOver === false && this.#newest.owner === next?.owner) this.#requestsSinceOverlap = 0;
+    if (this.#lastNumbered?.isOver === false && this.#lastNumbered.owner === next?.owner)
+      this.#requestsSinceOverlap = 0;
   }
 
   get #paysToPipeline(): boolean {
@@ -279,15 +295,16 @@ export class CommandBatcher extends Batcher {
   }
 
   #shouldPipeline(request: Request): boolean {
-    if (request !== this.#fresh || this.#pipeline.session === null) return false;
+    if (request !== this.#unsentRequest || this.#pipeline.session === null) return false;
     return request.early !== undefined || this.hasLaterRequests || this.#paysToPipeline;
   }
 
-  #sendAlone({ calls, firstSeq }: Request): Promise<Reply | null> {
+  #sendUnpipelined({ calls, firstSeq }: Request): Promise<Reply | null> {
     return this.send(this.options.methods.request, [this.#session, this.#token, firstSeq, slotsToSend(calls)], calls);
   }
 
-  async #awaitEarly({ calls }: Request, early: EarlyCopy): Promise<Reply | null> {
+  /** Waits for the reply to the copy that the pipeline has sent, and meanwhile sends later requests behind it. */
+  async #awaitPipelined({ calls }: Request, early: EarlyCopy): Promise<Reply | null> {
     let reply: Reply | null = null;
     try {
       const replied = this.send(this.options.methods.request, null, calls, early);
@@ -301,15 +318,15 @@ export class CommandBatcher extends Batcher {
 
   /** Sends queued commands behind the current request. Those that need a version check or a new session wait. */
   readonly #fillPipeline = (): void => {
-    this.#isFillDue = false;
-    if (this.#shouldRelease || this.#mayHaveExpired || !this.#paysToPipeline) return;
+    this.#isFillScheduled = false;
+    if (this.#shouldEndSession || this.#mayHaveExpired || !this.#paysToPipeline) return;
     const { isTooNew } = this.#versions;
     for (let next = this.firstQueued; next !== undefined; next = this.firstQueued) {
       if (!this.#pipeline.hasRoom(next, this.hasFullRequest) || isTooNew(next)) return;
       const request = super.nextRequest(isTooNew);
       if (hasEnded(request)) continue;
       this.#sessionUsedAt = this.options.clock.now();
-      this.#number(request);
+      this.#assignSequenceNumbers(request);
       this.#pipeline.push(request);
     }
   };
@@ -318,7 +335,7 @@ export class CommandBatcher extends Batcher {
    * Drops a session that has been idle long enough to have expired. If its last request got no reply, the session is
    * ended first, or a delayed copy could be applied after later commands. Returns false if no server confirmed the end.
    */
-  async #abandon(): Promise<boolean> {
+  async #dropIdleSession(): Promise<boolean> {
     if (this.#session !== 0 && !this.#isAcknowledged) {
       const reply = await this.send(this.options.methods.endSession, [this.#session, this.#token]);
       if (reply?.[0] !== Status.ok && reply?.[0] !== Status.expired) return false;
@@ -327,9 +344,12 @@ export class CommandBatcher extends Batcher {
     return true;
   }
 
-  /** Ends the session on the leader, if one is known, because other clients may be waiting for a session. */
+  /**
+   * Ends the session now, and waits for the reply, because other clients may be waiting for a session. It follows
+   * leader hints, but gives up if a server is silent or knows no leader.
+   */
   async leave(): Promise<void> {
-    this.#shouldRelease = false;
+    this.#shouldEndSession = false;
     if (this.#session === 0) return;
     const args = [this.#session, this.#token];
     this.#session = 0;
@@ -340,6 +360,7 @@ export class CommandBatcher extends Batcher {
     }
   }
 
+  /** Makes one attempt to open a session. Returns false if another server must be tried. */
   async #register(): Promise<boolean> {
     const token = (this.#nextToken ||= randomToken(this.#runtime));
     const { clock, methods, window } = this.options;
@@ -347,9 +368,10 @@ export class CommandBatcher extends Batcher {
     const reply = await this.send(methods.register, [token], token);
     if (reply?.[0] !== Status.ok) return false;
     window.sample(0, clock.now() - sentAt);
+
     const [session, idleMs, mayPipeline] = reply[OkReplyAt.answers] as [number, number, boolean?];
     this.#session = session;
-    this.#sessionIdleMs = idleMs;
+    this.#idleTimeoutMs = idleMs;
     this.#pipeline.session = mayPipeline === true ? [session, token] : null;
     this.#token = token;
     this.#nextToken = "";
