@@ -3,7 +3,7 @@
 
 import { Internal, type Clock, type LastReply, type Random, type Runtime } from "../../runtime/index.js";
 import type { Call } from "./call.js";
-import type { Servers } from "./copy.js";
+import type { Servers } from "./servers.js";
 import type { Method } from "../messages.js";
 import type { RetryPacer } from "./retry-pacer.js";
 import type { SendWindow } from "./send-window.js";

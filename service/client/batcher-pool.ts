@@ -17,17 +17,11 @@ import {
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { bytesOf, type Call, type CallOwner, type CallRouter } from "./call.js";
 import { CommandBatcher } from "./command-batcher.js";
-import type { Servers } from "./copy.js";
+import type { Servers } from "./servers.js";
 import { Failover, type FailoverOptions } from "./failover.js";
 import { LastReplies } from "./last-replies.js";
-import {
-  LARGE_BYTES,
-  SHARED_BYTES,
-  type Batcher,
-  type BatcherOptions,
-  type VersionGate,
-  type Waiting,
-} from "./batcher.js";
+import type { Batcher, BatcherOptions, VersionGate, Waiting } from "./batcher.js";
+import { LARGE_BYTES, SHARED_BYTES } from "./request.js";
 import { Method } from "../messages.js";
 import { QueryBatcher, LongPoller, UrgentBatcher } from "./query-batcher.js";
 import { RetryPacer } from "./retry-pacer.js";

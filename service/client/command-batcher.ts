@@ -19,7 +19,8 @@ import { bytesOf, fail, settle, slotsToSend, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { randomToken } from "../entries.js";
 import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError } from "../errors.js";
-import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
+import { Batcher, type BatcherOptions } from "./batcher.js";
+import { hasEnded, type Request } from "./request.js";
 import {
   DeniedReplyAt,
   HANDLER_FAILED,
@@ -62,7 +63,7 @@ interface Attempt {
  */
 export class CommandBatcher extends Batcher {
   /** @internal */
-  protected override readonly requestKind = "command";
+  override readonly requestKind = "command";
   readonly #runtime: Runtime;
   readonly #versions = new VersionCheck(this, this.options);
 

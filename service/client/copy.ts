@@ -3,27 +3,9 @@
 
 import type { Clock } from "../../runtime/index.js";
 import type { ClientEnd, LongPoll } from "../../labrpc/internal.js";
-import { Attempt, type Failover } from "./failover.js";
-import type { LastReplies } from "./last-replies.js";
+import { Attempt } from "./failover.js";
 import type { Reply } from "../messages.js";
-import type { Route } from "./route.js";
-
-/** What a client knows about the servers of a service. */
-export interface Servers {
-  readonly ends: readonly ClientEnd[];
-  readonly route: Route;
-  readonly failover: Failover;
-  readonly lastReplies: LastReplies;
-  /** A moving estimate of the fastest recent round trip, in milliseconds. */
-  fastestRttMs: number;
-  /**
-   * Twice the last round trip of any batcher, up to a limit. Each batcher waits at least this long for a reply, even if
-   * it was idle and has not seen the servers slow down.
-   */
-  sharedTimeoutMs: number;
-  /** The highest state machine version that the servers have reported as in force. */
-  rules: number;
-}
+import type { Servers } from "./servers.js";
 
 /** A copy of a request that a pipeline has sent, possibly before its batcher began to wait for the reply. */
 export interface EarlyCopy {

@@ -13,7 +13,8 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { MAX_COMMANDS, MAX_PIPELINED_COMMANDS } from "../entries.js";
 import { OkReplyAt, Status, type Reply } from "../messages.js";
-import type { BatcherOptions, Request } from "./batcher.js";
+import type { BatcherOptions } from "./batcher-options.js";
+import type { Request } from "./request.js";
 import { bytesOf, slotsToSend, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { BASE_REQUEST_BYTES } from "./send-window.js";

@@ -9,7 +9,8 @@ import { EncodeError } from "../../runtime/index.js";
 import { decodeResult } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
 import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";
-import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
+import { Batcher, type BatcherOptions } from "./batcher.js";
+import { hasEnded, type Request } from "./request.js";
 import { DeniedReplyAt, OkReplyAt, Status, type Reply } from "../messages.js";
 import { VersionCheck } from "./version-check.js";
 

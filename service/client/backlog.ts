@@ -1,0 +1,117 @@
+// The queue of one batcher (batcher.ts), and the rules for how many of its calls go into the next request.
+// Several clients may share a batcher. A call's `owner` is its client, and its `carrier` is the batcher that sends it.
+
+import { Queue, valuesIn } from "../../runtime/index.js";
+import type { BatcherOptions } from "./batcher-options.js";
+import { bytesOf, type Call, type CallQueue } from "./call.js";
+import { LARGE_BYTES, SHARED_BYTES } from "./request.js";
+import { BASE_REQUEST_BYTES } from "./send-window.js";
+import { MAX_COMMANDS } from "../entries.js";
+
+/**
+ * Nodes before 0.11.0 hang up on a message of more than 65,536 values (numbers, strings, arrays and so on). The calls
+ * of a request may have this many, which leaves room for the rest of the message. The values are counted only once a
+ * request exceeds BASE_REQUEST_BYTES.
+ */
+const MAX_GROWN_VALUES = 65_000;
+
+/** The calls that are not part of a request yet, oldest first. */
+export class Backlog {
+  readonly #calls = new Queue<Call>();
+  #bytes = 0;
+  /** Whether commands of several clients overflow one request, so that some should move to other batchers. */
+  #needsRebalancing = false;
+
+  get length(): number {
+    return this.#calls.length;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get first(): Call | undefined {
+    return this.#calls.at(0);
+  }
+
+  get calls(): Iterable<Call> {
+    return this.#calls;
+  }
+
+  /** Whether the calls fill a request that several clients share. */
+  get isFull(): boolean {
+    return this.#bytes >= SHARED_BYTES;
+  }
+
+  push(call: Call): void {
+    if (this.isFull && call.isCommand && call.owner !== this.first?.owner) this.#needsRebalancing = true;
+    this.#calls.push(call);
+    this.#bytes += call.bytes;
+  }
+
+  clear(): void {
+    this.#calls.clear();
+    this.#bytes = 0;
+  }
+
+  /** If the backlog is crowded, lets `spread` move calls to other batchers. Keeps the calls that stay in `batcher`. */
+  rebalance(batcher: CallQueue, spread: BatcherOptions["spread"]): void {
+    if (!this.#needsRebalancing) return;
+    this.#needsRebalancing = false;
+
+    const queued = [...this.#calls];
+    spread(queued);
+
+    this.#calls.clear();
+    for (const call of queued) if (call.carrier === batcher) this.#calls.push(call);
+    this.#bytes = bytesOf([...this.#calls]);
+  }
+
+  /**
+   * Removes the calls of the next request, up to the first call that `mustWait`. The request has at most `maxBytes`,
+   * unless it consists of a single call.
+   */
+  take(maxBytes: number, mustWait?: (call: Call) => boolean): Call[] {
+    const calls: Call[] = [];
+    const firstOwner = this.first?.owner;
+    let isShared = false;
+    let hasLargeCall = false;
+    let bytes = 0;
+    let values: number | undefined;
+
+    for (let call = this.first; call !== undefined; call = this.first) {
+      if (mustWait?.(call) === true) break;
+
+      // The pool adds calls to a batcher until it `isFull`. Cut a shared request at the same size, or a call that was
+      // accepted for this request would wait for the next one.
+      isShared ||= call.owner !== firstOwner;
+      if (isShared && bytes >= SHARED_BYTES) break;
+
+      // The other limits never turn away the first call. A large call gets a request of its own.
+      hasLargeCall ||= call.bytes >= LARGE_BYTES;
+      if (calls.length > 0) {
+        const bytesWithCall = bytes + call.bytes;
+        if (hasLargeCall || calls.length === MAX_COMMANDS || bytesWithCall > maxBytes) break;
+
+        if (bytesWithCall > BASE_REQUEST_BYTES) {
+          values ??= valuesInCalls(calls);
+          values += valuesIn(call.what, MAX_GROWN_VALUES);
+          if (values > MAX_GROWN_VALUES) break;
+        }
+      }
+
+      bytes += call.bytes;
+      calls.push(call);
+      this.#calls.shift();
+    }
+    this.#bytes -= bytes;
+
+    // Cancelled calls are not sent and get no sequence number.
+    return calls.some((call) => call.isOver) ? calls.filter((call) => !call.isOver) : calls;
+  }
+}
+
+function valuesInCalls(calls: readonly Call[]): number {
+  const payloads = calls.map(({ what }) => what);
+  return valuesIn(payloads, MAX_GROWN_VALUES);
+}

@@ -1,0 +1,233 @@
+// Sends the RPCs of one batcher (batcher.ts) to the presumed leader, one at a time.
+//
+// An *attempt* sends one *copy* of a request, and waits until the reply arrives or a timeout expires. A copy can
+// outlive its attempt, so a successful reply is accepted from any copy of the same request. For example, if a slow link
+// takes 1.5 s, the first attempt times out after 1 s, and the reply to its copy finishes the second attempt.
+//
+// The RPC travels through labrpc/network.ts or TCP, and arrives in service/server/handlers.ts. A reply is an array
+// whose first element is its status.
+
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
+import { voteResult } from "../../consensus/index.js";
+import { AttemptTimeout } from "./attempt-timeout.js";
+import type { BatcherOptions } from "./batcher-options.js";
+import type { Call } from "./call.js";
+import { Copy, type CopySender, type EarlyCopy } from "./copy.js";
+import type { RequestKind } from "./last-replies.js";
+import { StateMachineError } from "../errors.js";
+import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
+
+/** The members of a batcher that its sender uses. */
+interface SendingBatcher {
+  readonly requestKind: RequestKind;
+  readonly hasRequest: boolean;
+  takeAll(): Call[];
+}
+
+export class RpcSender implements CopySender {
+  readonly clock: Clock;
+  readonly isLongPoll: boolean;
+  /** The index of the endpoint that got the last attempt. */
+  lastTarget = 0;
+  /** The id of the leader that the reply to the last attempt has named, or null. */
+  leaderHint: number | null = null;
+
+  readonly #batcher: SendingBatcher;
+  readonly #options: BatcherOptions;
+  readonly #timeout: AttemptTimeout;
+  #timer: TimerHandle | undefined;
+  /** The copy of the current attempt, or null between attempts. */
+  #inFlight: Copy | null = null;
+  /** A successful reply that arrived after its attempt had ended. The next attempt uses it if it has the same key. */
+  #lateReply: { readonly key: unknown; readonly reply: Reply } | null = null;
+  /** The ids of the servers whose state machine has stopped. Each maps to true, as a vote for `voteResult`. */
+  readonly #stoppedServers = new Map<number, boolean>();
+
+  constructor(batcher: SendingBatcher, options: BatcherOptions, isLongPoll: boolean) {
+    this.clock = options.clock;
+    this.isLongPoll = isLongPoll;
+    this.#batcher = batcher;
+    this.#options = options;
+    this.#timeout = new AttemptTimeout(isLongPoll);
+  }
+
+  get isAwaitingReply(): boolean {
+    return this.#inFlight !== null;
+  }
+
+  beginRequest(): void {
+    this.#timeout.beginRequest(this.#options.servers);
+  }
+
+  onIdle(): void {
+    this.#lateReply = null;
+  }
+
+  /** Ends the current attempt, if there is one, as if it had timed out. */
+  giveUp(): void {
+    this.#finishAttempt(null);
+  }
+
+  close(): void {
+    if (this.#timer !== undefined) this.clock.clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  /**
+   * Makes one attempt, and resolves to its reply, or to null if none arrives in time. All copies of a request have the
+   * same `key`. If the pipeline has already sent a copy (`early`), the attempt only waits for that copy's reply.
+   *
+   * It allocates as few closures as possible, because every call passes here and may wait for a long time.
+   */
+  send(method: string, args: unknown, key: unknown, isUrgent: boolean, early?: EarlyCopy): Promise<Reply | null> {
+    const late = this.#lateReply;
+    this.#lateReply = null;
+    if (late !== null && late.key === key) return Promise.resolve(late.reply);
+
+    const { servers } = this.#options;
+    this.lastTarget = servers.route.target;
+    this.leaderHint = null;
+    this.#timer ??= this.clock.setTimeout(this.#onTimer, this.#timeout.estimateMs);
+
+    return new Promise((resolve, reject) => {
+      const copy = new Copy(this, servers, key, resolve, reject);
+      this.#beginAttempt(copy);
+
+      const replied = early?.reply ?? this.#transmit(copy, method, args, isUrgent);
+      replied.then(
+        (reply) => this.#onReply(copy, reply, (early ?? copy).sentAt),
+        (error: Error) => this.#onError(copy, error),
+      );
+    });
+  }
+
+  #beginAttempt(copy: Copy): void {
+    const { servers, target, sentAt } = copy;
+    this.#inFlight?.end();
+    this.#inFlight = copy;
+
+    servers.lastReplies.onSent(target, sentAt);
+    // A healthy server holds a long poll, so waiting for one is no sign of a stall until an attempt has failed.
+    if (!this.isLongPoll) servers.lastReplies.onResultDue(this.#batcher.requestKind, target, sentAt);
+    servers.failover.add(copy, sentAt);
+  }
+
+  #transmit(copy: Copy, method: string, args: unknown, isUrgent: boolean): Promise<Reply | null> {
+    let scheduling: CallHint | undefined;
+    if (this.isLongPoll) {
+      // The endpoint may queue a long poll. Through the copy, it reports that and learns of a cancellation.
+      scheduling = copy;
+    } else if (isUrgent) {
+      scheduling = "urgent";
+    }
+
+    const endpoint = copy.servers.ends[copy.target] as ClientEnd;
+    return endpoint.call<Reply>(method, args, scheduling);
+  }
+
+  #onError(copy: Copy, error: Error): void {
+    if (this.#inFlight !== copy) return;
+    this.#inFlight = null;
+    copy.end();
+    copy.reject(error);
+  }
+
+  /** Handles the reply to one copy, or its loss (null). */
+  #onReply(copy: Copy, reply: Reply | null, sentAt: number): void {
+    const { key, target, servers } = copy;
+    const nowMs = this.clock.now();
+    this.#recordForTimeoutErrors(copy, reply, nowMs);
+
+    if (saysServiceIsSharded(reply)) {
+      const hasRouterTakenCalls = this.#options.redirect(this.#batcher);
+      if (hasRouterTakenCalls) return;
+    }
+
+    if (reply !== null) updateRoute(copy, reply);
+    const isOk = reply?.[0] === Status.ok;
+    if (isOk) this.#timeout.onReply(nowMs - sentAt, this.#options.servers);
+
+    const answersCurrentAttempt = this.#inFlight === copy || (isOk && this.#inFlight?.key === key);
+    if (answersCurrentAttempt) {
+      this.#finishAttempt(reply);
+    } else if (isOk && this.#batcher.hasRequest) {
+      this.#lateReply = { key, reply };
+    }
+
+    if (reply !== null) servers.failover.onReply(target, reply, nowMs);
+  }
+
+  /** Records what the server said, so that the error of a call that times out can tell why (last-replies.ts). */
+  #recordForTimeoutErrors(copy: Copy, reply: Reply | null, nowMs: number): void {
+    const { lastReplies } = copy.servers;
+    const kind = this.#batcher.requestKind;
+    lastReplies.onReply(copy.target, reply);
+    if (reply?.[0] === Status.ok || reply?.[0] === Status.denied) {
+      lastReplies.onResult(kind);
+    } else if (this.#inFlight === copy) {
+      lastReplies.onResultDue(kind, copy.target, nowMs);
+    }
+  }
+
+  /** Ends the current attempt, if there is one. */
+  #finishAttempt(reply: Reply | null): void {
+    const copy = this.#inFlight;
+    this.#inFlight = null;
+    copy?.end();
+
+    if (reply?.[0] === Status.notLeader) this.leaderHint = reply[NotLeaderReplyAt.leader];
+    const stopError = reply === null ? null : this.#tallyStoppedServers(reply);
+    if (stopError === null) {
+      copy?.resolve(reply);
+    } else {
+      copy?.reject(stopError);
+    }
+  }
+
+  /** Records whether the replying server's state machine has stopped. Returns an error if it has on a majority. */
+  #tallyStoppedServers(reply: Reply): StateMachineError | null {
+    if (reply[0] !== Status.stopped) {
+      this.#stoppedServers.delete(reply[ReplyAt.server]);
+      return null;
+    }
+
+    this.#stoppedServers.set(reply[StoppedReplyAt.server], true);
+    const hasMajorityStopped = voteResult(reply[StoppedReplyAt.servers], this.#stoppedServers) === "won";
+    if (!hasMajorityStopped) return null;
+    return new StateMachineError(`the service has stopped on most servers: ${reply[StoppedReplyAt.why]}`);
+  }
+
+  /**
+   * Times out the current attempt. One timer serves all attempts: if it fires too early for this one, it is rearmed.
+   */
+  readonly #onTimer = (): void => {
+    this.#timer = undefined;
+    if (this.#inFlight === null) return;
+
+    const timeoutMs = this.#timeout.ms;
+    const leftMs = this.#inFlight.sentAt + timeoutMs - this.clock.now();
+    if (leftMs > 0) {
+      // `leftMs` is Infinity while a long poll waits in the endpoint's queue.
+      this.#timer = this.clock.setTimeout(this.#onTimer, Math.min(leftMs, timeoutMs));
+      return;
+    }
+
+    this.#timeout.onExpired();
+    this.#finishAttempt(null);
+  };
+}
+
+/**
+ * Whether a server has denied the request because it holds a shard map. The pool's router then takes over the calls.
+ */
+function saysServiceIsSharded(reply: Reply | null): boolean {
+  return reply?.[0] === Status.denied && reply[DeniedReplyAt.denials][0]?.[DenialAt.hasMap] === true;
+}
+
+/** Tells the leader search which server has replied, unless the search has moved on to another endpoint. */
+function updateRoute({ servers: { route }, target }: Copy, reply: Reply): void {
+  if (route.target !== target) return;
+  route.learn(reply[ReplyAt.server]);
+  if (reply[0] === Status.notLeader && reply[NotLeaderReplyAt.leader] === null) route.noteUndecided();
+}
