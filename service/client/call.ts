@@ -155,7 +155,7 @@ export interface Call {
   what: unknown;
   /**
    * For a command, 1 if it is the client's first command, 2 if it is the second, and so on. The client uses this only
-   * to tell whether a command that succeeded is newer than one that failed.
+   * to tell whether a command that succeeded is newer than one that failed. Routed commands are not counted.
    */
   readonly number: number;
   readonly bytes: number;
@@ -191,9 +191,15 @@ export interface Call {
 
 export const bytesOf = (calls: readonly Call[]): number => calls.reduce((bytes, call) => bytes + call.bytes, 0);
 
-/** Marks commands as sent. A cancelled one is sent as null, because dropping it would change later sequence numbers. */
-export function slotsToSend(calls: readonly Call[]): unknown[] {
+export function markAsSent(calls: readonly Call[]): void {
   for (const call of calls) call.wasSent = true;
+}
+
+/**
+ * Returns the commands as they go into a request. A cancelled command is sent as null, because dropping it would change
+ * the sequence numbers of the later ones.
+ */
+export function slotsOf(calls: readonly Call[]): unknown[] {
   return calls.map((call) => (call.isOver ? null : call.what));
 }
 

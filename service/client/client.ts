@@ -87,6 +87,9 @@ export interface ClientOptions extends BatcherPoolOptions {
 
 export const DISPOSE_TIMEOUT_MS = 1000;
 
+/** A client that has a pool to itself aims at one batcher for its commands, and one for its queries. */
+const OWN_POOL_SIZE = 1;
+
 const CLIENT_OPTIONS = [
   "name",
   "servers",
@@ -186,7 +189,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#isDraining = options[Internal.isDraining];
     this.#forwarder = options[Internal.forwardReads]?.(this.#orderControl());
 
-    this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
+    this.#pool = pool ?? new BatcherPool(options, OWN_POOL_SIZE);
+    this.lanes = this.#pool;
     this.#ownsPool = pool === undefined;
   }
 
@@ -234,15 +238,20 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** Submits a command, and resolves to the result of applying it. */
   submit(command: C, options: ServiceCallOptions = {}): Promise<R> {
-    if ((command ?? null) !== null) return this.#call(true, command, options);
-    return Promise.reject(new InvalidArgumentError(`a command must not be ${String(command)}`));
+    if (command === null || command === undefined) {
+      return Promise.reject(new InvalidArgumentError(`a command must not be ${String(command)}`));
+    }
+    return this.#call(true, command, options);
   }
 
   /** Runs a linearizable query: the result reflects every command that completed before the call. */
   query(query: Q, options: ServiceCallOptions = {}): Promise<A> {
     const result = this.#mayReadLocally(options) ? this.#readLocally?.(query as never) : undefined;
     if (result === undefined) return this.#call(false, query, options);
-    return this.#forwarder?.delivered(options.key)?.then(() => result as A) ?? Promise.resolve(result as A);
+
+    // The forwarder may still hold back the results of earlier calls on this key, which their callers must get first.
+    const earlierDelivered = this.#forwarder?.delivered(options.key);
+    return earlierDelivered === undefined ? Promise.resolve(result as A) : earlierDelivered.then(() => result as A);
   }
 
   /**
@@ -253,7 +262,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     if (this.#readLocally === undefined || this.#closing !== undefined) return false;
     if (this.#pendingCommands > 0 && this.#order.mayFollowCommand(options)) return false;
     if (this.#forwarder?.isAnswering(options.key) === true) return false;
-    return options.claim === undefined && this.#barrier?.isOpen !== false && refusal("query", options) === undefined;
+    if (options.claim !== undefined) return false;
+    if (this.#barrier !== undefined && !this.#barrier.isOpen) return false;
+    return refusal("query", options) === undefined;
   }
 
   // The deprecated aliases must not call their replacements: a subclass's own `query` or `track` may call the alias.
@@ -325,47 +336,71 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return closeWithin(this, DISPOSE_TIMEOUT_MS);
   }
 
-  /**
-   * Whether a closing client still accepts this call. It never accepts a long poll, which `close` would wait for
-   * forever.
-   */
-  #acceptsWhileDraining({ longPoll }: InternalCallOptions): boolean {
-    return longPoll !== true && this.#isDraining?.() === true;
+  /** Whether the client takes a new call. After `close`, it takes only the calls of work that is still finishing. */
+  #accepts(options: InternalCallOptions): boolean {
+    if (this.#closing === undefined) return true;
+
+    // A tracked call is a step of an operation that `close` waits for. `isPart` is the option's deprecated name.
+    const { isPart, isTracked = isPart === true } = options;
+    if (isTracked && this.#pending > 0) return true;
+
+    // `close` would wait forever for a long poll.
+    return options.longPoll !== true && this.#isDraining?.() === true;
   }
 
   #call<T>(isCommand: boolean, what: unknown, options: InternalCallOptions): Promise<T> {
     const invalid = invalidOptions(isCommand ? "submit" : "query", options, SERVICE_CALL_OPTIONS);
     if (invalid) return Promise.reject(invalid);
-    const { name = "the call", isTracked = options.isPart === true } = options;
-    // A tracked call is a step of an operation that `close` waits for, so a closing client still accepts it.
-    const isOpen =
-      this.#closing === undefined || (isTracked && this.#pending > 0) || this.#acceptsWhileDraining(options);
-    const refused = isOpen ? refusal(name, options) : new ClosedError();
+
+    const { name = "the call" } = options;
+    const refused = this.#accepts(options) ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
+
     // If code inside a simulation calls a real client, the call never completes, like any real I/O of such code.
-    if (this.#runtime[Internal.refuseSimulated]?.() !== undefined) return new Promise(() => {});
+    const isCalledFromSimulation = this.#runtime[Internal.refuseSimulated]?.() !== undefined;
+    if (isCalledFromSimulation) return new Promise(() => {});
+
     return new Promise((resolve, reject) => {
-      // Copy the argument, because the caller may mutate it before it is sent or resent.
-      const copy = this.#sizeOf === undefined ? encode(what, name) : null;
-      const bytes = copy?.length ?? this.#sizeOf?.(what as never) ?? 0;
+      // The caller may mutate the argument before it is sent or resent. So the client copies it by encoding and
+      // decoding it, which also yields its size. A user who sets `sizeOf` has promised not to mutate, and needs no
+      // copy.
+      const encoded = this.#sizeOf === undefined ? encode(what, name) : null;
+      const bytes = encoded === null ? this.#estimateBytes(what) : encoded.length;
       if (bytes > this.#maxBytes) {
         throw new EncodeError(
           `${name} takes ${bytes} bytes, but the limit is ${this.#maxBytes}; send less data per call`,
         );
       }
-      const call = this.#newCall(isCommand, copy === null ? what : decode(copy), bytes, options, resolve, reject);
+      const payload = encoded === null ? what : decode(encoded);
+      const call = this.#newCall(isCommand, payload, bytes, options, resolve, reject);
+
       const limits = this.#limitsOf(options);
       if (limits.signal !== undefined || limits.timeoutMs !== undefined) {
         this.#watchDeadline(call, name, limits, resolve);
       }
       if (this.#runtime.describeWaiting !== undefined) this.#listAsWaiting(call, name);
       if (this.#runtime[Internal.processRef] !== undefined) this.#keepProcessAlive(call, options);
+
       options.onBegin?.(call);
       this.#pending++;
       if ((options.longPoll ?? options.waits) === true) this.#longPolls.add(call);
-      if (options.goesFirst === true) (this.#barrier ??= new OrderBarrier()).close(call);
-      if (this.#barrier?.enter(call) !== false) this.begin(call);
+      this.#beginUnlessBlocked(call, options);
     });
+  }
+
+  #estimateBytes(what: unknown): number {
+    return this.#sizeOf?.(what as never) ?? 0;
+  }
+
+  /** Begins a call, unless it must wait for an earlier `goesFirst` query. `#beginUnblockedCalls` then begins it. */
+  #beginUnlessBlocked(call: Call, { goesFirst }: ServiceCallOptions): void {
+    if (goesFirst === true) {
+      this.#barrier ??= new OrderBarrier();
+      this.#barrier.addBlocker(call);
+    }
+
+    const mayBegin = this.#barrier?.enter(call) ?? true;
+    if (mayBegin) this.begin(call);
   }
 
   /**
@@ -403,10 +438,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     resolve: Call["resolve"],
     reject: Call["reject"],
   ): Call {
+    const carrier = isCommand ? this.#registerCommand(bytes) : this.#carrierForQuery(bytes, options);
     return {
       owner: this.#owner,
       isCommand,
-      carrier: this.#batcherFor(isCommand, bytes, options),
+      carrier,
       number: this.#lastCommandNumber,
       what,
       bytes,
@@ -473,30 +509,39 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Picks the batcher for a call. A command uses the same batcher as earlier unfinished ones. That keeps their order,
-   * and ensures that no copy of a cancelled command is applied after a later command.
+   * Counts a new command, and returns the batcher or router that is to send it. A command uses the same batcher as
+   * earlier unfinished ones. That keeps their order, and ensures that no copy of a cancelled command is applied after a
+   * later command.
    */
-  #batcherFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
-    const pool = this.#pool;
-    if (pool[Internal.router] !== undefined) {
-      if (isCommand) this.#pendingCommands++;
-      return pool[Internal.router];
-    }
-    if (!isCommand) {
-      if (isUrgent === true) return pool.forUrgent(bytes);
-      return longPoll === true ? pool.forLongPoll() : (this.#queryBatcher = pool.forQuery(this.#queryBatcher, bytes));
-    }
+  #registerCommand(bytes: number): CallQueue {
+    const mayChangeBatcher = this.#pendingCommands === 0 && this.#inDoubtUpTo === 0;
+    this.#pendingCommands++;
+
+    const router = this.#pool[Internal.router];
+    if (router !== undefined) return router;
+
     this.#lastCommandNumber++;
-    const mayMove = this.#pendingCommands++ === 0 && this.#inDoubtUpTo === 0;
-    if (mayMove || this.#commandBatcher === undefined) {
-      this.#commandBatcher = pool.forCommand(this.#commandBatcher, bytes);
+    if (mayChangeBatcher || this.#commandBatcher === undefined) {
+      this.#commandBatcher = this.#pool.forCommand(this.#commandBatcher, bytes);
     }
     return this.#commandBatcher;
   }
 
+  /** Returns the batcher or router that is to send a new query. */
+  #carrierForQuery(bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
+    const pool = this.#pool;
+    if (pool[Internal.router] !== undefined) return pool[Internal.router];
+    if (isUrgent === true) return pool.forUrgent(bytes);
+    if (longPoll === true) return pool.forLongPoll();
+
+    this.#queryBatcher = pool.forQuery(this.#queryBatcher, bytes);
+    return this.#queryBatcher;
+  }
+
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
   protected begin(call: Call): void {
-    if (this.#order.enter(call)) (this.#pool[Internal.router] ?? call.carrier).add(call);
+    const maySend = this.#order.enter(call);
+    if (maySend) this.#send(call);
     this.#forwarder?.add(call);
   }
 
@@ -508,33 +553,36 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       followsRange: (query) => this.#order.followsRange(query),
       followsClaim: (call) => this.#order.followsClaim(call),
       query: (what, onEnd) =>
-        this.#relay(false, what, this.#sizeOf?.(what as never) ?? 0, {}, { resolve: onEnd, reject: onEnd }),
+        this.#relay(false, what, this.#estimateBytes(what), {}, { resolve: onEnd, reject: onEnd }),
       submitAt: ({ key, sequence }, what, bytes, onEnd) => {
-        const call = this.#newCall(true, what, bytes, { key, claim: { sequence } as Claim }, onEnd, onEnd);
+        // A call takes its position in the order from its claim. So a stub of a claim gives it the query's position.
+        const claim = { sequence } as Claim;
+        const call = this.#newCall(true, what, bytes, { key, claim }, onEnd, onEnd);
         this.#pending++;
-        if (this.#order.enter(call)) this.#sendAll([call]);
+
+        const maySend = this.#order.enter(call);
+        if (maySend) this.#send(call);
         return call;
       },
       detach: (query) => this.#sendAll(this.#order.leave(query)),
     };
   }
 
+  /** Hands a call to its batcher, or to the router if the service has turned out to be sharded meanwhile. */
+  #send(call: Call): void {
+    (this.#pool[Internal.router] ?? call.carrier).add(call);
+  }
+
   readonly #sendAll = (calls: readonly Call[]): void => {
-    for (const call of calls) (this.#pool[Internal.router] ?? call.carrier).add(call);
+    for (const call of calls) this.#send(call);
   };
 
   /** The callbacks by which batchers and routers report on this client's calls. `CallOwner` describes each. */
   readonly #owner: CallOwner = {
     onOver: (call, error) => {
       if (this.#longPolls.size > 0) this.#longPolls.delete(call);
-      if (call.isCommand) {
-        this.#pendingCommands--;
-        if (error !== undefined && call.wasSent) {
-          this.#inDoubtUpTo = this.#lastCommandNumber;
-        } else if (error === undefined && call.number > this.#inDoubtUpTo) {
-          this.#inDoubtUpTo = 0;
-        }
-      }
+      if (call.isCommand) this.#onCommandOver(call, error);
+
       this.#sendAll(this.#order.leave(call));
       this.#beginUnblockedCalls();
       if (call.carrier instanceof LongPoller) this.#pool.free(call.carrier);
@@ -556,7 +604,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     },
     onRouted: () => this.#beginUnblockedCalls(),
     onTooNew: (call, takeBack) => {
-      if (this.#order.isFinal(call)) this.#sendAll(this.#order.reclaim(call, takeBack()));
+      // A transaction may have let later commands go ahead when it submitted this commit. It will now run again, so
+      // those commands must come back from the router, and wait for it.
+      if (!this.#order.isFinal(call)) return;
+      const unsent = takeBack();
+      this.#sendAll(this.#order.reclaim(call, unsent));
     },
     moveTo: (batcher: CommandBatcher, count) => {
       if (count < this.#pendingCommands || this.#inDoubtUpTo > 0) return false;
@@ -565,12 +617,23 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     },
   };
 
+  #onCommandOver(command: Call, error: Error | undefined): void {
+    this.#pendingCommands--;
+
+    const isInDoubt = error !== undefined && command.wasSent;
+    const resolvesDoubt = error === undefined && command.number > this.#inDoubtUpTo;
+    if (isInDoubt) this.#inDoubtUpTo = this.#lastCommandNumber;
+    if (resolvesDoubt) this.#inDoubtUpTo = 0;
+  }
+
   #beginUnblockedCalls(): void {
-    if (this.#barrier !== undefined) for (const next of this.#barrier.open()) this.begin(next);
+    if (this.#barrier === undefined) return;
+    for (const call of this.#barrier.takeUnblocked()) this.begin(call);
   }
 
   #onFinished(): void {
-    if (--this.#pending > 0 || this.#idleWaiters.length === 0) return;
+    this.#pending--;
+    if (this.#pending > 0 || this.#idleWaiters.length === 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 }

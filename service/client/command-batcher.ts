@@ -15,13 +15,14 @@ import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
 import { whyLost } from "../lost-results.js";
 import { decodeResult, type Result } from "../results.js";
-import { bytesOf, fail, settle, slotsToSend, type Call } from "./call.js";
+import { bytesOf, fail, markAsSent, settle, slotsOf, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { randomToken } from "../entries.js";
 import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError } from "../errors.js";
 import { Batcher, type BatcherOptions } from "./batcher.js";
 import { hasEnded, type Request } from "./request.js";
 import {
+  DenialAt,
   DeniedReplyAt,
   HANDLER_FAILED,
   LEAVE,
@@ -53,7 +54,7 @@ const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 interface Attempt {
   readonly isPipelined: boolean;
   /** Whether one of its commands had been sent before. */
-  readonly isCopy: boolean;
+  readonly isResend: boolean;
   /** Whether it is a part of a split request, and further parts follow. */
   readonly hasMore: boolean;
 }
@@ -118,8 +119,12 @@ export class CommandBatcher extends Batcher {
    * request. An idle batcher does so at once, unless a request may still be in the network.
    */
   releaseSession(): void {
-    if (!this.isIdle) this.#shouldEndSession = true;
-    if (!this.isIdle || this.needsSession || !this.#isAcknowledged) return;
+    if (!this.isIdle) {
+      this.#shouldEndSession = true;
+      return;
+    }
+    if (this.needsSession || !this.#isAcknowledged) return;
+
     // Unlike `leave`, this bypasses `send`, which the next request may need at any moment. If it fails, the session
     // expires.
     const { servers, methods } = this.options;
@@ -131,7 +136,9 @@ export class CommandBatcher extends Batcher {
     super.add(call);
     this.options.window.onCommand(call.owner);
     this.#noteOverlap(call);
-    if (this.#isFillScheduled || !this.#pipeline.isOpen) return;
+
+    // If the pipeline is in use, the call need not wait for the reply to the current request.
+    if (this.#isFillScheduled || !this.#pipeline.isAwaitingHead) return;
     this.#isFillScheduled = true;
     this.atTurnEnd(this.#fillPipeline);
   }
@@ -154,6 +161,7 @@ export class CommandBatcher extends Batcher {
   protected attempt(request: Request): Promise<boolean> {
     // A request that already has its sequence numbers must stay in its session.
     if (request.firstSeq !== 0) return this.#sendCommands(request);
+
     if (this.needsSession || this.#mayHaveExpired || request.calls.some(this.#versions.isTooNew)) {
       return this.#prepareAndSend(request);
     }
@@ -164,12 +172,25 @@ export class CommandBatcher extends Batcher {
 
   /** Makes the first attempt of a request that must wait for a check of the cluster version, or for a new session. */
   async #prepareAndSend(request: Request): Promise<boolean> {
-    if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
+    if (request.calls.some(this.#versions.isTooNew)) {
+      const isChecked = await this.#versions.check(request.calls);
+      if (!isChecked) return false;
+    }
     if (hasEnded(request)) return true;
-    const now = this.options.clock.now();
-    if (this.#mayHaveExpired && !(await this.#dropIdleSession())) return false;
-    this.#sessionUsedAt = now;
-    if (this.needsSession && !(await this.#register())) return false;
+
+    // Read the clock before the RPCs below. An early time errs on the safe side: the session is replaced sooner.
+    const startedAt = this.options.clock.now();
+    if (this.#mayHaveExpired) {
+      const isDropped = await this.#dropIdleSession();
+      if (!isDropped) return false;
+    }
+    this.#sessionUsedAt = startedAt;
+
+    if (this.needsSession) {
+      const isRegistered = await this.#register();
+      if (!isRegistered) return false;
+    }
+
     this.#assignSequenceNumbers(request);
     return this.#sendCommands(request);
   }
@@ -182,44 +203,55 @@ export class CommandBatcher extends Batcher {
     if (hasEnded(request)) return true;
     const { calls, firstSeq } = request;
     const { clock, window } = this.options;
+
     // `early` is the copy of the request that the pipeline sends, possibly before the request's turn has come.
-    const early = this.#shouldPipeline(request) ? this.#pipeline.open(request) : undefined;
+    const early = this.#shouldPipeline(request) ? this.#pipeline.beginHead(request) : undefined;
     this.#unsentRequest = undefined;
-    const isCopy = early?.isCopy ?? calls.some((call) => call.wasSent);
+    const isResend = early?.isCopy ?? calls.some((call) => call.wasSent);
     const sentAt = clock.now();
     this.#isAcknowledged = false;
+
     let reply: Reply | null;
     try {
       reply = await (early === undefined ? this.#sendUnpipelined(request) : this.#awaitPipelined(request, early));
     } catch (error) {
-      return this.#recover(error, request, { isPipelined: early !== undefined, isCopy, hasMore });
+      return this.#recover(error, request, { isPipelined: early !== undefined, isResend, hasMore });
     }
 
     // "refused" means that the leader's log cannot hold this request as an entry. No earlier copy can have been applied
     // either: every committed entry is in the leader's log, so that log would hold an entry that it cannot hold.
     if (reply?.[0] === Status.refused) return this.#split(new EncodeError(reply[RefusedReplyAt.why]), request, hasMore);
-    if (reply?.[0] === Status.ok && early === undefined && !isCopy) window.sample(bytesOf(calls), clock.now() - sentAt);
-    const answered = this.#endCalls(calls, firstSeq, reply, isCopy);
+
+    // The pipeline measures its own round trips. The reply to a resend may belong to an earlier copy.
+    const isMeasurable = reply?.[0] === Status.ok && early === undefined && !isResend;
+    if (isMeasurable) window.sample(bytesOf(calls), clock.now() - sentAt);
+
+    const answered = this.#endCalls(calls, firstSeq, reply, isResend);
     if (answered === null) return false;
-    // The reply may hold only the first results. The servers cache the rest until the next request.
+
+    // Ask again for the calls without a result. If their results did not fit into the reply, the servers have cached
+    // them until the session's next request.
     if (answered < calls.length) {
       return this.#sendCommands({ calls: calls.slice(answered), firstSeq: firstSeq + answered }, hasMore);
     }
+
     if (this.#shouldEndSession && !hasMore && this.#isAcknowledged) await this.leave();
     return true;
   }
 
   /** Sends a request again in a form that avoids an error. @throws the error, if there is no such form */
-  async #recover(error: unknown, request: Request, { isPipelined, isCopy, hasMore }: Attempt): Promise<boolean> {
+  async #recover(error: unknown, request: Request, { isPipelined, isResend, hasMore }: Attempt): Promise<boolean> {
     if (isPipelined && error instanceof RemoteError && !isReplyTooLarge(error)) {
       // The new leader may run an earlier release, which cannot take pipelined requests. So turn pipelining off for
       // this session, and resend. If the error has another cause, it will occur again.
-      this.#pipeline.session = null;
+      this.#pipeline.disable();
       return this.#sendCommands(request);
     }
+
     // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
-    if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
+    if (error instanceof KvraftError) error.maybeApplied ||= isResend || error instanceof RemoteError;
     if (!(error instanceof EncodeError || isReplyTooLarge(error))) throw error;
+
     // A request that the transport cannot take has not left this process.
     if (!error.maybeApplied) for (const call of request.calls) call.wasSent = false;
     return this.#split(error, request, hasMore);
@@ -234,13 +266,14 @@ export class CommandBatcher extends Batcher {
       for (const call of calls) fail(call, error);
       return true;
     }
+
     const half = calls.length >> 1;
     const isDone = await this.#sendCommands({ calls: calls.slice(0, half), firstSeq }, true);
     return isDone && this.#sendCommands({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
   }
 
   /** Ends the calls that a reply decides. Returns the number of its results, or null if it is not a leader's reply. */
-  #endCalls(calls: readonly Call[], firstSeq: number, reply: Reply | null, isCopy: boolean): number | null {
+  #endCalls(calls: readonly Call[], firstSeq: number, reply: Reply | null, isResend: boolean): number | null {
     if (reply?.[0] === Status.expired) {
       // This copy of the request was not applied, but an earlier attempt or a network duplicate may have been. Retrying
       // in a new session could apply the commands twice, so the calls fail.
@@ -248,13 +281,19 @@ export class CommandBatcher extends Batcher {
       for (const call of this.#pipeline.clear()) fail(call, new SessionExpiredError());
       throw new SessionExpiredError();
     }
+
     if (reply?.[0] === Status.denied) {
-      deny(calls, reply[DeniedReplyAt.denials], isCopy);
+      // Nothing was applied, so there are no results. The caller resends the request without the denied commands.
+      deny(calls, reply[DeniedReplyAt.denials], isResend);
       return 0;
     }
     if (reply?.[0] !== Status.ok) return null;
+
+    // A reply without results only asks for the request again. And later requests may have been numbered already.
     const results = reply[OkReplyAt.answers] as readonly Result[];
-    this.#isAcknowledged = results.length > 0 && firstSeq + calls.length === this.#nextSeq;
+    const isNewestRequest = firstSeq + calls.length === this.#nextSeq;
+    this.#isAcknowledged = results.length > 0 && isNewestRequest;
+
     for (const [i, result] of results.entries()) {
       if (result === null) {
         fail(calls[i] as Call, new LostAnswerError(whyLost(reply, i)));
@@ -262,14 +301,21 @@ export class CommandBatcher extends Batcher {
         settle(calls[i] as Call, decodeResult(result));
       }
     }
-    const mark = reply[OkReplyAt.open]?.[0];
-    if (mark === OTHERS_WRITE[0]) this.options.window.resetRequestBytes();
-    // `LEAVE` asks this client to end its session, because other clients are waiting for one.
-    if (mark === LEAVE[0]) {
+
+    this.#followAdvice(reply[OkReplyAt.open]?.[0]);
+    return results.length;
+  }
+
+  /** Acts on the code that a leader may attach to its reply to commands. */
+  #followAdvice(code: number | undefined): void {
+    // Other sessions write too, and large requests of this session would delay them.
+    if (code === OTHERS_WRITE[0]) this.options.window.resetRequestBytes();
+
+    // Other clients are waiting for a session.
+    if (code === LEAVE[0]) {
       this.#shouldEndSession = true;
       this.options.onSessionsScarce?.();
     }
-    return results.length;
   }
 
   get #mayHaveExpired(): boolean {
@@ -287,8 +333,8 @@ export class CommandBatcher extends Batcher {
 
   /** Records an overlap if the client of the command `next` is still waiting for the last numbered command. */
   #noteOverlap(next: Call | undefined): void {
-    if (this.#lastNumbered?.isOver === false && this.#lastNumbered.owner === next?.owner)
-      this.#requestsSinceOverlap = 0;
+    const last = this.#lastNumbered;
+    if (last?.isOver === false && last.owner === next?.owner) this.#requestsSinceOverlap = 0;
   }
 
   get #paysToPipeline(): boolean {
@@ -296,24 +342,26 @@ export class CommandBatcher extends Batcher {
   }
 
   #shouldPipeline(request: Request): boolean {
-    if (request !== this.#unsentRequest || this.#pipeline.session === null) return false;
+    if (request !== this.#unsentRequest || !this.#pipeline.isEnabled) return false;
     return request.early !== undefined || this.hasLaterRequests || this.#paysToPipeline;
   }
 
   #sendUnpipelined({ calls, firstSeq }: Request): Promise<Reply | null> {
-    return this.send(this.options.methods.request, [this.#session, this.#token, firstSeq, slotsToSend(calls)], calls);
+    markAsSent(calls);
+    return this.send(this.options.methods.request, [this.#session, this.#token, firstSeq, slotsOf(calls)], calls);
   }
 
   /** Waits for the reply to the copy that the pipeline has sent, and meanwhile sends later requests behind it. */
   async #awaitPipelined({ calls }: Request, early: EarlyCopy): Promise<Reply | null> {
     let reply: Reply | null = null;
     try {
+      // Given `early`, `send` transmits nothing and needs no arguments. It only applies the attempt's timeout.
       const replied = this.send(this.options.methods.request, null, calls, early);
       this.#fillPipeline();
       reply = await replied;
       return reply;
     } finally {
-      this.#pipeline.close(reply);
+      this.#pipeline.endHead(reply);
     }
   }
 
@@ -321,11 +369,13 @@ export class CommandBatcher extends Batcher {
   readonly #fillPipeline = (): void => {
     this.#isFillScheduled = false;
     if (this.#shouldEndSession || this.#mayHaveExpired || !this.#paysToPipeline) return;
+
     const { isTooNew } = this.#versions;
     for (let next = this.firstQueued; next !== undefined; next = this.firstQueued) {
       if (!this.#pipeline.hasRoom(next, this.hasFullRequest) || isTooNew(next)) return;
       const request = super.nextRequest(isTooNew);
       if (hasEnded(request)) continue;
+
       this.#sessionUsedAt = this.options.clock.now();
       this.#assignSequenceNumbers(request);
       this.#pipeline.push(request);
@@ -363,7 +413,8 @@ export class CommandBatcher extends Batcher {
 
   /** Makes one attempt to open a session. Returns false if another server must be tried. */
   async #register(): Promise<boolean> {
-    const token = (this.#nextToken ||= randomToken(this.#runtime));
+    this.#nextToken ||= randomToken(this.#runtime);
+    const token = this.#nextToken;
     const { clock, methods, window } = this.options;
     const sentAt = clock.now();
     const reply = await this.send(methods.register, [token], token);
@@ -373,7 +424,11 @@ export class CommandBatcher extends Batcher {
     const [session, idleMs, mayPipeline] = reply[OkReplyAt.answers] as [number, number, boolean?];
     this.#session = session;
     this.#idleTimeoutMs = idleMs;
-    this.#pipeline.session = mayPipeline === true ? [session, token] : null;
+    if (mayPipeline === true) {
+      this.#pipeline.enable(session, token);
+    } else {
+      this.#pipeline.disable();
+    }
     this.#token = token;
     this.#nextToken = "";
     this.#nextSeq = 1;
@@ -382,24 +437,25 @@ export class CommandBatcher extends Batcher {
 }
 
 /**
- * Fails the calls that the server denied. `isCopy` means that an earlier copy may have been applied while the caller
+ * Fails the calls that the server denied. `isResend` means that an earlier copy may have been applied while the caller
  * still had permission.
  */
-export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
-  for (const [index, why, isVersion, code] of denials) {
-    // A string in `isVersion` is the code of a temporary condition. `code` is set if no caller may ever make such a
-    // call.
-    const usual = isVersion === true ? VersionError : NotPermittedError;
-    const named = typeof isVersion === "string" ? isVersion : code;
-    let error: KvraftError;
-    if (named === undefined) {
-      error = new usual(why);
-    } else {
-      error = named === HANDLER_FAILED ? new RemoteError(named, why) : new KvraftError(named, why);
-    }
-    error.maybeApplied = isCopy && code === undefined;
-    fail(calls[index] as Call, error);
+export function deny(calls: readonly Call[], denials: readonly Denial[], isResend: boolean): void {
+  for (const denial of denials) {
+    const error = errorOf(denial);
+    // A denial with a `code` is permanent: no caller may ever make such a call, so no earlier copy was applied.
+    const isPermanent = denial[DenialAt.code] !== undefined;
+    error.maybeApplied = isResend && !isPermanent;
+    fail(calls[denial[DenialAt.index]] as Call, error);
   }
+}
+
+/** A denial's third field is true if the call needs a higher version, or else may name a temporary condition. */
+function errorOf([, why, cause, permanentCode]: Denial): KvraftError {
+  const code = typeof cause === "string" ? cause : permanentCode;
+  if (code === HANDLER_FAILED) return new RemoteError(code, why);
+  if (code !== undefined) return new KvraftError(code, why);
+  return cause === true ? new VersionError(why) : new NotPermittedError(why);
 }
 
 /** Returns whether a single call of a batch may have caused this error. */

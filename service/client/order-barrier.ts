@@ -15,12 +15,13 @@ export class OrderBarrier {
     return this.#calls.length === 0;
   }
 
-  close(query: Call): void {
+  /** Makes later calls wait for a `goesFirst` query. */
+  addBlocker(query: Call): void {
     this.#calls.push(query);
   }
 
   /**
-   * Returns whether a call may be sent now. If it must wait for an earlier query, a later call of `open` returns it.
+   * Returns whether a call may be sent now. If it must wait for an earlier query, `takeUnblocked` returns it later.
    */
   enter(call: Call): boolean {
     // A query without a key needs no ordering, and a lease keep-alive must never wait.
@@ -30,8 +31,8 @@ export class OrderBarrier {
     return false;
   }
 
-  /** Returns the held calls that may be sent now. Call it whenever a call ends. */
-  open(): readonly Call[] {
+  /** Removes and returns the held calls that may be sent now. Call it whenever a call ends. */
+  takeUnblocked(): readonly Call[] {
     if (this.#calls.length === 0) return NONE;
     const released: Call[] = [];
     for (let next = this.#calls.at(0); next !== undefined && !isBlocking(next); next = this.#calls.at(0)) {

@@ -15,7 +15,7 @@ import { MAX_COMMANDS, MAX_PIPELINED_COMMANDS } from "../entries.js";
 import { OkReplyAt, Status, type Reply } from "../messages.js";
 import type { BatcherOptions } from "./batcher-options.js";
 import type { Request } from "./request.js";
-import { bytesOf, slotsToSend, type Call } from "./call.js";
+import { bytesOf, markAsSent, slotsOf, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { BASE_REQUEST_BYTES } from "./send-window.js";
 
@@ -24,7 +24,7 @@ const SMALL_REQUESTS = 16;
 
 export class Pipeline {
   /** The session's id and token, or null if its leader takes no pipelined requests. */
-  session: readonly [id: number, token: string] | null = null;
+  #session: readonly [id: number, token: string] | null = null;
   readonly #options: BatcherOptions;
   /** The numbered requests behind the head, oldest first. Those that have an early copy come first. */
   #later: Request[] = [];
@@ -41,8 +41,22 @@ export class Pipeline {
     return this.#later.length;
   }
 
-  get isOpen(): boolean {
-    return this.#head !== undefined && this.session !== null;
+  get isEnabled(): boolean {
+    return this.#session !== null;
+  }
+
+  /** Whether the batcher is waiting for the reply to a pipelined head, so that later requests may be sent. */
+  get isAwaitingHead(): boolean {
+    return this.#head !== undefined && this.isEnabled;
+  }
+
+  /** Turns pipelining on for a session whose leader has offered it. */
+  enable(session: number, token: string): void {
+    this.#session = [session, token];
+  }
+
+  disable(): void {
+    this.#session = null;
   }
 
   /** Removes the request that becomes the next head. */
@@ -53,7 +67,7 @@ export class Pipeline {
   }
 
   /** Returns the head's early copy. It is sent now, unless the presumed leader has got one. */
-  open(head: Request): EarlyCopy {
+  beginHead(head: Request): EarlyCopy {
     this.#head = head;
     if (head.early?.end !== this.#end) {
       this.#goBack();
@@ -68,7 +82,7 @@ export class Pipeline {
   }
 
   /** Ends the wait for the head's early copy. `reply` is null if there is none. */
-  close(reply: Reply | null): void {
+  endHead(reply: Reply | null): void {
     this.#head = undefined;
     // After a denial the later requests have replies of their own, which tell that they were not applied.
     if (!hasResults(reply) && reply?.[0] !== Status.denied) this.#goBack();
@@ -78,7 +92,7 @@ export class Pipeline {
   hasRoom(call: Call, isFull: boolean): boolean {
     const { clock, window } = this.#options;
     const head = this.#head;
-    if (head === undefined || this.session === null || !window.hasRoom(call.bytes)) return false;
+    if (head === undefined || !this.isEnabled || !window.hasRoom(call.bytes)) return false;
     const last = this.#later.at(-1) ?? head;
     if (last.early?.end !== this.#end) return false;
     if (last.firstSeq + last.calls.length - head.firstSeq > MAX_PIPELINED_COMMANDS) return false;
@@ -115,11 +129,12 @@ export class Pipeline {
     // The first sequence number of the head tells the leader which results the client may still lack.
     const oldestSeq = (this.#head as Request).firstSeq;
     const sentAt = (this.#lastSentAt = clock.now());
-    const isCopy = calls.some((call) => call.wasSent);
-    const args = [...(this.session ?? []), firstSeq, slotsToSend(calls), oldestSeq];
+    const isResend = calls.some((call) => call.wasSent);
+    markAsSent(calls);
+    const args = [...(this.#session ?? []), firstSeq, slotsOf(calls), oldestSeq];
     // An endpoint that throws must fail only this request.
     const reply = new Promise<Reply | null>((resolve) => resolve(this.#end.call(methods.request, args)));
-    const early = { end: this.#end, bytes: bytesOf(calls), sentAt, isCopy, reply };
+    const early = { end: this.#end, bytes: bytesOf(calls), sentAt, isCopy: isResend, reply };
     const measure = (arrived: Reply | null): void => {
       if (!hasResults(arrived)) return;
       if (firstSeq === oldestSeq) window.sample(early.bytes, clock.now() - sentAt);
