@@ -1,5 +1,5 @@
 // The settings of one Raft or Multi-Paxos server (the `config` option of `makeRaft` and `makePaxos`), with their
-// defaults and checks.
+// defaults and checks. Section numbers refer to the Raft paper, unless they name Ongaro's dissertation.
 
 import {
   InvalidArgumentError,
@@ -16,7 +16,7 @@ import {
  * bytes.
  */
 const replicaSettings = {
-  /** The heartbeat interval. The labs allow at most ten heartbeats per second. */
+  /** The heartbeat interval. The labs of MIT's course 6.824 allow at most ten heartbeats per second. */
   heartbeatMs: setting(positive(), 100),
   /** The election timeout is chosen at random between this value and `electionTimeoutMaxMs` (§5.2, §9.3). */
   electionTimeoutMinMs: setting(positive(), 500),
@@ -53,15 +53,19 @@ const replicaSettings = {
    */
   keptLogBytes: setting(integer(0), 0),
   /**
-   * Set if the network can drop messages silently, as the labs' does. Requests are then retransmitted after half an
-   * election timeout. Over TCP that would only add to the congestion that delays the replies.
+   * Set if the network can drop messages silently, as the simulated network of MIT's labs does. Requests are then
+   * retransmitted after half an election timeout. Over TCP that would only add to the congestion that delays the
+   * replies.
    */
   lossyNetwork: setting(boolean, true),
 };
 
 /** The timeouts, size limits and protocol extensions of one server, with all defaults filled in. */
 export type ReplicaConfig = Omit<Resolved<typeof replicaSettings>, "followerBatchMs"> & {
-  /** How long the leader batches messages to a follower that the quorum does not need. 0 turns that off. */
+  /**
+   * How long the leader batches messages to a follower that the quorum does not need. 0 turns batching off. Unlike the
+   * other settings, this one may be left out of a complete config, and then counts as 0.
+   */
   readonly followerBatchMs?: number;
 };
 

@@ -50,9 +50,11 @@ export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
   const { followerBatchMs = 0 } = leader.config;
   if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;
-  // Until `notices.until`, followers serve clients' reads and watches, so they need every entry at once.
+  // While the leader announces its commits (commit-notices.ts), followers are serving clients' reads and watches, so
+  // they need every entry at once.
   if (leader.now < leader.notices.until) return;
   if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
+
   follower.deferred = deferral;
   leader.nextBatchAt = Math.min(leader.nextBatchAt, leader.now + followerBatchMs);
 }

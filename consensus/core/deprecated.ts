@@ -1,8 +1,9 @@
 /**
  * Deprecated member names of `ServerState`, which programs that observe a server reach through `RaftState` and
- * `PaxosState`.
+ * `PaxosState`. `A` is the type of the engine's replies, and `P` of a follower's progress.
  */
 export abstract class DeprecatedStateNames<A, P> {
+  // These are the current names, which `ServerState` implements. The deprecated names below forward to them.
   abstract nextBatchAt: number;
   abstract voteRetryAt: number;
   abstract voteBackoffMs: number;

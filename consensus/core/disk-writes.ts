@@ -8,8 +8,9 @@ interface PendingWrite {
 
 /** Tracks which writes, and how much of the log, are durable. Writes are numbered and complete in order. */
 export class DiskWrites {
-  /** The number of the latest write that was requested. `durable` is that of the latest one that has completed. */
+  /** The number of the latest write that was requested. `ServerState` increments it for each write that it queues. */
   last = 0;
+  /** The number of the latest write that has completed. */
   durable = 0;
   /** The highest log index that is durable on this server. */
   index: number;
@@ -31,6 +32,7 @@ export class DiskWrites {
       if (pending.lastIndex < firstIndex) break;
       pending.lastIndex = firstIndex - 1;
     }
+
     this.#pending.push({ write: this.last, lastIndex });
   }
 
@@ -39,6 +41,7 @@ export class DiskWrites {
     assert(write <= this.last, () => `write ${write} was never requested`);
     if (write <= this.durable) return;
     this.durable = write;
+
     const pending = this.#pending;
     for (let next = pending.at(0); next !== undefined && next.write <= write; next = pending.at(0)) {
       if (next.lastIndex > this.index) this.index = next.lastIndex;

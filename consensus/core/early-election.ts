@@ -7,7 +7,8 @@
 // For example, the leader S1 is killed at 0 ms. S2 gets the hint at 2 ms, and asks for pre-votes at 15 ms. S3 refuses,
 // because its own hint comes only at 20 ms. S2 asks again at 33 ms, and wins.
 //
-// If S3 is so late that S2 has stopped asking, S3 asks. Either S3 wins, or S2 refuses it and then begins to ask again.
+// If S3's hint comes so late that S2 has given up, S3 asks S2 for a pre-vote. If S2 grants it, S3 wins. If S2 refuses,
+// because S3's log is behind, S2 resumes its own pre-votes, which S3 will now grant.
 
 import type { Random } from "../../runtime/index.js";
 import type { ReplicaConfig } from "./config.js";
@@ -46,8 +47,9 @@ export class EarlyElection {
   }
 
   /**
-   * Begins the pre-votes again, if their time has run out without an election. The first one has the usual delay,
-   * because the refused candidate may win with the votes of others, and the two would then split the vote.
+   * Begins the pre-votes again, if their time has run out without an election. Raft calls this when this server has
+   * refused another server's pre-vote. The first new pre-vote has the usual delay, because the other server may still
+   * win with the votes of others, and the two servers would then split the vote.
    */
   resume(now: number): void {
     if (this.#isStopped || this.dueAt !== Infinity) return;

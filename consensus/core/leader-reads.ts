@@ -13,16 +13,21 @@ type AnyState = ServerState<RequestMessage, Message, Progress>;
 const LEASE_FRACTION = 0.9;
 
 /**
- * Starts a read round for the waiting reads and returns true, in which case the followers must be sent a message.
- * Returns false if a round is in flight, if the lease covers the reads, or if the leader cannot serve reads yet.
+ * Starts a ReadIndex round for the waiting reads, if they need one. Returns whether it did, in which case the caller
+ * must send the followers a message.
+ *
+ * If the leader holds a lease, the reads need no round, and this function releases them at once. If a round is in
+ * flight, or the leader cannot serve reads yet, they keep waiting.
  */
 export function openReadRound(state: AnyState): boolean {
   const { reads } = state;
   if (!reads.hasWaiting || reads.isRoundOpen || !state.hasCommittedInTerm()) return false;
+
   if (hasLease(state)) {
     state.effects.push({ type: "readReady", reads: reads.takeWaiting(), index: state.commitIndex });
     return false;
   }
+
   reads.begin(state.commitIndex, state.now);
   return true;
 }
@@ -31,12 +36,14 @@ export function openReadRound(state: AnyState): boolean {
 export function confirmReads(state: AnyState): void {
   const { reads } = state;
   if (reads.hasRounds) {
-    // A context is the number of a round. Each follower's `readContext` is the latest round that it has confirmed.
-    const context = state.members.majority(reads.context, state.voters, readContext);
-    for (const round of reads.confirm(context)) {
+    // A "context" is the number of a round. `reads.context` is the leader's latest round.
+    const confirmedRound = state.members.majority(reads.context, state.voters, roundConfirmedBy);
+    for (const round of reads.confirm(confirmedRound)) {
       if (round.reads.length > 0) state.effects.push({ type: "readReady", reads: round.reads, index: round.index });
     }
   }
+
+  // The next flush starts a round for the reads that have arrived meanwhile.
   if (reads.hasWaiting && !reads.isRoundOpen) state.needsFlush = true;
 }
 
@@ -50,4 +57,4 @@ function hasLease(state: AnyState): boolean {
   return now - reads.confirmedStart < config.electionTimeoutMinMs * LEASE_FRACTION;
 }
 
-const readContext = (follower: Progress): number => follower.readContext;
+const roundConfirmedBy = (follower: Progress): number => follower.readContext;

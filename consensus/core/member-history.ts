@@ -1,13 +1,16 @@
 // Tracks the cluster configurations (member lists) in one server's snapshot and log, so that the server can look up the
 // list at any index, and falls back to the previous list if an entry is overwritten.
-// A list's generation is 0 until the members first change. An incarnation identifies a server's storage, so a server
-// with a new disk is a new member (member-list.ts).
+//
+// - The "first list" is the list with which the log begins. No entry holds it: it comes from the server's options.
+// - A list's generation is 0 until the members first change.
+// - An incarnation identifies a server's storage, so a server with a new disk is a new member (member-list.ts).
+// - A joining server is not one of the first members. It waits until a leader adds it.
 
 import { decodeMembers, firstMemberList, isSameList, isSameServer, voterIds, type MemberList } from "./member-list.js";
 import { EntryType, type CoreOptions, type Entry, type ServerLog, type Snapshot } from "./types.js";
 
 /** A member list, and the log index from which it holds. */
-interface Placed {
+interface IndexedList {
   readonly index: number;
   readonly list: MemberList;
 }
@@ -17,20 +20,24 @@ export class MemberHistory {
   readonly #log: ServerLog;
   readonly #self: { readonly id: number; readonly incarnation: string };
   readonly #isJoining: () => boolean;
-  /** The list that holds before all of `#entries`. */
-  #base: Placed;
+  /** The list that holds before all of `#entries`: the snapshot's list, or else the first list. */
+  #base: IndexedList;
   #snapshotIndex = 0;
   /** The configuration entries after the snapshot, in ascending order. */
-  #entries: Placed[] = [];
+  #entries: IndexedList[] = [];
   /** The index of the last of `#entries`, or 0. */
   lastIndex = 0;
 
   constructor(options: CoreOptions, log: ServerLog, snapshot: Snapshot | null) {
     this.#log = log;
     this.#self = { id: options.me, incarnation: options.incarnation ?? "" };
+
+    // With `isJoining: true` the server starts with no members. A function means that its owner decides only later, so
+    // the server starts with `options.members`.
     const { isJoining } = options;
     this.#isJoining = typeof isJoining === "function" ? isJoining : () => isJoining === true;
     this.#base = { index: 0, list: firstMemberList(isJoining === true ? [] : options.members) };
+
     if (snapshot !== null) this.noteSnapshot(snapshot);
     for (let at = log.lastIncludedIndex + 1; at <= log.lastIndex; at++) {
       if (log.typeAt(at) === EntryType.members) this.#add(at);
@@ -43,19 +50,20 @@ export class MemberHistory {
    * Returns whether a member list may have been added or dropped.
    */
   note(firstIndex: number, entries: readonly (Entry | undefined)[]): boolean {
-    let isTouched = firstIndex <= this.lastIndex;
+    let mayHaveChanged = firstIndex <= this.lastIndex;
     for (let i = 0; i < entries.length; i++) {
       if (entries[i]?.type !== EntryType.members) continue;
       this.#add(firstIndex + i);
-      isTouched = true;
+      mayHaveChanged = true;
     }
-    if (isTouched) this.#prune();
-    return isTouched;
+    if (mayHaveChanged) this.#prune();
+    return mayHaveChanged;
   }
 
   /**
-   * Notes a snapshot. A snapshot without members is from a joining server and precedes every change, so the first list
-   * still holds.
+   * Adopts the members of a new snapshot. The snapshot has a whole `memberList` if the members have ever changed, and
+   * otherwise only the ids of the first members. It has no ids either if a joining server took it before receiving any
+   * list. The first list then still holds.
    */
   noteSnapshot({ index, members, memberList, membersIndex = index }: Snapshot): void {
     this.#snapshotIndex = index;
@@ -90,15 +98,15 @@ export class MemberHistory {
 
   /** The last list at or before `index`. */
   at(index: number): MemberList {
-    return this.#placedAt(index).list;
+    return this.#indexedListAt(index).list;
   }
 
   /** The index of the entry that holds the last list at or before `index`, or 0 for the first list. */
   indexAt(index: number): number {
-    return this.#placedAt(index).index;
+    return this.#indexedListAt(index).index;
   }
 
-  #placedAt(index: number): Placed {
+  #indexedListAt(index: number): IndexedList {
     return this.#entries.findLast((entry) => entry.index <= index) ?? this.#base;
   }
 
@@ -117,8 +125,11 @@ export class MemberHistory {
   }
 
   /**
-   * Whether `list` names this server with its present storage. A joining server may have the id of one that lost its
-   * disk, and it replays that server's lists, so an unknown incarnation does not name it.
+   * Whether `list` names this server with its present storage.
+   *
+   * The rule is stricter for a joining server. It may reuse the id of a server that lost its disk, and while it catches
+   * up it receives the old lists that name that predecessor. So a list of generation 0 never names a joining server,
+   * and an unknown incarnation ("") names it only if its own is unknown too.
    */
   namesMe(list: MemberList): boolean {
     const member = list.members.find((each) => isSameServer(each, this.#self));
@@ -128,17 +139,18 @@ export class MemberHistory {
   }
 
   /**
-   * Whether another server's report proves that this server was removed. The report says that `list` is in effect at
-   * that server's commit index, `index`.
+   * Whether this server was removed from the cluster. A removal never reaches the removed server's own log, so it asks
+   * other servers (../removal.ts). One of them has reported that its commit index is `index`, and that `list` is in
+   * effect there.
    */
   provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean {
     if (list.generation === 0 || this.namesMe(list)) return false;
     const lists = [this.#base, ...this.#entries];
     // Find the list that added this server: the first of the latest run of lists that name it.
-    let first = lists.findLastIndex((placed) => this.namesMe(placed.list));
+    let first = lists.findLastIndex((each) => this.namesMe(each.list));
     if (first < 0) return !this.#isJoining() && index >= ownCommitIndex;
-    while (first > 0 && this.namesMe((lists[first - 1] as Placed).list)) first--;
-    const added = lists[first] as Placed;
+    while (first > 0 && this.namesMe((lists[first - 1] as IndexedList).list)) first--;
+    const added = lists[first] as IndexedList;
     // A restart forgets the commit index, but a later list shows that an earlier one is committed.
     const isCommitted = first === 0 || first < lists.length - 1 || added.index <= ownCommitIndex;
     // A report from before the entry that added this server proves nothing. Neither does a later one if that entry may

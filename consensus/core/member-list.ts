@@ -15,7 +15,8 @@ export interface Member {
   /** Names the server's storage, so that a server with a new disk is a new member. "" is unknown, and matches any. */
   readonly incarnation: string;
   /**
-   * Where to reach the server. The log does not interpret it, and only passes it to its option `endOf`. "" is unknown.
+   * Where to reach the server, or "" if that is unknown. Raft and Paxos do not interpret the address. They pass it to
+   * the callback `endOf` in their options, which returns an RPC endpoint for the server.
    */
   readonly address: string;
   /** False for a learner, which receives the log but counts for no quorum and never campaigns. */
@@ -76,6 +77,7 @@ export function faultOf(list: MemberList): string | null {
   if (!Array.isArray(members) || !canBeMembers(Array.from(members, (member) => member?.id))) {
     return `members must be 1 to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}`;
   }
+
   const isText = (text: unknown): boolean => typeof text === "string" && text.length <= MAX_TEXT_LENGTH;
   for (const { id, incarnation, address, isVoter } of members) {
     if (!isText(incarnation) || !isText(address)) {
@@ -87,7 +89,10 @@ export function faultOf(list: MemberList): string | null {
 }
 
 type PackedMember = readonly [id: number, incarnation: string, address: string, isVoter: boolean];
-/** A list of generation 0 is only its ids, which is all that cluster version 1 can read. */
+/**
+ * The stored and sent form of a member list. A list of generation 0 is packed as plain ids, `[0, 1, 2]`, because
+ * releases from before membership changes (cluster version 1) can read nothing else.
+ */
 export type PackedMembers = readonly number[] | readonly [generation: number, members: readonly PackedMember[]];
 
 export function packMembers(list: MemberList): PackedMembers {
@@ -101,7 +106,9 @@ export function packMembers(list: MemberList): PackedMembers {
 /** @throws BadMessageError if `value` is not a valid member list. */
 export function unpackMembers(value: unknown): MemberList {
   const [generation, packedMembers] = (Array.isArray(value) ? value : []) as unknown[];
+  // Of the two forms of `PackedMembers`, only `[generation, members]` has an array as its second element.
   if (!Array.isArray(packedMembers)) return firstMemberList(checkMembers(value));
+
   const members = packedMembers.map((packed: unknown): Member => {
     const [id, incarnation, address, isVoter] = (Array.isArray(packed) ? packed : []) as unknown as PackedMember;
     return { id, incarnation, address, isVoter };

@@ -8,7 +8,9 @@ import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
 
 /**
  * The base class of `ServerState` that tracks cluster membership (dissertation §4): the member list in effect and, on a
- * leader, the progress of each follower.
+ * leader, the progress of each follower. `A` is the type of the engine's replies, and `P` of a follower's progress.
+ *
+ * The chain of base classes only divides one object among files: `DeprecatedStateNames` has nothing to do with members.
  */
 export abstract class MemberState<A, P extends Progress> extends DeprecatedStateNames<A, P> {
   abstract readonly me: number;
@@ -16,17 +18,17 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
   /** The sequence number of the latest request that this server has sent. */
   abstract seq: number;
 
-  /** The members in effect: see `membersUpTo`. */
+  /** The members in effect, by which this server counts quorums. `membersUpTo` decides which list that is. */
   members!: Members;
   memberHistory!: MemberHistory;
   /** A counter that rises whenever a member list may have been added, dropped or committed. */
   membersVersion = 0;
-  /** The index of the first configuration entry that is not committed, or Infinity. */
+  /** The log index of the first configuration entry that is not committed, or Infinity if there is none. */
   protected nextMembersAt = Infinity;
 
   /** The progress of every other member. It is empty unless this server is the leader. */
   followers: readonly P[] = [];
-  /** The followers that count for a quorum, which are all but the learners. */
+  /** The `followers` that count for a quorum, which are all but the learners. The leader itself is not among them. */
   voters: readonly P[] = [];
 
   abstract isLeader(): boolean;
@@ -48,7 +50,7 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
     return this.memberHistory.namesMe(this.members.list) && this.members.ids.includes(this.me);
   }
 
-  /** The index of the entry whose list is in effect, or 0 for the first list. */
+  /** The index of the entry whose list is in effect, or 0 for the list with which the log begins. */
   get membersIndex(): number {
     return this.memberHistory.indexAt(this.membersUpTo());
   }
@@ -79,7 +81,8 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
   }
 
   /**
-   * The last list up to this index is in effect. By default that is any list in the log, committed or not, as in Raft.
+   * Returns the highest log index at which a configuration entry takes effect. The default is Raft's rule: the latest
+   * list in the log is in effect, committed or not. Paxos overrides this, because it uses only committed lists.
    */
   protected membersUpTo(): number {
     return Infinity;
@@ -90,7 +93,10 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
     if (this.isLeader()) this.resetProgress(stayers(this.followers, before.list, this.members.list));
   }
 
-  /** Puts the list at `membersUpTo` into effect. It runs whenever a list is stored, dropped or committed. */
+  /**
+   * Puts the last list up to index `membersUpTo()` into effect. It runs whenever a list is stored, dropped or
+   * committed.
+   */
   protected updateMembers(): void {
     const { members: before, memberHistory: history } = this;
     const list = history.at(this.membersUpTo());

@@ -8,12 +8,13 @@ import { majorityValue, voteResult, type VoteResult } from "./quorum.js";
  */
 export class Members {
   readonly list: MemberList;
-  /** The ids of the voters. */
+  /** The ids of the voters only. Learners are in `learners`. */
   readonly ids: readonly number[];
   /** The ids of all voters except this server. */
   readonly others: readonly number[];
   /** The ids of the learners, which may include this server. */
   readonly learners: readonly number[];
+  /** An array that `majority` reuses, to avoid an allocation for each call. */
   readonly #scratch: number[] = [];
 
   /**
@@ -26,12 +27,14 @@ export class Members {
         `a cluster needs 1 to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}, got [${ids.join(", ")}]`,
       );
     }
+
     this.list = "generation" in members ? members : firstMemberList(ids);
     this.learners = this.list.members.filter(({ isVoter }) => !isVoter).map(({ id }) => id);
     this.ids = ids;
     this.others = ids.filter((id) => id !== me);
   }
 
+  /** Whether `count` voters are a majority. */
   isMajority(count: number): boolean {
     return count * 2 > this.ids.length;
   }
@@ -54,8 +57,8 @@ export class Members {
   }
 
   /**
-   * The largest value, such as a match index, that a majority of the voters has reached. This server's value is `own`,
-   * which counts only if it is a voter, and `of` returns the value of each other voter.
+   * Returns the largest value that a majority of the voters has reached: 7 for the match indexes 8, 7 and 5. This
+   * server's value is `own`, which counts only if it is a voter, and `of` returns the value of each other voter.
    */
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;

@@ -1,6 +1,10 @@
 // The building blocks with which Raft and Multi-Paxos declare their RPC messages (see raft/core/messages.ts). A message
-// is sent as an array of its fields, and each field is validated on arrival. For example, `message("timeoutNowReply", {
-// term: count })` is sent as `[term]`.
+// is sent as an array of its fields, and each field is validated on arrival. For example, this reply is sent as
+// `[term]`, and the validator `count` checks that the term is a non-negative integer:
+//
+//     message("timeoutNowReply", { term: count })
+//
+// The file has three parts: the declaration of messages and RPCs, the validators of single fields, and log entries.
 
 import { BadMessageError } from "./errors.js";
 import { checkMembers, decodeMembers, packMembers, unpackMembers, type MemberList } from "./member-list.js";
@@ -17,9 +21,13 @@ export interface Field<T> {
   write?(value: T): unknown;
 }
 
+/** The codecs of a message's fields by name, in the order in which the fields are sent. */
 type Fields = Readonly<Record<string, Field<unknown>>>;
+/** The type of the value that the codec `F` decodes. */
 type ValueOf<F> = F extends Field<infer T> ? T : never;
+/** The names of the fields whose value may be undefined. */
 type OptionalIn<P extends Fields> = { [Name in keyof P]: undefined extends ValueOf<P[Name]> ? Name : never }[keyof P];
+/** The decoded object. For `{ term: count, checksum: optionalCount }` it is `{ term: number; checksum?: number }`. */
 type ValuesOf<P extends Fields> = { readonly [Name in Exclude<keyof P, OptionalIn<P>>]: ValueOf<P[Name]> } & {
   readonly [Name in OptionalIn<P>]?: ValueOf<P[Name]>;
 };
@@ -42,13 +50,17 @@ export class Wire<Q extends RequestMessage, A extends Message> {
   /** Maps each RPC method to the type of its request. */
   readonly methods = new Map<string, Q["type"]>();
   readonly #methodOf = new Map<string, string>();
+  /** The predicate is wrapped as a method, because a field of function type would make `Wire` invariant in `Q`. */
   readonly #isHeartbeat: { of(message: Q): boolean };
   readonly #kinds = new Map<string, MessageKind<Q | A>>();
   readonly #replies = new Map<string, MessageKind<A>>();
 
   /**
-   * Empty appends, which `isHeartbeat` recognizes, use a separate RPC method. The TCP transport keeps the requests of
-   * one method in order, and a heartbeat must not queue behind megabytes of entries (head-of-line blocking).
+   * `exchanges` maps the name of each RPC method to its two codecs. `appends` is the type of the request that carries
+   * entries, such as "appendEntries".
+   *
+   * An empty append, which `isHeartbeat` recognizes, uses a separate RPC method. The TCP transport keeps the requests
+   * of one method in order, and a heartbeat must not queue behind megabytes of entries (head-of-line blocking).
    */
   constructor(
     exchanges: Readonly<Record<string, readonly [request: MessageKind<Q>, reply: MessageKind<A>]>>,
@@ -98,8 +110,8 @@ export function message<const Type extends string, P extends Fields>(
 }
 
 /**
- * Combines named fields into one field, which is sent as an array. A field that is undefined is left out at the end,
- * and null elsewhere.
+ * Combines named fields into one field, which is sent as an array. Undefined values at the end of the array are
+ * dropped, and earlier ones are sent as null: `[1, undefined, 3, undefined]` becomes `[1, null, 3]`.
  */
 export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
   const named = Object.entries(fields);
@@ -112,6 +124,7 @@ export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
     }
     return values as ValuesOf<P>;
   };
+
   read.write = (values: Readonly<Record<string, unknown>>) => {
     const wire = named.map(([key, field]) => (field.write === undefined ? values[key] : field.write(values[key])));
     while (wire.length > 0 && wire.at(-1) === undefined) wire.pop();
@@ -126,7 +139,7 @@ export function orNull<T>(field: Field<T>): Field<T | null> {
   return read;
 }
 
-// ---- values ---------------------------------------------------------------------------------------------------------
+// ---- validators of single fields ------------------------------------------------------------------------------------
 
 /**
  * The highest term or index that a message may carry. The on-disk log stores each in six bytes. Half of that range is
@@ -182,7 +195,8 @@ export const members: Field<readonly number[]> = (value) =>
 
 /**
  * The member list of a snapshot, with learners and addresses. It is undefined if the members have never changed
- * (generation 0). Below cluster version 3 an undefined list must be left out of the message, and not sent as null.
+ * (generation 0). An undefined list is sent as null if a checksum follows it. Older releases refuse that null, so it
+ * must not be sent before all servers have been upgraded (to cluster version 3).
  */
 export const memberList: Field<MemberList | undefined> = (value) =>
   value === undefined || value === null ? undefined : unpackMembers(value);
@@ -210,9 +224,11 @@ export function entryAt(flat: readonly unknown[], at: number, minTerm: number, m
   if (term < minTerm || term > maxTerm) {
     throw new BadMessageError(`an entry's term must be from ${minTerm} to ${maxTerm}, got ${term}`);
   }
+
   const type = flat[at + 1] as EntryType;
   const data = bytes(flat[at + 2], "data");
   if (type === EntryType.members) {
+    // Decode the list only to validate it: this throws if it is malformed.
     decodeMembers(data);
   } else if (type !== EntryType.command && type !== EntryType.noop) {
     throw new BadMessageError(`unknown entry type ${formatValue(type)}; the sender may run a newer version`);

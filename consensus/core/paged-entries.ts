@@ -9,6 +9,7 @@ import { EntryType, type Entry, type ServerLog } from "./types.js";
 /** A command whose data is only on disk. */
 export class PagedEntry implements Entry {
   readonly term: number;
+  /** The length of the command's data in bytes. */
   readonly length: number;
 
   constructor(term: number, length: number) {
@@ -20,6 +21,7 @@ export class PagedEntry implements Entry {
     return EntryType.command;
   }
 
+  /** The encoded size of the whole entry, `[term, type, data]`. `PagedBytes` stands in for the missing data. */
   get size(): number {
     return sizeOf([this.term, this.type, new PagedBytes(this.length)]);
   }
@@ -59,6 +61,7 @@ export class ResidentWindow {
     this.#maxBytes = maxBytes;
   }
 
+  /** Extends the window to `index`, then pages out its oldest entries until the rest fits in `#maxBytes`. */
   advanceTo(index: number): void {
     const log = this.#log;
     if (this.#start < log.lastIncludedIndex) {

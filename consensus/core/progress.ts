@@ -1,10 +1,15 @@
 import { Window } from "./window.js";
 
+/**
+ * The messages that a leader delays for a follower that the quorum does not need (deferred-replication.ts): "reads"
+ * delays only the heartbeats of ReadIndex rounds, and "everything" delays new entries too.
+ */
 export type Deferral = "reads" | "everything";
 
 /**
  * The leader's view of one follower, like etcd's Progress: its match index, its liveness and the requests in flight to
- * it. Each engine adds its own state transitions.
+ * it. The base class, `Window`, tracks and limits the requests in flight, like etcd's Inflights. Raft and Paxos each
+ * add their own state transitions.
  */
 export abstract class Progress extends Window {
   readonly id: number;
@@ -17,13 +22,17 @@ export abstract class Progress extends Window {
   /** The highest index known to be stored on the follower. It decreases only if the follower has lost data. */
   matchIndex = 0;
   /**
-   * The leader gives each request a rising sequence number, `seq`. Requests with a higher one than this were sent after
-   * the follower acknowledged `matchIndex`.
+   * The sequence number (`seq`) of the leader's latest request at the time when the follower acknowledged `matchIndex`.
+   * It tells data loss from reordering: a follower that lacks those entries in its reply to a later request has lost
+   * them.
    */
   matchSeq = 0;
   /** The next entry to send. */
   nextIndex: number;
-  /** The highest commit index that the follower can adopt from the requests sent so far, unless one is lost. */
+  /**
+   * The commit index that the follower will have once all requests sent so far have arrived. The leader uses it to
+   * avoid announcing a commit twice.
+   */
   sentCommit = 0;
   /** The time of the follower's last reply, for check-quorum (dissertation §6.2). */
   lastReplyAt: number;
@@ -33,15 +42,15 @@ export abstract class Progress extends Window {
    */
   hasReplied = false;
   /**
-   * Requests with a `seq` up to this one were sent before this leadership, or during an earlier membership of the
-   * server.
+   * The leader ignores replies to requests with a `seq` up to this one. Those requests were sent before it became
+   * leader, or before the follower was removed and added again.
    */
   seqBeforeTracking = 0;
-  /** The latest ReadIndex round that the follower has confirmed. */
+  /** The number of the latest ReadIndex round that the follower has confirmed. */
   readContext = 0;
   /** Requests lost since the last reply. Only the first is retried immediately, which prevents a retry storm. */
   failures = 0;
-  /** True if the network has reported one of the requests in flight as lost. */
+  /** True if the network has lost a request that still counts as in flight. The next heartbeat then retransmits. */
   hasLost = false;
   /**
    * The messages that the leader delays and batches, because the quorum does not need this follower, or null for none.
@@ -49,7 +58,7 @@ export abstract class Progress extends Window {
   deferred: Deferral | null = null;
   /** The shortest time that the follower has taken to acknowledge entries. */
   minRoundTripMs = Infinity;
-  /** @internal The time that the follower has last taken to acknowledge entries. */
+  /** @internal How long the follower's latest acknowledgement of entries took, from their first transmission. */
   lastRoundTripMs = 0;
   /** @internal When the entries that this follower has yet to acknowledge were first sent, or Infinity. */
   firstSentAt = Infinity;
@@ -81,7 +90,10 @@ export abstract class Progress extends Window {
     return this.matchIndex > 0;
   }
 
-  /** Whether several requests may be in flight at once. */
+  /**
+   * Whether the window is open, which means that several requests may be in flight at once. For snapshot chunks,
+   * `Window` decides: it opens with the first acknowledged chunk.
+   */
   protected override get isOpen(): boolean {
     return this.state === "replicate" || (this.state === "snapshot" && super.isOpen);
   }

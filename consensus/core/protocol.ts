@@ -7,10 +7,10 @@ import { EntryType, type Message, type RequestMessage } from "./types.js";
  */
 export interface Protocol<Q extends RequestMessage, A extends Message, P extends Progress, S> {
   /**
-   * The handlers by message type. `request` is the number of an incoming RPC, and its handler must emit exactly one
-   * `reply` effect with that number.
+   * The handlers by message type. `requestId` identifies an incoming RPC, and its handler must emit exactly one
+   * `reply` effect with that id.
    */
-  readonly requests: { readonly [T in Q["type"]]: (state: S, request: number, message: Q & { type: T }) => void };
+  readonly requests: { readonly [T in Q["type"]]: (state: S, requestId: number, message: Q & { type: T }) => void };
   readonly replies: { readonly [T in A["type"]]: (state: S, from: number, message: A & { type: T }) => void };
   /** Optional extra handling of a lost request, before the common retry logic. */
   handleUnanswered?(state: S, seq: number): void;
@@ -30,9 +30,9 @@ export interface Protocol<Q extends RequestMessage, A extends Message, P extends
   proposeMembers?(state: S, data: Uint8Array): void;
   /** Sends a follower the entries it lacks, up to the in-flight limits. Returns whether anything was sent. */
   replicate(state: S, follower: P): boolean;
-  /** Sends a follower an empty message, regardless of the in-flight limits. */
+  /** Sends one follower an empty message, regardless of the in-flight limits. */
   sendHeartbeat(state: S, follower: P): void;
-  /** Sends each follower pending entries or an empty message. */
+  /** Runs when the heartbeat timer fires: sends every follower its pending entries, or else an empty message. */
   heartbeat(state: S): void;
   /** Commits what a majority has stored. */
   maybeCommit(state: S): void;

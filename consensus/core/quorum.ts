@@ -21,12 +21,15 @@ export function committedIndex(voters: Voters, acked: ReadonlyMap<number, number
 /** The largest value that a majority of `values` reaches. Sorts in place, by insertion because there are only a few. */
 export function majorityValue(values: number[]): number {
   if (values.length === 0) return Infinity;
+
+  // Sort in descending order: each value moves left past all smaller ones.
   for (let i = 1; i < values.length; i++) {
     const value = values[i] as number;
     let j = i - 1;
     for (; j >= 0 && (values[j] as number) < value; j--) values[j + 1] = values[j] as number;
     values[j + 1] = value;
   }
+
   // In descending order, the value at index floor(n/2) is reached by floor(n/2)+1 voters.
   return values[values.length >>> 1] as number;
 }
@@ -56,6 +59,7 @@ export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>):
       granted++;
     }
   }
+
   const quorum = (unique.size >>> 1) + 1;
   if (unique.size === 0 || granted >= quorum) return "won";
   return granted + open >= quorum ? "pending" : "lost";

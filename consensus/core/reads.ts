@@ -4,7 +4,7 @@
 const NO_READS: readonly number[] = [];
 
 interface Round {
-  /** The number of the round. */
+  /** The number of the round. It is called a context after the field of etcd's heartbeats that does the same job. */
   readonly context: number;
   /** The commit index when the round began, which the service must apply before the reads are answered. */
   readonly index: number;
@@ -26,12 +26,13 @@ interface Round {
 export class ReadRounds {
   #waiting: number[] = [];
   readonly #rounds: Round[] = [];
-  #context = 0;
+  #latestRound = 0;
   /** The start time of the latest round that a majority confirmed. The leader's lease runs from then (§6.4.1). */
   confirmedStart = -Infinity;
 
+  /** The number of the latest round. */
   get context(): number {
-    return this.#context;
+    return this.#latestRound;
   }
 
   get hasWaiting(): boolean {
@@ -56,7 +57,7 @@ export class ReadRounds {
    * number.
    */
   begin(commitIndex: number, now: number): void {
-    this.#rounds.push({ context: ++this.#context, index: commitIndex, startedAt: now, reads: this.takeWaiting() });
+    this.#rounds.push({ context: ++this.#latestRound, index: commitIndex, startedAt: now, reads: this.takeWaiting() });
   }
 
   /**
@@ -64,7 +65,7 @@ export class ReadRounds {
    * not be ready to serve them.
    */
   renewLease(now: number): void {
-    this.#rounds.push({ context: ++this.#context, index: 0, startedAt: now, reads: NO_READS });
+    this.#rounds.push({ context: ++this.#latestRound, index: 0, startedAt: now, reads: NO_READS });
   }
 
   /** Removes and returns the ReadIndex rounds numbered up to `context`, which a majority has confirmed. */

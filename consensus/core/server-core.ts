@@ -1,6 +1,10 @@
 // The part of a core (a consensus algorithm's logic, without I/O) that Raft and Multi-Paxos share. Time and randomness
 // are among its inputs, so the same inputs give the same effects. Raft's own rules are plugged in by raft/core/core.ts;
 // for a command, read raft/core/leader.ts next.
+//
+// The driver (../driver.ts) calls the core, and performs the effects that it queues: disk writes, messages and
+// notifications. `ReplicaCore` in types.ts documents the public methods. Members with a key like `[Internal.suspend]`
+// are named by symbols, which keeps them out of the published API.
 
 import { assert, Internal, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
 import { confirmReads, openReadRound } from "./leader-reads.js";
@@ -35,7 +39,8 @@ const NO_DATA = new Uint8Array(0);
  * whatever the event has made possible: count votes, confirm reads, continue a transfer and persist the hard state.
  * This class also owns the timers and the extensions that do not depend on the protocol: retries, check-quorum,
  * ReadIndex, leases and leadership transfer. Section numbers refer to the Raft paper, unless they name Ongaro's
- * dissertation.
+ * dissertation. `Q` is the type of the protocol's requests, `A` of its replies, `P` of a follower's progress and `S` of
+ * the state.
  *
  * Example: on a leader, `propose` appends an entry and queues a `persist` effect, and `flush` queues a `send` for each
  * follower. The driver feeds the results back as `persisted` and `reply` events. The step that completes a majority
@@ -50,14 +55,14 @@ export class ServerCore<
   readonly state: S;
   readonly #protocol: Protocol<Q, A, P, S>;
   /** Drops the data of old entries from memory. It is null if the whole log stays in memory. */
-  readonly #resident: ResidentWindow | null;
+  readonly #residentEntries: ResidentWindow | null;
   /** A suspended server is a follower that starts no election. */
   #isSuspended = false;
 
   constructor(protocol: Protocol<Q, A, P, S>, state: S) {
     this.#protocol = protocol;
     this.state = state;
-    this.#resident = state.memoryBytes === Infinity ? null : new ResidentWindow(state.log, state.memoryBytes);
+    this.#residentEntries = state.memoryBytes === Infinity ? null : new ResidentWindow(state.log, state.memoryBytes);
   }
 
   get effects(): readonly ReplicaEffect<Q, A>[] {
@@ -74,19 +79,27 @@ export class ServerCore<
     return statusOf(this.state);
   }
 
+  /**
+   * Returns the leader's commit index as far as this server knows it, and the time `at` which it last heard from the
+   * leader. The driver measures this server's lag with it. Returns null if the index is unknown.
+   */
   leaderCommit(): LeaderCommit | null {
     const { state } = this;
     const { commitIndex, log } = state;
     if (state.leader === null) return null;
+
     // A new leader's commit index may be too low until it has committed an entry of its own term.
     const term = commitIndex > log.lastIncludedIndex ? log.entryAt(commitIndex).term : log.lastIncludedTerm;
     if (term !== state.term) return null;
+
+    // `knownCommit` is what the leader has reported. It is ahead of `commitIndex` while this server lacks entries.
     return {
       index: Math.max(commitIndex, state.knownCommit),
       at: state.isLeader() ? state.now : state.lastLeaderContact,
     };
   }
 
+  /** Returns the time at which the earliest timer fires. */
   deadline(): number {
     const { state } = this;
     if (!state.isLeader()) {
@@ -96,7 +109,7 @@ export class ServerCore<
   }
 
   step(now: number, event: ReplicaEvent<Q, A>): void {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     switch (event.type) {
       case "tick":
         this.#tick();
@@ -115,6 +128,7 @@ export class ServerCore<
         if (state.isLeader()) this.#protocol.maybeCommit(state);
         break;
     }
+
     if (state.role === "candidate" || state.role === "precandidate") this.#continueElection();
     if (state.isLeader()) {
       // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at
@@ -124,13 +138,15 @@ export class ServerCore<
       // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
       const isOwnWrite = event.type === "persisted" && !state.reads.hasWaiting;
       if (state.needsFlush && event.type !== "request" && !isOwnWrite) this.flush(now);
-      if (state.notices.update(now, state.commitIndex)) this.#sendNotices();
+      if (state.notices.update(now, state.commitIndex)) this.#sendCommitNotices();
     }
+
     state.persistHardState();
-    this.#resident?.advanceTo(Math.min(state.commitIndex, state.durableIndex));
+    this.#residentEntries?.advanceTo(Math.min(state.commitIndex, state.durableIndex));
   }
 
-  #at(now: number): S {
+  /** Sets the state's clock to `now`, and returns the state. */
+  #advanceClock(now: number): S {
     assert(now >= this.state.now, () => `time went back from ${this.state.now} to ${now}`);
     this.state.now = now;
     return this.state;
@@ -140,7 +156,7 @@ export class ServerCore<
     const { state } = this;
     if (state.isLeader()) {
       state.transfer?.tick();
-      if (state.now >= state.nextBatchAt) this.#sendBatches();
+      if (state.now >= state.nextBatchAt) this.#sendDeferredBatches();
       if (state.now < state.heartbeatAt) return;
       if (state.config.checkQuorum && !this.#hasQuorumContact()) return state.becomeFollower(state.term, null);
       this.#heartbeat();
@@ -163,11 +179,13 @@ export class ServerCore<
 
   /** Schedules an early pre-vote on a hint that `leader` has died, unless it has sent a message after time `since`. */
   [Internal.suspectLeader](now: number, leader: number, since: number): void {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
+
     // The hint makes this server grant votes although it has just heard from its leader, which would break that
     // leader's read lease. Without pre-vote, one follower's wrong hint would depose a working leader.
     if (state.config.leaseReads || !state.config.preVote) return;
     if (state.role !== "follower" || state.leader !== leader || state.lastLeaderContact > since) return;
+
     state.earlyElection ??= new EarlyElection(now, state.config, state.random);
   }
 
@@ -175,6 +193,7 @@ export class ServerCore<
     const { state } = this;
     early.scheduleRetry(state.now);
     if (this.#isSuspended || !state.isVoter || state.isSyncingVote) return;
+
     state[Internal.electionReason] = "leader_crashed";
     // The election timer keeps running, so that a pre-vote which fails delays nothing.
     const { electionDeadline } = state;
@@ -210,8 +229,9 @@ export class ServerCore<
     const { state } = this;
     state.voteRetryAt = state.now + state.voteBackoffMs;
     state.voteBackoffMs *= 2;
-    // If the network reports losses, resend only lost vote requests. A slow one may have a large reply (a Paxos
-    // promise).
+
+    // A lossy network drops messages silently, so ask every voter again. Any other network reports its losses, so ask
+    // again only after a loss. A request that is merely slow may have a large reply (a Paxos promise).
     for (const voter of state.config.lossyNetwork ? state.members.others : [...state.votersToRequest]) {
       state.votersToRequest.delete(voter);
       if (!state.votes.has(voter)) this.#protocol.requestVote(state, voter);
@@ -220,16 +240,20 @@ export class ServerCore<
 
   // ---- replication --------------------------------------------------------------------------------------------------
 
+  /**
+   * Appends commands to the leader's log. Returns the index of the first, or 0 if this server takes no commands now.
+   */
   propose(now: number, commands: readonly Uint8Array[]): number {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     return state.isLeader() && !state.transfer?.isHandingOver ? this.#append(EntryType.command, commands) : 0;
   }
 
   changeMembers(now: number, next: MemberList): boolean {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     if (!state.isLeader()) return false;
     checkChange(state, next);
     if (isSameList(next, state.members.list)) return true;
+
     state.needsFlush = true;
     if (this.#protocol.proposeMembers === undefined) {
       this.#append(EntryType.members, [encodeMembers(next)]);
@@ -244,23 +268,28 @@ export class ServerCore<
     return this.#protocol.append(this.state, type, data);
   }
 
+  /** Sends the messages for all proposals and reads since the last flush. */
   flush(now: number): void {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     if (!state.needsFlush) return;
     state.needsFlush = false;
-    const isRound = openReadRound(state);
-    for (const follower of state.followers) this.#update(follower, isRound && follower.deferred === null);
-    if (isRound) confirmReads(state);
+
+    // A new ReadIndex round needs a message to each follower. Followers that are deferred, because the quorum does not
+    // need them (deferred-replication.ts), get theirs with their next batch.
+    const hasNewRound = openReadRound(state);
+    for (const follower of state.followers)
+      this.#replicateOrHeartbeat(follower, hasNewRound && follower.deferred === null);
+    if (hasNewRound) confirmReads(state);
   }
 
   /**
-   * Sends a follower the entries it lacks, or at least a heartbeat during a read round. Returns whether anything was
-   * sent.
+   * Sends a follower the entries it lacks. If none can be sent and `mustSend` is true, sends a heartbeat instead.
+   * Returns whether anything was sent.
    */
-  #update(follower: P, isRound: boolean): boolean {
+  #replicateOrHeartbeat(follower: P, mustSend: boolean): boolean {
     const wasSent = this.#protocol.replicate(this.state, follower);
-    if (isRound && !wasSent) this.#protocol.sendHeartbeat(this.state, follower);
-    return wasSent || isRound;
+    if (mustSend && !wasSent) this.#protocol.sendHeartbeat(this.state, follower);
+    return wasSent || mustSend;
   }
 
   #handleReply(from: number, message: A): void {
@@ -287,42 +316,48 @@ export class ServerCore<
     if (isOutsideQuorum(state, follower)) {
       defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
     } else if (follower.deferred !== null) {
-      this.#resume(follower);
+      this.#endDeferral(follower);
     }
   }
 
-  #sendBatches(): void {
+  /** Sends each deferred follower the messages that the leader has delayed. */
+  #sendDeferredBatches(): void {
     const { state } = this;
     state.nextBatchAt = Infinity;
     for (const follower of state.followers) {
       const deferral = follower.deferred;
       // After sending a follower its batch, keep batching; its reply will show whether the quorum needs it. If there
       // was nothing to send, stop batching, so that its next entry goes out immediately.
-      if (deferral !== null && this.#resume(follower)) defer(state, follower, deferral);
+      if (deferral !== null && this.#endDeferral(follower)) defer(state, follower, deferral);
     }
   }
 
-  #resume(follower: P): boolean {
+  /** Stops deferring a follower, and sends it what was delayed. Returns whether anything was sent. */
+  #endDeferral(follower: P): boolean {
     const { reads } = this.state;
     follower.deferred = null;
-    return this.#update(follower, reads.isRoundOpen && follower.readContext < reads.context);
+    return this.#replicateOrHeartbeat(follower, reads.isRoundOpen && follower.readContext < reads.context);
   }
 
+  /**
+   * For `durationMs`, tells the followers of each commit without waiting for the next heartbeat (commit-notices.ts).
+   */
   announceCommits(now: number, durationMs: number): void {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     if (!state.isLeader()) return;
     state.notices.request(now + durationMs, state.commitIndex);
-    this.#sendBatches();
-    this.#sendNotices();
+    this.#sendDeferredBatches();
+    this.#sendCommitNotices();
   }
 
   /**
    * Sends the commit index to each follower that is owed it: with pending entries if possible, or else in a heartbeat.
    */
-  #sendNotices(): void {
+  #sendCommitNotices(): void {
     for (const follower of this.state.followers) {
       const owed = this.state.notices.owedTo(follower);
       if (follower.sentCommit < owed) this.#protocol.replicate(this.state, follower);
+      // `replicate` raises `sentCommit` if it sends entries. If that was not enough, send a heartbeat too.
       if (follower.sentCommit < owed) this.#protocol.sendHeartbeat(this.state, follower);
       follower.sentCommit = Math.max(follower.sentCommit, owed);
     }
@@ -333,13 +368,16 @@ export class ServerCore<
     const { state } = this;
     state.heartbeatAt = state.now + state.config.heartbeatMs;
     if (state.config.leaseReads) state.reads.renewLease(state.now);
+
     // Retransmissions must leave room for plain heartbeats, which are all that a follower with a slow disk answers in
     // time.
     const overdueMs = Math.max(state.config.electionTimeoutMinMs / 2, 1.5 * state.config.heartbeatMs);
     for (const follower of state.followers) {
       const isOverdue = state.now - follower.oldestSentAt >= overdueMs;
+      // `retreat` abandons the requests in flight, so that the protocol sends their contents again below.
       if ((isOverdue && state.config.lossyNetwork) || follower.hasLost) follower.retreat();
     }
+
     this.#protocol.heartbeat(state);
   }
 
@@ -350,7 +388,9 @@ export class ServerCore<
   #handleUnanswered(to: number, seq: number): void {
     const { state } = this;
     this.#protocol.handleUnanswered?.(state, seq);
+    // If this server is campaigning, its next retry asks that voter again.
     state.votersToRequest.add(to);
+
     const follower = state.progressOf(to);
     if (follower === undefined || !follower.isInflight(seq)) return;
     follower.hasLost = true;
@@ -365,40 +405,51 @@ export class ServerCore<
     // The target of a leadership transfer is silent while it syncs its vote. If the leader stepped down because of that
     // silence, it would campaign against its own successor.
     if (transfer?.hasToldTarget && transfer.isHandingOver) return true;
+    // If the election was slow, the followers' first replies will be slow too, so a new leader has a grace period.
     if (now < firstRepliesDueAt) return true;
+    // `majority` returns the latest time since which a majority has been heard from. The leader counts as heard now.
     return now - members.majority(now, voters, lastReplyAt) < config.electionTimeoutMaxMs;
   }
 
-  /** Log compaction (§7): persists the service's snapshot and drops the entries that it covers. */
+  // ---- log compaction (§7) ------------------------------------------------------------------------------------------
+
+  /** Persists the service's snapshot and drops the entries that it covers. */
   compact(now: number, index: number, data: SnapshotBlob): boolean {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     if (index > state.commitIndex) {
       throw new InvalidArgumentError(`snapshot at ${index} is ahead of the commit index ${state.commitIndex}`);
     }
     if (index <= state.snapshotIndex) return false;
+
     // Send the entries that are batched for a follower before compacting them, or it would need a snapshot.
-    this.#sendBatches();
+    this.#sendDeferredBatches();
     const { term } = state.log.entryAt(index);
     state.persistSnapshot({ index, term, data, ...state.memberHistory.forSnapshot(index) }, false, false);
+
+    // The log may retain some entries that the snapshot covers, for followers that lag. `droppable` returns the last
+    // index that is not retained.
     this.#protocol.compactLog(state, state.droppable());
     return true;
   }
 
+  /** Drops the entries that `compact` has retained. The driver calls this if storage can no longer read them. */
   dropRetained(): void {
     const { log, snapshotIndex } = this.state;
     if (snapshotIndex > log.lastIncludedIndex) this.#protocol.compactLog(this.state, snapshotIndex);
   }
 
+  /** Stops sending snapshots up to `index` to other servers, because the service has found that they may be wrong. */
   withholdSnapshots(index: number): void {
     this.state.withheldIndex = Math.max(this.state.withheldIndex, index);
   }
 
   // ---- reads (dissertation §6.4) ------------------------------------------------------------------------------------
 
-  read(now: number, read: number): boolean {
-    const state = this.#at(now);
+  /** Registers a read for the next ReadIndex round. Returns false if this server is not the leader. */
+  read(now: number, readId: number): boolean {
+    const state = this.#advanceClock(now);
     if (!state.isLeader()) return false;
-    state.reads.add(read);
+    state.reads.add(readId);
     state.needsFlush = true;
     return true;
   }
@@ -407,13 +458,15 @@ export class ServerCore<
 
   /** Begins a leadership transfer, which replaces the one in progress. Without a target, the leader picks one. */
   transfer(now: number, target?: number, wish: TransferWish = {}): boolean {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     if (!state.isLeader()) return false;
+
     const to = target ?? pickSuccessor(state, wish)?.id;
     if (to === undefined) return false;
     const follower = state.progressOf(to);
     if (follower === undefined) throw new InvalidArgumentError(`server ${to} is not a follower of server ${state.me}`);
     if (!state.members.others.includes(to)) throw new InvalidArgumentError(`server ${to} is a learner and cannot lead`);
+
     state.endTransfer(false);
     state.transfer = new Transfer(state, follower, target === undefined, wish);
     // If the caller can wait, let the target answer first. A paused one would campaign late, with an outdated log.
@@ -422,7 +475,7 @@ export class ServerCore<
     } else {
       this.#protocol.sendHeartbeat(state, follower);
     }
-    this.#sendBatches();
+    this.#sendDeferredBatches();
     this.#continueTransfer();
     return true;
   }
@@ -436,25 +489,30 @@ export class ServerCore<
     if (state.transferTarget === null || !state.transfer?.isHandingOver) return;
     const message = this.#protocol.transferRequest(state, state.transferTarget);
     if (message === null) return;
+
     state.transfer.hasToldTarget = true;
     state.leaseForfeited = true;
     state.send(state.transferTarget, message);
   }
 
+  // ---- other calls from the server's owner --------------------------------------------------------------------------
+
+  /** Replaces the member list with which the log begins, for an owner that learns it only after the start. */
   setFirstMembers(now: number, list: MemberList): void {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     // A candidate gives up, because it has collected its votes from the members that were just replaced.
     if (state.setFirstMembers(list) && state.role !== "follower") state.becomeFollower(state.term, null);
   }
 
   [Internal.suspend](now: number, isSuspended: boolean): void {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     this.#isSuspended = isSuspended;
     if (isSuspended) state.becomeFollower(state.term, null);
   }
 
+  /** Gives up leadership, and delays this server's next campaign so that another server gets the first chance. */
   stepDown(now: number): void {
-    const state = this.#at(now);
+    const state = this.#advanceClock(now);
     if (!state.isLeader()) return;
     state.becomeFollower(state.term, null);
     state.electionDeadline += state.config.electionTimeoutMaxMs;
