@@ -15,40 +15,49 @@ const LINGER_MS = 2;
 
 /** Decides when the leader owes a follower a commit notice. */
 export class CommitNotices {
-  /** The time at which notices end. */
+  /** The leader sends notices until this time. */
   until = -Infinity;
-  /** The time at which `#lingering` becomes due. */
+  /** The time at which a busy leader must send the notice that it is delaying, or Infinity if it is delaying none. */
   dueAt = Infinity;
+  /** The commit index of the delayed notice. */
+  #delayedIndex = 0;
   /** The commit index that followers must be told now. */
-  #due = 0;
-  /** The commit index whose notice a busy leader is delaying. */
-  #lingering = 0;
-  /** The highest commit index seen so far. `#latestAt` is the time at which `update` saw it rise. */
-  #latest = 0;
+  #dueIndex = 0;
+  /** The highest commit index seen so far. */
+  #latestIndex = 0;
+  /** The time at which `update` last saw the commit index rise. */
   #latestAt = -Infinity;
 
   /** Enables notices until the given time, and makes `commitIndex` due at once. */
   request(until: number, commitIndex: number): void {
     this.until = Math.max(this.until, until);
-    this.#due = this.#latest = commitIndex;
+    this.#dueIndex = this.#latestIndex = commitIndex;
     this.dueAt = Infinity;
   }
 
   /** Records the leader's commit index after an event. Returns whether notices are on. */
   update(now: number, commitIndex: number): boolean {
     const isOn = now < this.until;
+
+    // End the delay of a notice when its time is up. End it too if notices are off, so that no timer stays set.
     if (!isOn || now >= this.dueAt) {
-      this.#due = Math.max(this.#due, this.#lingering);
+      this.#dueIndex = Math.max(this.#dueIndex, this.#delayedIndex);
       this.dueAt = Infinity;
     }
     if (!isOn) return false;
-    if (commitIndex > this.#latest) {
-      if (now - this.#latestAt >= BUSY_MS) this.#due = commitIndex;
-      this.#latest = commitIndex;
+
+    // An idle leader announces a new commit at once.
+    if (commitIndex > this.#latestIndex) {
+      const isIdle = now - this.#latestAt >= BUSY_MS;
+      if (isIdle) this.#dueIndex = commitIndex;
+      this.#latestIndex = commitIndex;
       this.#latestAt = now;
     }
-    if (commitIndex > this.#due && this.dueAt === Infinity) {
-      this.#lingering = commitIndex;
+
+    // A busy leader delays the notice, unless it is delaying an earlier notice already.
+    const isDelaying = this.dueAt !== Infinity;
+    if (commitIndex > this.#dueIndex && !isDelaying) {
+      this.#delayedIndex = commitIndex;
       this.dueAt = now + LINGER_MS;
     }
     return true;
@@ -60,6 +69,6 @@ export class CommitNotices {
    */
   owedTo(follower: Progress): number {
     const isIdle = follower.state === "replicate" && follower.inflightMessages === 0;
-    return isIdle ? this.#due : Math.min(this.#due, follower.matchIndex);
+    return isIdle ? this.#dueIndex : Math.min(this.#dueIndex, follower.matchIndex);
   }
 }

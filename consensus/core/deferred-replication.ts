@@ -35,13 +35,28 @@ type Leader = Pick<
  * stored as many entries and confirmed as many ReadIndex rounds.
  */
 export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
-  const { members, voters } = leader;
-  const without = (own: number, field: "matchIndex" | "readContext"): number =>
-    members.majority(own, voters, (other) => (other === follower || other.deferred !== null ? -1 : other[field]));
+  // `readContext` is the number of the latest ReadIndex round that a follower has confirmed, and `reads.context` is the
+  // number of the leader's latest round.
   return (
-    without(leader.durableIndex, "matchIndex") >= follower.matchIndex &&
-    without(leader.reads.context, "readContext") >= follower.readContext
+    majorityWithout(leader, follower, "matchIndex", leader.durableIndex) >= follower.matchIndex &&
+    majorityWithout(leader, follower, "readContext", leader.reads.context) >= follower.readContext
   );
+}
+
+/** Lower than any index or round number, so a follower with this value adds nothing to a majority. */
+const NOT_COUNTED = -1;
+
+/** Returns the highest value of `field` that a majority reaches without `excluded` and without deferred followers. */
+function majorityWithout(
+  leader: Leader,
+  excluded: Progress,
+  field: "matchIndex" | "readContext",
+  leaderValue: number,
+): number {
+  return leader.members.majority(leaderValue, leader.voters, (voter) => {
+    const isCounted = voter !== excluded && voter.deferred === null;
+    return isCounted ? voter[field] : NOT_COUNTED;
+  });
 }
 
 /**

@@ -15,6 +15,5 @@ export type { Protocol } from "./protocol.js";
 export { ServerCore } from "./server-core.js";
 export { Window, type InflightRequest } from "./window.js";
 export { chunkAt, IncomingSnapshot, snapshotSenders, type Chunk } from "./snapshots.js";
-export { ServerState } from "./server-state.js";
+export { HeadAt, ServerState } from "./server-state.js";
 export * from "./types.js";
-export { HeadAt } from "./server-state.js";

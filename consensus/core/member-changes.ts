@@ -3,7 +3,7 @@
 // between neighboring lists.
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { MembersBusyError } from "./errors.js";
-import { faultOf, isSameServer, type Member, type MemberList } from "./member-list.js";
+import { whyInvalid, isSameServer, type Member, type MemberList } from "./member-list.js";
 import type { Members } from "./members.js";
 import type { Progress } from "./progress.js";
 
@@ -16,38 +16,45 @@ interface Leader {
 }
 
 /**
+ * Checks that the leader may change the members to `next` now.
  * @throws MembersBusyError if the leader may not change the members yet; InvalidArgumentError if `next` is not a safe
  * step.
  */
 export function checkChange(leader: Leader, next: MemberList): void {
-  const fault = faultOf(next);
+  const fault = whyInvalid(next);
   if (fault !== null) throw new InvalidArgumentError(fault);
+
   // An earlier leader's uncommitted change may be on a few servers. Once an entry of this term is committed, those
   // servers can no longer win an election with that change.
   if (!leader.hasCommittedInTerm()) throw new MembersBusyError("the leader has not committed an entry of its term");
   if (leader.isChangingMembers()) throw new MembersBusyError("the last change is not committed");
   if (leader.transferTarget !== null) throw new MembersBusyError("leadership is being transferred");
-  const refusal = refusalOf(leader.members.list, next, leader.me);
+
+  const refusal = whyUnsafe(leader.members.list, next, leader.me);
   if (refusal !== null) throw new InvalidArgumentError(refusal);
 }
 
 /** Returns why the step from `current` to `next` is unsafe, or null if it is safe. `leader` is the leader's id. */
-function refusalOf(current: MemberList, next: MemberList, leader: number): string | null {
+function whyUnsafe(current: MemberList, next: MemberList, leader: number): string | null {
   if (next.generation < current.generation) {
     return `generation ${next.generation} is older than the members' generation ${current.generation}`;
   }
-  const left = votersOnlyIn(current, next);
-  const changed = [...left, ...votersOnlyIn(next, current)];
+
+  const departing = votersOnlyIn(current, next);
+  const changed = [...departing, ...votersOnlyIn(next, current)];
   if (changed.length > 1) {
     return `the voters may differ by one server at most, but [${changed.map(({ id }) => id).join(", ")}] come or go; take one step at a time`;
   }
-  const [gone] = left;
-  if (gone === undefined) return null;
-  if (gone.id === leader) return `server ${leader} leads and cannot remove itself; transfer leadership first`;
-  // A demoted voter could hold the longest log. It would then refuse its vote to all others, and never campaign itself.
-  const learner = next.members.find(({ id }) => id === gone.id);
-  if (learner !== undefined && !isNewStay(gone, learner)) {
-    return `voter ${gone.id} cannot become a learner; remove it, and then add it as a learner`;
+
+  const [departed] = departing;
+  if (departed === undefined) return null;
+  if (departed.id === leader) return `server ${leader} leads and cannot remove itself; transfer leadership first`;
+
+  // If `next` still has the departed voter's id, that member is a learner. It must be a new server, because a demoted
+  // voter could hold the longest log. It would then refuse its vote to all others, and never campaign itself.
+  const sameId = next.members.find(({ id }) => id === departed.id);
+  if (sameId !== undefined && !isReplacedBy(departed, sameId)) {
+    return `voter ${departed.id} cannot become a learner; remove it, and then add it as a learner`;
   }
   return null;
 }
@@ -59,10 +66,13 @@ function votersOnlyIn(list: MemberList, other: MemberList): readonly Member[] {
 }
 
 /**
- * Whether `after` is a new server that reuses the id of `before` with other storage (another incarnation). If a voter
- * of unknown incarnation becomes a learner with a known one, that counts as a new server too.
+ * Whether `after` is a new server that reuses the id of `before` with other storage (another incarnation).
+ *
+ * An unknown incarnation ("") normally matches any. But a voter is never demoted, so if a voter of unknown incarnation
+ * is followed by a learner with a known one, the learner is its replacement. That is how one of the cluster's first
+ * members is replaced if its incarnation was never recorded.
  */
-function isNewStay(before: Member, after: Member): boolean {
+function isReplacedBy(before: Member, after: Member): boolean {
   const isDemoted = before.isVoter && !after.isVoter;
   return !isSameServer(before, after) || (isDemoted && before.incarnation === "" && after.incarnation !== "");
 }
@@ -78,6 +88,6 @@ export function stayers<P extends Progress>(
 ): readonly P[] {
   return followers.filter(({ id }) => {
     const [was, is] = [before, after].map(({ members }) => members.find((member) => member.id === id));
-    return was !== undefined && is !== undefined && !isNewStay(was, is);
+    return was !== undefined && is !== undefined && !isReplacedBy(was, is);
   });
 }

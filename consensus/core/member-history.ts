@@ -146,15 +146,29 @@ export class MemberHistory {
   provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean {
     if (list.generation === 0 || this.namesMe(list)) return false;
     const lists = [this.#base, ...this.#entries];
+
+    // If none of its own lists names this server, a joining server is still waiting to be added. Any other server was a
+    // member before those lists, so it believes every report that is at least as recent as its own commit index.
+    const lastNaming = lists.findLastIndex((each) => this.namesMe(each.list));
+    if (lastNaming < 0) return !this.#isJoining() && index >= ownCommitIndex;
+
     // Find the list that added this server: the first of the latest run of lists that name it.
-    let first = lists.findLastIndex((each) => this.namesMe(each.list));
-    if (first < 0) return !this.#isJoining() && index >= ownCommitIndex;
-    while (first > 0 && this.namesMe((lists[first - 1] as IndexedList).list)) first--;
-    const added = lists[first] as IndexedList;
-    // A restart forgets the commit index, but a later list shows that an earlier one is committed.
-    const isCommitted = first === 0 || first < lists.length - 1 || added.index <= ownCommitIndex;
-    // A report from before the entry that added this server proves nothing. Neither does a later one if that entry may
-    // have been lost, because a leader may add the server again. Only a higher generation rules that out.
-    return index >= added.index && (isCommitted || list.generation > added.list.generation);
+    let position = lastNaming;
+    while (position > 0 && this.namesMe((lists[position - 1] as IndexedList).list)) position--;
+    const added = lists[position] as IndexedList;
+
+    // A report from before this server was added proves nothing.
+    if (index < added.index) return false;
+
+    // If the addition is committed, a later list without this server is a removal. The base list is always committed.
+    // So is a list that another follows, because a leader makes one change at a time. That helps after a restart, which
+    // forgets the commit index.
+    const isBase = position === 0;
+    const isFollowed = position < lists.length - 1;
+    if (isBase || isFollowed || added.index <= ownCommitIndex) return true;
+
+    // The addition may have been lost with its leader, and the next leader may then add this server again. Only a
+    // higher generation rules that out.
+    return list.generation > added.list.generation;
   }
 }

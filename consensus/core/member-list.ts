@@ -71,7 +71,7 @@ export function canBeMembers(ids: readonly unknown[]): boolean {
 }
 
 /** Returns what is wrong with a list of generation 1 or higher, or null if it is valid. */
-export function faultOf(list: MemberList): string | null {
+export function whyInvalid(list: MemberList): string | null {
   if (!isCount(list?.generation) || list.generation === 0) return "the generation must be a positive integer";
   const { members } = list;
   if (!Array.isArray(members) || !canBeMembers(Array.from(members, (member) => member?.id))) {
@@ -114,7 +114,7 @@ export function unpackMembers(value: unknown): MemberList {
     return { id, incarnation, address, isVoter };
   });
   const list = { generation: generation as number, members };
-  const fault = faultOf(list);
+  const fault = whyInvalid(list);
   if (fault !== null) throw new BadMessageError(fault);
   return list;
 }

@@ -100,17 +100,24 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
   protected updateMembers(): void {
     const { members: before, memberHistory: history } = this;
     const list = history.at(this.membersUpTo());
-    const isFirst = this.membersVersion++ === 0;
+    const isLoading = this.membersVersion === 0;
+
+    this.membersVersion++;
     this.nextMembersAt = history.nextAfter(this.commitIndex);
     if (!isSameList(list, before.list)) this.members = new Members(list, this.me);
-    if (this.members !== before && !isFirst) this.membersChanged(before);
+    if (this.members !== before && !isLoading) this.membersChanged(before);
   }
 
   /** Starts tracking the progress of all other members, except for those in `kept`. */
   protected resetProgress(kept: readonly P[] = []): void {
-    const track = (id: number): P => Object.assign(this.newProgress(id), { seqBeforeTracking: this.seq });
-    const progressOf = (id: number): P => kept.find((progress) => progress.id === id) ?? track(id);
-    this.voters = this.members.others.map(progressOf);
-    this.followers = [...this.voters, ...this.members.learners.map(progressOf)];
+    const startTracking = (id: number): P => {
+      const progress = this.newProgress(id);
+      progress.seqBeforeTracking = this.seq;
+      return progress;
+    };
+    const keptOrNew = (id: number): P => kept.find((progress) => progress.id === id) ?? startTracking(id);
+
+    this.voters = this.members.others.map(keptOrNew);
+    this.followers = [...this.voters, ...this.members.learners.map(keptOrNew)];
   }
 }

@@ -21,14 +21,15 @@ export class Members {
    * @throws InvalidArgumentError if plain ids are given, and they are none or too many, or one is repeated or invalid.
    */
   constructor(members: MemberList | readonly number[], me: number) {
-    const ids = "generation" in members ? voterIds(members) : members;
-    if (ids === members && !canBeMembers(ids)) {
+    const isList = "generation" in members;
+    const ids = isList ? voterIds(members) : members;
+    if (!isList && !canBeMembers(ids)) {
       throw new InvalidArgumentError(
         `a cluster needs 1 to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}, got [${ids.join(", ")}]`,
       );
     }
 
-    this.list = "generation" in members ? members : firstMemberList(ids);
+    this.list = isList ? members : firstMemberList(ids);
     this.learners = this.list.members.filter(({ isVoter }) => !isVoter).map(({ id }) => id);
     this.ids = ids;
     this.others = ids.filter((id) => id !== me);
@@ -63,7 +64,8 @@ export class Members {
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;
     let count = 0;
-    if (this.others.length < this.ids.length) values[count++] = own;
+    const isSelfVoter = this.others.length < this.ids.length;
+    if (isSelfVoter) values[count++] = own;
     for (const other of others) values[count++] = of(other);
     // Assigning an array's length is slow in V8, even if the length does not change.
     if (values.length > count) values.length = count;

@@ -68,9 +68,15 @@ export class ResidentWindow {
       this.#start = this.#end = log.lastIncludedIndex;
       this.#bytes = 0;
     }
-    while (this.#end < index) this.#bytes += log.sizeAt(++this.#end);
+
+    while (this.#end < index) {
+      this.#end++;
+      this.#bytes += log.sizeAt(this.#end);
+    }
+
     while (this.#bytes > this.#maxBytes) {
-      this.#bytes -= log.sizeAt(++this.#start);
+      this.#start++;
+      this.#bytes -= log.sizeAt(this.#start);
       log.pageOut?.(this.#start);
     }
   }

@@ -2,7 +2,7 @@ import { Window } from "./window.js";
 
 /**
  * The messages that a leader delays for a follower that the quorum does not need (deferred-replication.ts): "reads"
- * delays only the heartbeats of ReadIndex rounds, and "everything" delays new entries too.
+ * delays only the heartbeats of ReadIndex rounds, and "everything" makes Raft delay new entries too.
  */
 export type Deferral = "reads" | "everything";
 

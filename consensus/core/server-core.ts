@@ -15,7 +15,7 @@ import { checkChange } from "./member-changes.js";
 import { encodeMembers, isSameList, type MemberList } from "./member-list.js";
 import { ResidentWindow } from "./paged-entries.js";
 import type { Protocol } from "./protocol.js";
-import type { ServerState } from "./server-state.js";
+import { VOTES_NOT_REQUESTED, type ServerState } from "./server-state.js";
 import { statusOf } from "./status.js";
 import { pickSuccessor, Transfer } from "./transfer.js";
 import {
@@ -130,19 +130,30 @@ export class ServerCore<
     }
 
     if (state.role === "candidate" || state.role === "precandidate") this.#continueElection();
-    if (state.isLeader()) {
-      // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at
-      // heartbeats.
-      if (state.transfer?.hasToldTarget === false) this.#continueTransfer();
-      confirmReads(state);
-      // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
-      const isOwnWrite = event.type === "persisted" && !state.reads.hasWaiting;
-      if (state.needsFlush && event.type !== "request" && !isOwnWrite) this.flush(now);
-      if (state.notices.update(now, state.commitIndex)) this.#sendCommitNotices();
-    }
+    if (state.isLeader()) this.#continueLeading(now, event);
 
     state.persistHardState();
     this.#residentEntries?.advanceTo(Math.min(state.commitIndex, state.durableIndex));
+  }
+
+  /** Does what the event has made possible on a leader. */
+  #continueLeading(now: number, event: ReplicaEvent<Q, A>): void {
+    const { state } = this;
+
+    // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at
+    // heartbeats.
+    if (state.transfer !== null && !state.transfer.hasToldTarget) this.#continueTransfer();
+
+    confirmReads(state);
+
+    // The driver flushes once per event-loop tick, so that proposals are sent in batches. A timer, a reply or a loss
+    // flushes at once, but another server's request does not. Neither does a completed write, unless reads are waiting:
+    // with synchronous storage, that would send every proposal separately.
+    const leavesFlushToDriver = event.type === "request" || (event.type === "persisted" && !state.reads.hasWaiting);
+    if (state.needsFlush && !leavesFlushToDriver) this.flush(now);
+
+    const areNoticesOn = state.notices.update(now, state.commitIndex);
+    if (areNoticesOn) this.#sendCommitNotices();
   }
 
   /** Sets the state's clock to `now`, and returns the state. */
@@ -155,19 +166,9 @@ export class ServerCore<
   #tick(): void {
     const { state } = this;
     if (state.isLeader()) {
-      state.transfer?.tick();
-      if (state.now >= state.nextBatchAt) this.#sendDeferredBatches();
-      if (state.now < state.heartbeatAt) return;
-      if (state.config.checkQuorum && !this.#hasQuorumContact()) return state.becomeFollower(state.term, null);
-      this.#heartbeat();
-      this.#continueTransfer();
+      this.#tickLeader();
     } else if (state.now >= state.electionDeadline) {
-      if (this.#isSuspended) return state.resetElectionTimer();
-      if (state.isSyncingVote) return state.postponeElection();
-      state[Internal.electionReason] = "timeout";
-      if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
-      state.becomeFollower(state.term, null);
-      state.resetElectionTimer();
+      this.#handleElectionTimeout();
     } else if (state.earlyElection !== null && state.now >= state.earlyElection.dueAt) {
       this.#startEarlyPreVote(state.earlyElection);
     } else if (state.now >= state.voteRetryAt) {
@@ -175,7 +176,32 @@ export class ServerCore<
     }
   }
 
+  #tickLeader(): void {
+    const { state } = this;
+    state.transfer?.tick();
+    if (state.now >= state.nextBatchAt) this.#sendDeferredBatches();
+    if (state.now < state.heartbeatAt) return;
+
+    if (state.config.checkQuorum && !this.#hasQuorumContact()) return state.becomeFollower(state.term, null);
+    this.#heartbeat();
+    this.#continueTransfer();
+  }
+
   // ---- elections (§5.2) ---------------------------------------------------------------------------------------------
+
+  #handleElectionTimeout(): void {
+    const { state } = this;
+    if (this.#isSuspended) return state.resetElectionTimer();
+    // A slow disk is still writing this server's term or vote, so the last election is not over yet.
+    if (state.isSyncingVote) return state.postponeElection();
+
+    state[Internal.electionReason] = "timeout";
+    if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
+
+    // A server that is not a voter never campaigns. It only forgets its silent leader.
+    state.becomeFollower(state.term, null);
+    state.resetElectionTimer();
+  }
 
   /** Schedules an early pre-vote on a hint that `leader` has died, unless it has sent a message after time `since`. */
   [Internal.suspectLeader](now: number, leader: number, since: number): void {
@@ -207,7 +233,7 @@ export class ServerCore<
     this.#protocol.countVotes(state);
     if (state.isLeader()) {
       this.#announceLeadership();
-    } else if (state.voteRetryAt === -Infinity) {
+    } else if (state.voteRetryAt === VOTES_NOT_REQUESTED) {
       this.#requestVotes();
     }
   }
@@ -245,7 +271,8 @@ export class ServerCore<
    */
   propose(now: number, commands: readonly Uint8Array[]): number {
     const state = this.#advanceClock(now);
-    return state.isLeader() && !state.transfer?.isHandingOver ? this.#append(EntryType.command, commands) : 0;
+    if (!state.isLeader() || state.transfer?.isHandingOver) return 0;
+    return this.#append(EntryType.command, commands);
   }
 
   changeMembers(now: number, next: MemberList): boolean {
@@ -292,25 +319,58 @@ export class ServerCore<
     return wasSent || mustSend;
   }
 
+  /** Passes a reply to the protocol's handler. A leader then acts on the progress that the follower has made. */
   #handleReply(from: number, message: A): void {
     const { state } = this;
     const handle = this.#protocol.replies[message.type as A["type"]];
     const follower = state.progressOf(from);
     if (follower === undefined) return handle(state, from, message);
-    const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
-    // Measure the round trip from the first transmission. The leader may resend entries while the follower syncs
-    // slowly, and measured from the last copy, the follower's disk would look fast.
-    const firstSentAt = state.isActive(follower) ? Math.min(follower.firstSentAt, oldestSentAt) : oldestSentAt;
+
+    // The handler updates the follower's progress, so take the values from before the reply.
+    const { matchIndex: matchIndexBefore, readContext: readRoundBefore, oldestSentAt } = follower;
+    const firstSentAt = this.#firstTransmissionTo(follower);
     handle(state, from, message);
-    const hasStored = follower.matchIndex > stored;
-    follower.firstSentAt = hasStored || stored >= state.log.lastIndex ? Infinity : firstSentAt;
-    if (hasStored && firstSentAt < Infinity) follower.lastRoundTripMs = state.now - firstSentAt;
-    if (hasStored && oldestSentAt < Infinity) {
-      follower.minRoundTripMs = Math.min(follower.minRoundTripMs, state.now - oldestSentAt);
-    }
+    const hasStored = follower.matchIndex > matchIndexBefore;
+    const hasConfirmedReads = follower.readContext !== readRoundBefore;
+
+    // Remember the time of the first transmission only while its entries remain unacknowledged.
+    const wasCaughtUp = matchIndexBefore >= state.log.lastIndex;
+    follower.firstSentAt = hasStored || wasCaughtUp ? Infinity : firstSentAt;
+    if (hasStored) this.#recordRoundTrip(follower, firstSentAt, oldestSentAt);
+
     state.transfer?.checkProgress(follower);
+    if (hasStored || hasConfirmedReads) this.#updateDeferral(follower, hasStored);
+  }
+
+  /**
+   * Returns when the leader first sent the entries that the follower has yet to acknowledge, or Infinity if there are
+   * none. For a follower that has been silent for an election timeout, only the requests now in flight count.
+   */
+  #firstTransmissionTo(follower: P): number {
+    if (!this.state.isActive(follower)) return follower.oldestSentAt;
+    return Math.min(follower.firstSentAt, follower.oldestSentAt);
+  }
+
+  /**
+   * Records how long the follower took to acknowledge entries. The two times differ if the leader has sent the entries
+   * again, and are Infinity if unknown.
+   */
+  #recordRoundTrip(follower: P, firstSentAt: number, lastSentAt: number): void {
+    const { now } = this.state;
+    // The leader may resend entries while the follower syncs slowly. Measured from the last copy, the follower's disk
+    // would look fast.
+    if (firstSentAt < Infinity) follower.lastRoundTripMs = now - firstSentAt;
+    if (lastSentAt < Infinity) follower.minRoundTripMs = Math.min(follower.minRoundTripMs, now - lastSentAt);
+  }
+
+  /**
+   * Starts or stops deferring a follower that has just replied. `hasStored` is true if the reply acknowledged new
+   * entries, and false if it only confirmed a ReadIndex round.
+   */
+  #updateDeferral(follower: P, hasStored: boolean): void {
+    const { state } = this;
     if ((state.config.followerBatchMs ?? 0) === 0) return;
-    if (!hasStored && follower.readContext === confirmed) return;
+
     // If the quorum does not need this follower, delay its messages and send them in batches. After a ReadIndex reply,
     // delay only the read rounds: the follower that confirms reads first may be the slowest to store entries.
     if (isOutsideQuorum(state, follower)) {
@@ -326,9 +386,12 @@ export class ServerCore<
     state.nextBatchAt = Infinity;
     for (const follower of state.followers) {
       const deferral = follower.deferred;
+      if (deferral === null) continue;
+
       // After sending a follower its batch, keep batching; its reply will show whether the quorum needs it. If there
       // was nothing to send, stop batching, so that its next entry goes out immediately.
-      if (deferral !== null && this.#endDeferral(follower)) defer(state, follower, deferral);
+      const wasSent = this.#endDeferral(follower);
+      if (wasSent) defer(state, follower, deferral);
     }
   }
 
@@ -336,7 +399,8 @@ export class ServerCore<
   #endDeferral(follower: P): boolean {
     const { reads } = this.state;
     follower.deferred = null;
-    return this.#replicateOrHeartbeat(follower, reads.isRoundOpen && follower.readContext < reads.context);
+    const hasMissedReadRound = reads.isRoundOpen && follower.readContext < reads.context;
+    return this.#replicateOrHeartbeat(follower, hasMissedReadRound);
   }
 
   /**
@@ -394,7 +458,9 @@ export class ServerCore<
     const follower = state.progressOf(to);
     if (follower === undefined || !follower.isInflight(seq)) return;
     follower.hasLost = true;
-    if (follower.failures++ > 0) return;
+    follower.failures++;
+    if (follower.failures > 1) return;
+
     follower.retreat();
     this.#protocol.replicate(state, follower);
   }
@@ -424,7 +490,8 @@ export class ServerCore<
     // Send the entries that are batched for a follower before compacting them, or it would need a snapshot.
     this.#sendDeferredBatches();
     const { term } = state.log.entryAt(index);
-    state.persistSnapshot({ index, term, data, ...state.memberHistory.forSnapshot(index) }, false, false);
+    const snapshot = { index, term, data, ...state.memberHistory.forSnapshot(index) };
+    state.persistSnapshot(snapshot, /* isInstalled */ false, /* truncates */ false);
 
     // The log may retain some entries that the snapshot covers, for followers that lag. `droppable` returns the last
     // index that is not retained.
@@ -468,13 +535,18 @@ export class ServerCore<
     if (!state.members.others.includes(to)) throw new InvalidArgumentError(`server ${to} is a learner and cannot lead`);
 
     state.endTransfer(false);
-    state.transfer = new Transfer(state, follower, target === undefined, wish);
-    // If the caller can wait, let the target answer first. A paused one would campaign late, with an outdated log.
-    if (wish.keepsWaiting === undefined) {
-      state.transfer.checkProgress(follower);
-    } else {
+    const mayChangeTarget = target === undefined;
+    state.transfer = new Transfer(state, follower, mayChangeTarget, wish);
+
+    // If the caller can wait, the handover begins only once the target has answered a heartbeat, because a paused
+    // target would campaign late, with an outdated log. Otherwise it begins now, if the target has caught up.
+    const callerCanWait = wish.keepsWaiting !== undefined;
+    if (callerCanWait) {
       this.#protocol.sendHeartbeat(state, follower);
+    } else {
+      state.transfer.checkProgress(follower);
     }
+
     this.#sendDeferredBatches();
     this.#continueTransfer();
     return true;
@@ -500,8 +572,9 @@ export class ServerCore<
   /** Replaces the member list with which the log begins, for an owner that learns it only after the start. */
   setFirstMembers(now: number, list: MemberList): void {
     const state = this.#advanceClock(now);
+    const hasChanged = state.setFirstMembers(list);
     // A candidate gives up, because it has collected its votes from the members that were just replaced.
-    if (state.setFirstMembers(list) && state.role !== "follower") state.becomeFollower(state.term, null);
+    if (hasChanged && state.role !== "follower") state.becomeFollower(state.term, null);
   }
 
   [Internal.suspend](now: number, isSuspended: boolean): void {

@@ -28,6 +28,9 @@ import { VoteTiming } from "./vote-timing.js";
  */
 export const HeadAt = { term: 0, votedFor: 1, chosen: 2 } as const;
 
+/** The value of `voteRetryAt` from the start of a campaign until its first vote requests are sent. */
+export const VOTES_NOT_REQUESTED = -Infinity;
+
 const NO_ENTRIES: readonly Row[] = [];
 
 /**
@@ -174,16 +177,16 @@ export abstract class ServerState<
   }
 
   get lastWrite(): number {
-    return this.#writes.last;
+    return this.#writes.lastWrite;
   }
 
   get durableWrite(): number {
-    return this.#writes.durable;
+    return this.#writes.durableWrite;
   }
 
   /** The highest log index that is durable on this server. */
   get durableIndex(): number {
-    return this.#writes.index;
+    return this.#writes.durableIndex;
   }
 
   nextSeq(): number {
@@ -319,7 +322,7 @@ export abstract class ServerState<
     this.setRole(role, null);
     this.votes.clear();
     this.resetElectionTimer();
-    this.voteRetryAt = -Infinity;
+    this.voteRetryAt = VOTES_NOT_REQUESTED;
     this.voteBackoffMs = this.config.heartbeatMs;
     this.votersToRequest = new Set(this.members.others);
   }
@@ -430,7 +433,7 @@ export abstract class ServerState<
     const isKept = incoming.add(offset, data, this.config.maxInflightBytes);
     incoming.spill((chunk) => {
       const write: ChunkWrite = { ...NO_CHANGE, chunk };
-      this.effects.push({ ...write, type: "persist", write: ++this.#writes.last });
+      this.effects.push({ ...write, type: "persist", write: ++this.#writes.lastWrite });
       return this.lastWrite;
     });
     return isKept;
@@ -518,7 +521,7 @@ export abstract class ServerState<
   persistSnapshot(snapshot: Snapshot, isInstalled: boolean, truncates: boolean): void {
     this.snapshot = snapshot;
     this.persist(storedOf(snapshot), isInstalled, truncates ? snapshot.index + 1 : 0, 0, NO_ENTRIES);
-    this.#writes.awaitLog(isInstalled ? 1 : Infinity, this.log.lastIndex);
+    this.#writes.recordEntries(isInstalled ? 1 : Infinity, this.log.lastIndex);
     this.memberHistory.noteSnapshot(snapshot);
     this.updateMembers();
   }
@@ -540,7 +543,7 @@ export abstract class ServerState<
     firstIndex: number,
     rows: StorageWrite["rows"],
   ): void {
-    const write = ++this.#writes.last;
+    const write = ++this.#writes.lastWrite;
     const head = this.head(this.#hardStateChanged);
     if (this.#hardStateChanged) {
       if (this.durableWrite >= this.#hardStateWrite) this.#hardStateWrittenAt = this.now;
@@ -552,7 +555,7 @@ export abstract class ServerState<
 
   /** Records that the latest write stores `entries`, possibly with holes, from `firstIndex` on. */
   protected logChanged(firstIndex: number, entries: readonly (Entry | undefined)[]): void {
-    this.#writes.awaitLog(firstIndex, this.log.lastIndex);
+    this.#writes.recordEntries(firstIndex, this.log.lastIndex);
     if (this.memberHistory.note(firstIndex, entries)) this.updateMembers();
   }
 

@@ -14,14 +14,14 @@ test("the cost of a write does not depend on the backlog", () => {
   const writes = new DiskWrites(0);
   const asked = timeOf(() => {
     for (let i = 1; i <= count; i++) {
-      writes.last = i;
-      writes.awaitLog(i, i);
+      writes.lastWrite = i;
+      writes.recordEntries(i, i);
     }
   });
   const done = timeOf(() => {
     for (let i = 1; i <= count; i++) writes.markDurable(i);
   });
-  expect(writes.index).toBe(count);
+  expect(writes.durableIndex).toBe(count);
   // Each run takes about 10 ms. It would take seconds if each write scanned or moved all the others.
   expect(asked).toBeLessThan(1000);
   expect(done).toBeLessThan(1000);
@@ -30,8 +30,8 @@ test("the cost of a write does not depend on the backlog", () => {
 test("replacement entries are durable only when their own write completes", () => {
   const writes = new DiskWrites(0);
   const store = (from: number, to: number): void => {
-    writes.last++;
-    writes.awaitLog(from, to);
+    writes.lastWrite++;
+    writes.recordEntries(from, to);
   };
   for (const [from, to] of [
     [1, 3],
@@ -43,7 +43,7 @@ test("replacement entries are durable only when their own write completes", () =
   }
   const seen = [1, 2, 3, 4].map((write) => {
     writes.markDurable(write);
-    return writes.index;
+    return writes.durableIndex;
   });
   expect(seen).toEqual([3, 4, 4, 5]);
 });
