@@ -3,7 +3,10 @@ import type { ClientEnd } from "./types.js";
 
 const DEFAULT_TIMEOUT_MS = 2000;
 
-/** Calls another server. Resolves to null if the server is unknown, the call fails, or there is no reply in time. */
+/**
+ * Calls another server through its endpoint `end`, which is undefined if the caller has none for that server. Resolves
+ * to null if there is no endpoint, the call fails, or there is no reply in time.
+ */
 export function callPeer<T>(
   clock: Clock,
   end: ClientEnd | undefined,

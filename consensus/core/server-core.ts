@@ -304,8 +304,9 @@ export class ServerCore<
     // A new ReadIndex round needs a message to each follower. Followers that are deferred, because the quorum does not
     // need them (deferred-replication.ts), get theirs with their next batch.
     const hasNewRound = openReadRound(state);
-    for (const follower of state.followers)
+    for (const follower of state.followers) {
       this.#replicateOrHeartbeat(follower, hasNewRound && follower.deferred === null);
+    }
     if (hasNewRound) confirmReads(state);
   }
 

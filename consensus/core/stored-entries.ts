@@ -4,39 +4,43 @@ import { packMembers, unpackMembers } from "./member-list.js";
 import { PagedEntry } from "./paged-entries.js";
 import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js";
 
-// Converts entries and snapshots to and from their stored form, which is opaque to storage.
+// Converts entries and snapshots to and from their stored form, which is opaque to storage. An entry is stored as a
+// "row", `[term, type, data]`.
+
+/**
+ * The metadata of a stored snapshot, which storage calls `about`. Release 0.1 stored only the term. The last two values
+ * are present once the members have changed: the whole member list, with learners and addresses, and its log index.
+ */
+type SnapshotMetadata = [term: number, voterIds?: readonly number[], packedList?: unknown, listIndex?: number];
 
 /** @throws InvariantError if another engine wrote the stored entry. */
 export function entryOf(row: Row | Packed | undefined): Entry {
-  // Storage in memory returns the entry object itself. Otherwise a row is `[term, type, data]`.
+  // Storage in memory returns the entry object itself, which has a method `toRow`. Disk storage returns an array.
   if (row !== undefined && "toRow" in row) return row as Entry;
+
   const [term, type, data] = row ?? [];
+  // `PagedBytes` stands for data that storage has left on disk. It does that only for commands, so the type is implied.
   if (row?.length === 3 && data instanceof PagedBytes) return new PagedEntry(term as number, data.length);
+
   const isEntry = row?.length === 3 && isBytes(data);
   assert(isEntry, "the storage holds a record that is not a log entry; was it written by another engine?");
   return makeEntry(term as number, type as EntryType, data);
 }
 
+/** Returns the stored form of a snapshot. */
 export function storedOf({ index, term, data, members, memberList, membersIndex = index }: Snapshot): StoredSnapshot {
-  const changed = memberList === undefined ? [] : [packMembers(memberList), membersIndex];
-  // `about` is the snapshot's metadata. The full member list and its index are included only once the members have
-  // changed.
-  return { index, about: [term, members, ...changed], data };
+  const listAndIndex = memberList === undefined ? [] : [packMembers(memberList), membersIndex];
+  return { index, about: [term, members, ...listAndIndex], data };
 }
 
-/** Decodes a stored snapshot. Those of version 0.1 have no member list, and get `firstMembers`. */
+/** Decodes a stored snapshot. If it does not record its voters, as in release 0.1, they are `firstMembers`. */
 export function snapshotOf({ index, about, data }: StoredSnapshot, firstMembers: readonly number[] = []): Snapshot {
-  const [term, members = firstMembers, packed, membersIndex] = about as [
-    number,
-    (readonly number[])?,
-    unknown?,
-    number?,
-  ];
+  const [term, members = firstMembers, packedList, membersIndex] = about as SnapshotMetadata;
   return {
     index,
     term,
     members,
     data,
-    ...(packed !== undefined && { memberList: unpackMembers(packed), membersIndex }),
+    ...(packedList !== undefined && { memberList: unpackMembers(packedList), membersIndex }),
   };
 }

@@ -25,6 +25,7 @@ export interface Entry extends Packed {
 
 /** Creates an entry as an object literal, because V8 can pretenure long-lived literals but not class instances. */
 export function makeEntry(term: number, type: EntryType, data: Uint8Array): Entry {
+  // `size` is the encoded size of the array `[term, type, data]`, whose header takes one byte.
   return { term, size: 1 + sizeOf(term) + sizeOf(type) + sizeOf(data), type, data, toRow };
 }
 
@@ -38,11 +39,14 @@ export interface Snapshot {
   readonly term: number;
   readonly data: SnapshotBlob;
   /**
-   * The ids of the voters as of `index`. It is empty if a joining server took the snapshot before it had received a
-   * list.
+   * The ids of the voters as of `index`. It is empty if the snapshot was taken by a server that was joining the cluster
+   * and had not yet learned who the members are.
    */
   readonly members: readonly number[];
-  /** The whole member list as of `index`, unless it is of generation 0. A later configuration entry overrides it. */
+  /**
+   * All members as of `index`, with learners and addresses. It is absent if the members have never changed. A later
+   * configuration entry overrides it.
+   */
   readonly memberList?: MemberList | undefined;
   /**
    * The index of the entry that held `memberList`. Raft's InstallSnapshot omits it, so its receiver uses `index`
@@ -51,25 +55,29 @@ export interface Snapshot {
   readonly membersIndex?: number | undefined;
 }
 
+/** The options with which the driver creates a core. */
 export interface CoreOptions {
   readonly me: number;
   /** The initial configuration. One in the stored log overrides it. */
   readonly members: readonly number[];
-  /** See `LogOptions.incarnation`. */
+  /** Identifies this server's storage, so that a server with a new disk counts as a new member. "" matches any. */
   readonly incarnation?: string | undefined;
-  /** If true, `members` is ignored. See `LogOptions.isJoining`. */
+  /**
+   * True for a server that joins an existing cluster: it ignores `members`, and waits until a leader adds it. With a
+   * function, the server starts with `members`, and asks the function whenever it might campaign.
+   */
   readonly isJoining?: boolean | (() => boolean) | undefined;
-  /** See `LogOptions.sendsChecksums`. */
+  /** Returns whether all servers are new enough to understand a checksum in a snapshot message. Default: no. */
   readonly sendsChecksums?: (() => boolean) | undefined;
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly stored: StoredState;
   /**
-   * @internal If the storage pages: the most bytes of committed entries, and the largest incoming snapshot, to keep in
-   * memory.
+   * @internal A memory limit, which is set only if the storage can read entries back from disk. The log keeps at most
+   * this many bytes of committed entries in memory. An incoming snapshot that is larger goes straight to disk.
    */
   readonly memoryBytes?: number | undefined;
-  /** @internal See `LogOptions.maxLogEntries`. */
+  /** @internal The maximum number of compacted entries to retain for a follower that is away. */
   readonly maxLogEntries?: number | undefined;
   /** The current time in milliseconds, on a monotonic clock. */
   readonly now: number;
@@ -77,15 +85,16 @@ export interface CoreOptions {
 
 // ---- events in ------------------------------------------------------------------------------------------------------
 
-/**
- * A protocol message. Each request carries a `seq` that is unique until its sender restarts, which matches even a late
- * or duplicated reply to its request.
- */
+/** A request or a reply of the protocol. */
 export interface Message {
   readonly type: string;
 }
 
 export interface RequestMessage extends Message {
+  /**
+   * A sequence number that is unique until the sender restarts. It matches even a late or duplicated reply to this
+   * request.
+   */
   readonly seq: number;
 }
 
@@ -174,7 +183,7 @@ export interface ServerStatus {
   readonly commitIndex: number;
   /** The highest log index that is durable on this server. */
   readonly durableIndex: number;
-  /** The last index in the snapshot. The log starts at the next one. */
+  /** The last index in the snapshot. The log has all later entries, and may retain some earlier ones. */
   readonly lastIncludedIndex: number;
   readonly lastIncludedTerm: number;
   readonly lastIndex: number;
@@ -207,7 +216,7 @@ export interface FollowerStatus {
   readonly active: boolean;
   /** Whether it has replied to this leader at all. A silent follower is `active` for the first election timeout. */
   readonly hasReplied?: boolean;
-  /** The time that the follower has last taken to acknowledge entries, if that was over a heartbeat interval. */
+  /** How long the follower's latest acknowledgement of entries took. It is absent unless over a heartbeat interval. */
   readonly slowStoreMs?: number;
   /** False for a learner. */
   readonly isVoter?: boolean;
@@ -243,8 +252,12 @@ export interface LeaderCommit {
 
 /** Read access to the member lists in a server's snapshot and log. See `MemberHistory`. */
 export interface MemberLists {
+  /** The last member list at or before log index `index`. */
   at(index: number): MemberList;
-  /** Whether this server was removed, given that `list` is in effect at another server's commit index, `index`. */
+  /**
+   * Whether another server's report shows that this server was removed from the cluster. The other server has committed
+   * up to `index`, and `list` is in effect there. `ownCommitIndex` is this server's commit index.
+   */
   provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean;
 }
 
@@ -264,7 +277,7 @@ export interface ReplicaState {
   readonly memberHistory: MemberLists;
   /** A counter that rises whenever a member list may have been added, dropped or committed. */
   readonly membersVersion: number;
-  /** @internal See `ReplicatedLog`. */
+  /** @internal Why this server began its latest election. */
   readonly [Internal.electionReason]?: ElectionReason;
   isLeader(): boolean;
   isChangingMembers(): boolean;
@@ -300,13 +313,13 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
    * @throws MembersBusyError; InvalidArgumentError if `next` is not a safe step.
    */
   changeMembers(now: number, next: MemberList): boolean;
-  /** See `ReplicatedLog.setFirstMembers`. */
+  /** Replaces the member list with which the log begins, for a caller that learns it only after the start. */
   setFirstMembers?(now: number, list: MemberList): void;
   /**
    * Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards.
    */
   read(now: number, read: number): boolean;
-  /** See `ReplicatedLog.announceCommits`. */
+  /** For `durationMs`, a leader tells its followers of each commit without waiting for the next heartbeat. */
   announceCommits?(now: number, durationMs: number): void;
   /** Sends the messages for the proposals and reads since the last flush. */
   flush(now: number): void;
@@ -317,18 +330,22 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   compact(now: number, index: number, data: SnapshotBlob): boolean;
   /** @internal Drops the entries that the log has retained although the snapshot covers them. */
   dropRetained?(): void;
-  /** See `ReplicatedLog.withholdSnapshots`. */
+  /** Stops sending snapshots up to `index` to other servers, because the service has found that they may be wrong. */
   withholdSnapshots?(index: number): void;
   /** @internal A suspended server is a follower that starts no election. */
   [Internal.suspend]?(now: number, isSuspended: boolean): void;
-  /** @internal See `ReplicatedLog`. */
+  /**
+   * @internal Hints that the process of `leader` has died, so that its follower starts a pre-vote early. The hint is
+   * ignored if that leader has sent a message after the time `since`.
+   */
   [Internal.suspectLeader]?(now: number, leader: number, since: number): void;
   /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */
   transfer(now: number, target?: number, wish?: TransferWish): boolean;
+  /** Makes a leader a follower, and delays its next campaign by an election timeout. */
   stepDown(now: number): void;
 }
 
-/** How a leader picks its successor if a transfer names none, and how long it waits. */
+/** The options of a leadership transfer: how the leader picks a target if none is named, and how long it waits. */
 export interface TransferWish {
   /** The leader picks one of these voters, unless none of them is active. */
   readonly among?: readonly number[];

@@ -1,9 +1,14 @@
 // Adapts the election timer to slow disks and links. An election takes a sync of the candidate, a round trip and a sync
 // of each voter, so with a fixed timeout that is shorter, no election would ever end.
 //
-// Only evidence of slowness extends the timer: a slow sync of this server's own vote, a vote that arrives after its
-// candidate has given up, leaders whose terms this server keeps overtaking, or slow voters at a leadership transfer.
-// Silence does not, so the election after a long partition is as quick as any.
+// The extra time is called the allowance. Only evidence of slowness raises it:
+//
+// - This server's own term or vote took long to sync.
+// - A vote arrived after this server had given up its campaign.
+// - Several leaders in a row were elected too late: this server had already moved on to a higher term.
+// - This server transferred its leadership while the voters were slow.
+//
+// Silence does not raise it, so the election after a long partition is as quick as any.
 //
 // For example, a candidate asks for votes at 0 s, and gives up at 1 s. The voters' disks are slow, so a vote arrives at
 // 3 s. The allowance becomes 3 s, and the candidate's later elections get at least that much more time. Once it knows a
@@ -16,7 +21,7 @@ const MAX_STALE_LEADERS = 2;
 /**
  * After this many slow syncs without a leader, each further one doubles the random part of the timer, up to a limit.
  */
-const MAX_PLAIN_SYNCS = 4;
+const SLOW_SYNCS_BEFORE_SPREADING = 4;
 const MAX_SPREAD_FACTOR = 8;
 
 export class VoteTiming {
@@ -31,13 +36,16 @@ export class VoteTiming {
   #slowSyncs = 0;
 
   /**
-   * The multiple of the allowance over which the timers are spread. Without pre-vote, all servers that time out during
-   * one candidate's sync split the vote, so a spread that is only as long as that sync can fail again and again.
+   * The random range of the election timeout is widened by the allowance times this factor: 1, 2, 4 or 8.
+   *
+   * Without pre-vote, every server whose timer fires while a candidate is still syncing becomes a candidate too, and
+   * they split the vote. So if elections keep failing, the timers must be spread over much more than one sync.
    */
   get spreadFactor(): number {
-    return Math.min(2 ** Math.max(0, this.#slowSyncs - MAX_PLAIN_SYNCS), MAX_SPREAD_FACTOR);
+    return Math.min(2 ** Math.max(0, this.#slowSyncs - SLOW_SYNCS_BEFORE_SPREADING), MAX_SPREAD_FACTOR);
   }
 
+  /** Records that this server's vote requests for `term` leave now, and forgets campaigns that are too old to count. */
   onRequested(term: number, now: number): void {
     this.#requestedAt.set(term, now);
     for (const [earlier, at] of this.#requestedAt) {
@@ -52,31 +60,38 @@ export class VoteTiming {
    */
   onSlowSync(ms: number, hasVoted: boolean): void {
     if (hasVoted) this.#slowSyncs++;
-    this.#allow(ms);
+    this.#raiseAllowanceTo(ms);
   }
 
+  /** Allows as much time as a vote for the abandoned campaign of `term` has taken to arrive. */
   onLateVote(term: number, now: number): void {
-    this.#allow(now - (this.#requestedAt.get(term) ?? now));
+    this.#raiseAllowanceTo(now - (this.#requestedAt.get(term) ?? now));
   }
 
   /**
-   * Backs off, because without pre-vote a candidate may raise its term faster than a slow server can win an election.
+   * Records a message from a leader whose term is already stale. If that keeps happening, this server backs off
+   * exponentially. Without pre-vote, it may be raising its term faster than a slower server can win an election.
    */
   onStaleLeader(term: number, timeoutMs: number): void {
     if (term <= this.#staleTerm) return;
     this.#staleTerm = term;
     this.#staleLeaders++;
-    if (this.#staleLeaders > MAX_STALE_LEADERS) this.#allow(2 * this.allowanceMs + timeoutMs);
+    if (this.#staleLeaders > MAX_STALE_LEADERS) this.#raiseAllowanceTo(2 * this.allowanceMs + timeoutMs);
   }
 
   /**
-   * Gives this server's successor time to win among slow voters. The successor learns of them only from late votes, so
-   * it needs a second campaign. A former leader that interrupted it would win back the leadership every time.
+   * Keeps a leader that has transferred its leadership from campaigning too soon. `voteMs` is the time that the slow
+   * voters need to answer its successor.
+   *
+   * The successor's first campaign times out, and only the late votes teach it to wait longer. So it needs two
+   * campaigns, and this server allows twice `voteMs`. Otherwise it would interrupt, and win back the leadership every
+   * time.
    */
   onHandover(voteMs: number): void {
-    this.#allow(2 * voteMs);
+    this.#raiseAllowanceTo(2 * voteMs);
   }
 
+  /** Returns to the normal timeout, because an election has succeeded. */
   onLeader(): void {
     this.#staleLeaders = 0;
     this.#slowSyncs = 0;
@@ -84,7 +99,7 @@ export class VoteTiming {
     if (this.#requestedAt.size > 0) this.#requestedAt.clear();
   }
 
-  #allow(ms: number): void {
+  #raiseAllowanceTo(ms: number): void {
     if (ms <= MAX_VOTE_MS) this.allowanceMs = Math.max(this.allowanceMs, ms);
   }
 }
