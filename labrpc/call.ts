@@ -10,9 +10,10 @@ import type { CallHint, ClientEnd } from "./types.js";
 
 // The delays of the labs' network, in integer milliseconds. The bounds are inclusive.
 const SHORT_DELAY_MAX_MS = 26;
-/** A call to an unreachable server fails after up to this delay, or with `longDelays` after up to the next one. */
-const NOWHERE_DELAY_MAX_MS = 99;
-const LONG_DELAY_MAX_MS = 6999;
+/** A call to an unreachable server fails after up to this delay. */
+const UNREACHABLE_DELAY_MAX_MS = 99;
+/** With `longDelays`, a call to an unreachable server fails after up to this delay. */
+const UNREACHABLE_LONG_DELAY_MAX_MS = 6999;
 /** An unreliable network drops this many of 1,000 requests, and this many of 1,000 replies. */
 const DROPPED_IN_1000 = 100;
 /** Long reordering delays this many of 900 replies. */
@@ -57,6 +58,7 @@ export class NetworkState {
   readonly random: Random;
   /** Calls whose handler has not finished. */
   readonly running = new Set<LabCall>();
+  /** A record of the last calls that could not be served, for the report of a stuck simulation. */
   readonly refusals: Refusals;
   observer: CallObserver | null = null;
   closed = false;
@@ -94,6 +96,7 @@ export class End implements ClientEnd {
       return Promise.reject(error);
     }
     if (state.closed) return Promise.resolve(null);
+
     state.totalCount++;
     state.totalBytes += request.length;
     return new Promise<unknown>((resolve, reject) => {
@@ -102,7 +105,10 @@ export class End implements ClientEnd {
         new LabCall(state, this, this.slot, server, method, request, resolve, reject).send();
       } else {
         // The server is unreachable. Fail after a delay, so that the caller cannot tell this from a slow server.
-        const delayMs = state.random.int(0, state.longDelays ? LONG_DELAY_MAX_MS : NOWHERE_DELAY_MAX_MS);
+        const delayMs = state.random.int(
+          0,
+          state.longDelays ? UNREACHABLE_LONG_DELAY_MAX_MS : UNREACHABLE_DELAY_MAX_MS,
+        );
         state.clock.setTimeout(() => resolve(null), delayMs);
         state.refusals.add(this.name, method, this.#whyUnreachable());
         if (state.observer !== null) {
@@ -177,21 +183,27 @@ export class LabCall {
     this.dispatchedMs = this.state.clock.now();
     const { running, observer } = this.state;
     observer?.arrived(this);
-    // `serve` returns true if the handler is asynchronous. Such a call stays in `running` until it replies or is cut
-    // off.
-    let isLater = false;
-    isLater = serve(this.server, this.method, decode(this.request), this.slot.name, (reply) => {
-      if (!isLater || running.delete(this)) this.finish(reply);
+
+    // A synchronous handler replies inside `serve`, while `isAsync` is still false. For an asynchronous handler,
+    // `serve` returns true, and the call stays in `running` until it replies. If it is no longer there by then, it was
+    // cut off, and its caller has already got null.
+    let isAsync = false;
+    isAsync = serve(this.server, this.method, decode(this.request), this.slot.name, (reply) => {
+      const isCallerWaiting = !isAsync || running.delete(this);
+      if (isCallerWaiting) this.finish(reply);
     });
-    if (isLater) running.add(this);
+    if (isAsync) running.add(this);
   }
 
   /**
-   * Schedules a check for a disconnection. While a handler runs, the labs' network polls every 100 ms whether the
+   * The network calls this if the call's endpoint is disabled, or its server removed or replaced, while the handler
+   * runs.
+   *
+   * While a handler runs, the labs' network polls every 100 ms whether the
    * endpoint was disabled or the server removed, and then fails the call. Checking only at the next such instant after
    * a disconnection is equivalent: one that has healed by then goes unnoticed, as in the labs.
    */
-  checkSoon(): void {
+  scheduleDisconnectCheck(): void {
     if (this.checkPending) return;
     this.checkPending = true;
     const { clock, running } = this.state;
@@ -216,13 +228,15 @@ export class LabCall {
     } else {
       this.state.refusals.onAnswer();
     }
+
     if (this.isReplyLost()) {
       this.lose("reply lost");
     } else if (reply instanceof RemoteError) {
-      this.deliver(() => this.reject(reply));
+      this.afterReorderDelay(() => this.reject(reply));
     } else if (this.longReordering) {
-      this.deliver(() => this.arrive(reply));
+      this.afterReorderDelay(() => this.arrive(reply));
     } else {
+      // `afterReorderDelay` would do the same here, but this common case saves the closure.
       this.arrive(reply);
     }
   }
@@ -235,15 +249,20 @@ export class LabCall {
     return this.isCut() || (!this.reliable && this.state.random.int(0, 999) < DROPPED_IN_1000);
   }
 
-  /** A reply that long reordering holds back arrives even if the end is disabled or the server deleted meanwhile. */
-  private deliver(arrive: () => void): void {
+  /**
+   * Runs `deliver` at once, or after a delay if long reordering holds the reply back. Such a reply arrives even if the
+   * end is disabled or the server deleted meanwhile.
+   */
+  private afterReorderDelay(deliver: () => void): void {
     const { clock, random } = this.state;
     if (!this.longReordering || random.int(0, 899) >= REORDERED_IN_900) {
-      arrive();
+      deliver();
       return;
     }
+
+    // As in the labs, the delay's upper bound is itself random, which makes short delays likelier than long ones.
     const spreadMs = random.int(1, REORDER_DELAY_SPREAD_MS);
-    clock.setTimeout(arrive, REORDER_DELAY_MIN_MS + random.int(0, spreadMs - 1));
+    clock.setTimeout(deliver, REORDER_DELAY_MIN_MS + random.int(0, spreadMs - 1));
   }
 
   private lose(why: string): void {

@@ -180,7 +180,7 @@ export class Network {
   }
 
   #checkSoon(isConcerned: (call: LabCall) => boolean): void {
-    for (const call of this.#state.running) if (isConcerned(call)) call.checkSoon();
+    for (const call of this.#state.running) if (isConcerned(call)) call.scheduleDisconnectCheck();
   }
 
   #knownServers(): string {

@@ -1,7 +1,14 @@
 // The state of one Raft or Multi-Paxos server: term, vote, role, log and timers. The handlers in raft/core/ and
 // paxos/core/ change it through these methods, which queue effects (writes and messages) for the driver to perform.
-// Disk writes are numbered, and complete in order. The hard state, stored as the log's `head`, is the term and the
-// vote. `Q` is the type of the engine's requests, `A` of its replies, and `P` of a follower's progress.
+//
+// - The "hard state" is the term and the vote. Storage calls it the log's `head`, and calls stored entries `rows`.
+// - Disk writes are numbered, and complete in order. A field such as `ownVoteWrite` holds the number of a write, and
+//   that write is durable once `durableWrite` has reached the number.
+// - A field such as `heartbeatAt` is a timer: the time at which it fires, or Infinity while it is off.
+// - `Q` is the type of the engine's requests, `A` of its replies, and `P` of a follower's progress.
+//
+// Example: a follower grants a vote. `setTerm` records the vote, and `reply` queues write 7 with the new hard state,
+// and then the reply with `after: 7`. The driver holds the reply back until write 7 is durable.
 
 import { assert, Internal, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import { NO_CHANGE, type ChunkWrite, type Row, type StorageWrite, type StoredSnapshot } from "../../storage/index.js";
@@ -23,8 +30,8 @@ import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
 import { VoteTiming } from "./vote-timing.js";
 
 /**
- * The positions in a log's stored head. With Paxos they are the promised ballot, its owner and the last chosen
- * instance.
+ * The positions in the stored hard state, for code that reads it back. Raft stores `[term, votedFor]`. Paxos stores the
+ * promised ballot and its owner in those two places, and adds a third value: the last chosen instance.
  */
 export const HeadAt = { term: 0, votedFor: 1, chosen: 2 } as const;
 
@@ -32,6 +39,8 @@ export const HeadAt = { term: 0, votedFor: 1, chosen: 2 } as const;
 export const VOTES_NOT_REQUESTED = -Infinity;
 
 const NO_ENTRIES: readonly Row[] = [];
+/** The `cutFrom` of a write that discards no stored entries. */
+const NO_TRUNCATION = 0;
 
 /**
  * The server state that Raft and Multi-Paxos share, with its role transitions.
@@ -56,6 +65,8 @@ export abstract class ServerState<
   readonly memoryBytes: number;
   /** @internal See `CoreOptions.maxLogEntries`. */
   readonly maxLogEntries: number;
+  /** Returns whether all servers are new enough to understand a checksum in a snapshot message. */
+  readonly #sendsChecksums: (() => boolean) | undefined;
 
   now: number;
   effects: ReplicaEffect<Q, A>[] = [];
@@ -73,12 +84,14 @@ export abstract class ServerState<
   incomingSnapshot: IncomingSnapshot | null = null;
   /** The service has found that its snapshots up to this index may be wrong, so no other server gets them. */
   withheldIndex = 0;
-  readonly #sendsChecksums: (() => boolean) | undefined;
   /** The time at which the election timer fires. A message from the leader or a granted vote resets it. */
   electionDeadline = 0;
   /** The time of the last message from a leader, for leader stickiness (dissertation §4.2.3). */
   lastLeaderContact = -Infinity;
-  /** @internal Set while this server suspects that its last leader has died. */
+  /**
+   * @internal Set while the transport suggests that this server's last leader has died. The server then starts "early"
+   * pre-votes, without waiting for its election timer (early-election.ts).
+   */
   earlyElection: EarlyElection | null = null;
   /** The highest index that another server has reported as committed. This server's log may end before it. */
   knownCommit = 0;
@@ -86,11 +99,15 @@ export abstract class ServerState<
   // Volatile state on candidates.
   /** @internal Why the latest campaign began. It is only reported, and no decision depends on it. */
   [Internal.electionReason]: ElectionReason = "timeout";
+  /** Lengthens the election timeout if slow disks or links keep elections from finishing. */
   readonly #voteTiming = new VoteTiming();
   readonly votes = new Map<number, boolean>();
   /** The write that makes this candidate's own vote durable; the vote counts from then on. */
   ownVoteWrite = 0;
-  /** The time at which to retry unanswered vote requests, or -Infinity if the first ones are still to be sent. */
+  /**
+   * The time at which to retry unanswered vote requests. It is Infinity outside a campaign, and `VOTES_NOT_REQUESTED`
+   * (-Infinity) while the first requests are still to be sent.
+   */
   voteRetryAt = Infinity;
   /** The backoff between vote requests, which doubles with each retry. */
   voteBackoffMs = 0;
@@ -107,9 +124,11 @@ export abstract class ServerState<
   readonly notices = new CommitNotices();
   /** True if entries were appended or reads requested since the last flush. */
   needsFlush = false;
-  /** @internal */
+  /** @internal The leadership transfer in progress, or null. It keeps the next two fields up to date. */
   transfer: Transfer | null = null;
+  /** The id of the server to which leadership is being transferred, or null. */
   transferTarget: number | null = null;
+  /** The time at which the leadership transfer fails, unless it is extended. */
   transferDeadline = Infinity;
   /**
    * True once this leader has told another server to take over. That server bypasses leader stickiness, so lease reads
@@ -120,7 +139,8 @@ export abstract class ServerState<
   readonly #writes: DiskWrites;
   /** The latest write that changed the term or the vote. */
   #hardStateWrite = 0;
-  #hardStateWrittenAt = 0;
+  /** The time since which a change of the term or the vote has been waiting for the disk. */
+  #hardStatePendingSince = 0;
 
   /** The sequence number of the latest request that this server has sent. */
   seq = 0;
@@ -136,12 +156,14 @@ export abstract class ServerState<
     this.maxLogEntries = options.maxLogEntries ?? Infinity;
     this.now = options.now;
     this.#sendsChecksums = options.sendsChecksums;
+
     [this.term, this.votedFor] = (head ?? [0, null]) as [number, number | null];
     this.snapshot = snapshot && snapshotOf(snapshot, options.members);
     this.log = makeLog(this.snapshot, this.term);
     this.commitIndex = this.log.lastIncludedIndex;
     this.#writes = new DiskWrites(this.log.lastIndex);
     this.loadMembers(options, this.log, this.snapshot);
+
     // A restarted server may have granted a lease just before it stopped, so it refuses votes for one lease period.
     if (this.config.leaseReads && this.term > 0) this.lastLeaderContact = this.now;
     this.resetElectionTimer();
@@ -167,6 +189,8 @@ export abstract class ServerState<
 
   /** The highest index that compaction may drop from the log in memory. */
   droppable(): number {
+    // A snapshot that exceeds the memory limit is costly to send. Such a log keeps its old entries on disk ("paged"),
+    // so it can afford to retain more of them for followers that lag.
     if ((this.snapshot?.data.length ?? 0) > this.memoryBytes) return pagedCompactionLimit(this, this.isCatchingUp());
     return compactionLimit(this.log, this.snapshot, this.config, this.isCatchingUp());
   }
@@ -202,17 +226,28 @@ export abstract class ServerState<
   /** Picks a new random election timeout, so that split votes do not repeat forever (§5.2). */
   resetElectionTimer(): void {
     const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = this.config;
-    // The allowance is the extra time that slow disks have needed for elections. A pre-vote needs no sync, so gets
-    // none.
+    // Normally the allowance is 0, and the timeout is between `min` and `max`. After slow elections, the allowance is
+    // the extra time that they needed. It delays the timeout, and also widens its random range. A pre-vote waits for no
+    // disk, so it gets no allowance.
     const allowance = this.role === "precandidate" ? 0 : this.#voteTiming.allowanceMs;
     const spread = max - min + allowance * this.#voteTiming.spreadFactor;
     this.electionDeadline = this.now + min + allowance + this.random.next() * spread;
   }
 
   /**
-   * @internal Call it if the election timer fires while `isSyncingVote`. A server that has voted restarts the timer. A
-   * server that has refused its vote waits only for the sync of the new term. If it waited a whole timeout, the rising
-   * terms of a candidate that cannot win could keep it from ever campaigning.
+   * @internal Whether the term or the vote has been waiting for the disk for over a heartbeat interval. The election to
+   * which they belong is then not over, so this server should not start another.
+   */
+  get isSyncingVote(): boolean {
+    return this.durableWrite < this.#hardStateWrite && this.now - this.#hardStatePendingSince > this.config.heartbeatMs;
+  }
+
+  /**
+   * @internal Puts off an election whose timer has fired while `isSyncingVote`.
+   *
+   * A server that has voted restarts the timer. A server that has only learned of a new term checks again after a
+   * heartbeat interval. If it waited a whole timeout, a candidate that cannot win but keeps raising the term could keep
+   * this server from ever campaigning.
    */
   postponeElection(): void {
     if (this.votedFor === null) {
@@ -223,24 +258,18 @@ export abstract class ServerState<
   }
 
   /**
-   * @internal Whether a slow disk is still syncing the term or the vote. The election that they belong to is then not
-   * over.
-   */
-  get isSyncingVote(): boolean {
-    return this.durableWrite < this.#hardStateWrite && this.now - this.#hardStateWrittenAt > this.config.heartbeatMs;
-  }
-
-  /**
-   * @internal Call it for each reply to a vote request. If this server has given up that campaign, its next one waits
-   * longer.
+   * @internal Call it for each reply to a vote request for `term`. If this server has already given up that campaign,
+   * the reply is late. That shows that elections need more time, so the election timeout grows.
    */
   noteVoteTime(term: number): void {
-    if (this.isCampaigning(term, false)) return;
+    if (this.isCampaigning(term, /* preVote */ false)) return;
+
     const before = this.#voteTiming.allowanceMs;
     this.#voteTiming.onLateVote(term, this.now);
     if (this.role === "candidate") this.electionDeadline += this.#voteTiming.allowanceMs - before;
   }
 
+  /** Moves to a higher term, or records this server's vote in the current term. The next write persists both. */
   setTerm(term: number, votedFor: number | null): void {
     assert(
       term > this.term || (term === this.term && this.votedFor === null),
@@ -287,6 +316,7 @@ export abstract class ServerState<
     if (term === this.term && this.isLeader()) {
       throw new RefusedMessageError(`server ${leader} claims to lead term ${term}, which server ${this.me} leads`);
     }
+
     this.becomeFollower(term, leader);
     this.lastLeaderContact = this.now;
     this.earlyElection = null;
@@ -305,10 +335,12 @@ export abstract class ServerState<
   }
 
   /**
-   * @internal Call it after granting a pre-vote. Early pre-votes are only milliseconds apart, so two servers would
-   * often both win theirs and split the vote. The granting server therefore gives way, unless it has asked too and has
-   * the lower id. The ids do not count if the candidate's log is ahead, because such a candidate refuses this server
-   * and so never gives way itself.
+   * @internal Stops this server's early pre-votes after it has granted a pre-vote to `candidate`. When a leader dies,
+   * its followers start their early pre-votes only milliseconds apart, so two would often both win and split the vote.
+   *
+   * If two precandidates grant each other a pre-vote, only one may give way, so the lower id carries on. `isAhead` says
+   * that the candidate's log is ahead of this server's. That candidate will refuse this server, so this server gives
+   * way whatever its id.
    */
   giveWayTo(candidate: number, isAhead = false): void {
     if (this.earlyElection === null) return;
@@ -354,13 +386,17 @@ export abstract class ServerState<
   /** Converts a candidate with the votes of a majority to leader (§5.2). */
   becomeLeader(): void {
     assert(this.role === "candidate", () => `a ${this.role} cannot become leader`);
+    // Until its own vote is durable, a candidate can win only with the votes of others, and then needs at least two.
     assert(this.durableWrite >= this.ownVoteWrite || this.votes.size > 1, "leads without a durable majority");
+
     this.setRole("leader", this.me);
     this.earlyElection = null;
     this.voteRetryAt = Infinity;
     this.firstRepliesDueAt = this.now + this.#voteTiming.allowanceMs + this.config.electionTimeoutMinMs;
     this.#voteTiming.onLeader();
     this.leaseForfeited = false;
+
+    // Nothing here reads `seqBeforeLeading`. It is deprecated, and stays current for programs that observe the state.
     this.seqBeforeLeading = this.seq;
     this.resetProgress();
   }
@@ -368,22 +404,29 @@ export abstract class ServerState<
   #endLeadership(isNewTerm: boolean): void {
     if (this.transfer?.hasToldTarget) this.#voteTiming.onHandover(this.transfer.slowVoteMs());
     this.resetElectionTimer();
+
     this.followers = this.voters = [];
     this.heartbeatAt = this.nextBatchAt = Infinity;
     this.needsFlush = false;
+
     const lost = this.reads.reset();
     if (lost.length > 0) this.effects.push({ type: "readLost", reads: lost });
-    this.endTransfer(isNewTerm);
+
+    // A leadership transfer counts as successful if a higher term deposes this leader, as the target's campaign does.
+    this.endTransfer(/* ok */ isNewTerm);
     // A former leader must not refuse its successor a vote because of leader stickiness.
     this.lastLeaderContact = -Infinity;
   }
 
+  /** Ends the leadership transfer in progress, if any, and reports whether it succeeded. */
   endTransfer(ok: boolean): void {
     if (this.transferTarget === null) return;
     this.transfer = this.transferTarget = null;
     this.transferDeadline = Infinity;
     this.effects.push({ type: "transfer", ok });
   }
+
+  // ---- replication --------------------------------------------------------------------------------------------------
 
   /**
    * Records a reply to request `seq` and returns its sender's progress, or undefined if the request was not sent in the
@@ -396,10 +439,13 @@ export abstract class ServerState<
     }
     // Sequence numbers restart with the process, so only the term identifies a reply from before a restart.
     if (!this.isLeader() || term < this.term) return undefined;
+
+    // Ignore a reply to a request from before this leader began to track the follower. There are two such cases:
+    // - The request is from an earlier leadership. The term does not show that, because a reply carries the follower's.
+    // - The follower was removed and added again since, and may have lost what it acknowledged.
     const progress = this.progressOf(from);
-    // A reply carries the follower's term, so the term alone cannot show that the request predates this leadership.
-    // A server that was removed and added again may have lost what it acknowledged before.
     if (progress === undefined || seq <= progress.seqBeforeTracking) return undefined;
+
     progress.hasReplied = true;
     progress.lastReplyAt = this.now;
     progress.failures = 0;
@@ -418,22 +464,36 @@ export abstract class ServerState<
     return true;
   }
 
-  /** Returns the reassembly buffer for the given snapshot, and discards that of any other snapshot. */
+  advanceCommit(index: number): void {
+    assert(index <= this.log.lastIndex, () => `commit ${index} beyond the log's end ${this.log.lastIndex}`);
+    if (index <= this.commitIndex) return;
+    this.commitIndex = index;
+    this.effects.push({ type: "commit", index });
+    if (index >= this.nextMembersAt) this.updateMembers();
+  }
+
+  // ---- snapshot transfer (§7) ---------------------------------------------------------------------------------------
+
+  /** Returns the reassembly buffer for the given snapshot, and discards the buffer of any other snapshot. */
   incomingFrom(source: number, index: number, size: number): IncomingSnapshot {
     const known = this.incomingSnapshot;
     if (known?.source === source && known.index === index && !known.isLost(this.durableWrite)) return known;
-    return (this.incomingSnapshot = new IncomingSnapshot(source, index, size, size > this.memoryBytes));
+
+    const isSpooled = size > this.memoryBytes;
+    this.incomingSnapshot = new IncomingSnapshot(source, index, size, isSpooled);
+    return this.incomingSnapshot;
   }
 
   /**
-   * @internal Adds a chunk, and returns whether it was kept. Replies wait for its write, so the disk paces the
-   * transfer.
+   * @internal Adds a chunk of a snapshot, and returns whether it was kept. The chunks of a large snapshot go to disk at
+   * once. Replies wait for those writes, so the disk paces the transfer.
    */
   addChunk(incoming: IncomingSnapshot, offset: number, data: Uint8Array): boolean {
     const isKept = incoming.add(offset, data, this.config.maxInflightBytes);
     incoming.spill((chunk) => {
       const write: ChunkWrite = { ...NO_CHANGE, chunk };
-      this.effects.push({ ...write, type: "persist", write: ++this.#writes.lastWrite });
+      this.#writes.lastWrite++;
+      this.effects.push({ ...write, type: "persist", write: this.#writes.lastWrite });
       return this.lastWrite;
     });
     return isKept;
@@ -450,12 +510,16 @@ export abstract class ServerState<
     if (data === null) {
       this.effects.push({ type: "badSnapshot", server: from, index: incoming.index });
     } else {
+      // The node's integrity checks later ask which server this state was copied from.
       snapshotSenders.set(data, from);
     }
     return data;
   }
 
-  /** Returns the field of a message with which the receiver can verify this snapshot, if the message may have it. */
+  /**
+   * Returns `{ checksum }`, to be spread into a message that carries the snapshot. Returns `{}` if the snapshot has no
+   * checksum, or if some server may be too old to understand one.
+   */
   checksumOf({ data: { checksum } }: Snapshot): { readonly checksum?: number } {
     return checksum !== undefined && this.#sendsChecksums?.() === true ? { checksum } : {};
   }
@@ -465,16 +529,12 @@ export abstract class ServerState<
     return snapshot.index > this.withheldIndex && !snapshot.data.isGone;
   }
 
-  advanceCommit(index: number): void {
-    assert(index <= this.log.lastIndex, () => `commit ${index} beyond the log's end ${this.log.lastIndex}`);
-    if (index <= this.commitIndex) return;
-    this.commitIndex = index;
-    this.effects.push({ type: "commit", index });
-    if (index >= this.nextMembersAt) this.updateMembers();
-  }
-
   // ---- effects ------------------------------------------------------------------------------------------------------
 
+  /**
+   * Queues a request, which is sent once write number `after` is durable. 0 waits for no write. `slice` is a range of a
+   * snapshot on disk, which the driver reads into the message first.
+   */
   send(to: number, message: Q, after = 0, slice?: Slice): void {
     if (slice === undefined) {
       this.effects.push({ type: "send", after, to, message });
@@ -483,7 +543,10 @@ export abstract class ServerState<
     }
   }
 
-  /** Queues a reply, which is sent once all earlier writes are durable (Figure 2: persist before responding). */
+  /**
+   * Queues the reply to RPC number `request`. It is sent once all earlier writes are durable (Figure 2: persist before
+   * responding).
+   */
   reply(request: number, message: A, slice?: Slice): void {
     this.persistHardState();
     const after = this.lastWrite;
@@ -504,13 +567,16 @@ export abstract class ServerState<
     this.effects.push({ type: "reply", after: this.#hardStateWrite, request, message });
   }
 
+  /** Queues a write of the term and the vote alone, if they have changed. */
   persistHardState(): void {
-    if (this.#hardStateChanged) this.persist(null, false, 0, 0, NO_ENTRIES);
+    if (!this.#hardStateChanged) return;
+    this.persist(/* snapshot */ null, /* isForeign */ false, NO_TRUNCATION, /* firstIndex */ 0, NO_ENTRIES);
   }
 
   /** Persists entries from `firstIndex` on. `truncates` says that they replace existing entries. */
   persistEntries(firstIndex: number, entries: readonly Entry[], truncates: boolean): void {
-    this.persist(null, false, truncates ? firstIndex : 0, firstIndex, entries);
+    const cutFrom = truncates ? firstIndex : NO_TRUNCATION;
+    this.persist(/* snapshot */ null, /* isForeign */ false, cutFrom, firstIndex, entries);
     this.logChanged(firstIndex, entries);
   }
 
@@ -520,8 +586,14 @@ export abstract class ServerState<
    */
   persistSnapshot(snapshot: Snapshot, isInstalled: boolean, truncates: boolean): void {
     this.snapshot = snapshot;
-    this.persist(storedOf(snapshot), isInstalled, truncates ? snapshot.index + 1 : 0, 0, NO_ENTRIES);
-    this.#writes.recordEntries(isInstalled ? 1 : Infinity, this.log.lastIndex);
+    const cutFrom = truncates ? snapshot.index + 1 : NO_TRUNCATION;
+    this.persist(storedOf(snapshot), isInstalled, cutFrom, /* firstIndex */ 0, NO_ENTRIES);
+
+    // An installed snapshot replaces the log from index 1 on, so no index is durable until this write completes. A
+    // local snapshot replaces no entry.
+    const firstReplacedIndex = isInstalled ? 1 : Infinity;
+    this.#writes.recordEntries(firstReplacedIndex, this.log.lastIndex);
+
     this.memberHistory.noteSnapshot(snapshot);
     this.updateMembers();
   }
@@ -532,9 +604,9 @@ export abstract class ServerState<
   }
 
   /**
-   * Queues a disk write, which includes the hard state if that has changed. `isForeign` says that `snapshot` came from
-   * another server, and that the local log may not lead up to it. Unless `cutFrom` is 0, the stored entries from that
-   * index on are discarded. `rows` are the entries to store from `firstIndex` on.
+   * Queues a disk write, which includes the hard state if that has changed. `isForeign` is storage's word for
+   * `isInstalled`: `snapshot` came from another server, and the local log may not lead up to it. Unless `cutFrom` is 0,
+   * the stored entries from that index on are discarded. `rows` are the entries to store from `firstIndex` on.
    */
   protected persist(
     snapshot: StoredSnapshot | null,
@@ -543,36 +615,50 @@ export abstract class ServerState<
     firstIndex: number,
     rows: StorageWrite["rows"],
   ): void {
-    const write = ++this.#writes.lastWrite;
+    this.#writes.lastWrite++;
+    const write = this.#writes.lastWrite;
+
     const head = this.head(this.#hardStateChanged);
     if (this.#hardStateChanged) {
-      if (this.durableWrite >= this.#hardStateWrite) this.#hardStateWrittenAt = this.now;
+      // If an earlier change is still waiting for the disk, the wait counts from that change.
+      if (this.durableWrite >= this.#hardStateWrite) this.#hardStatePendingSince = this.now;
       this.#hardStateWrite = write;
     }
     this.#hardStateChanged = false;
+
     this.effects.push({ type: "persist", write, head, snapshot, isForeign, cutFrom, firstIndex, rows });
   }
 
   /** Records that the latest write stores `entries`, possibly with holes, from `firstIndex` on. */
   protected logChanged(firstIndex: number, entries: readonly (Entry | undefined)[]): void {
     this.#writes.recordEntries(firstIndex, this.log.lastIndex);
-    if (this.memberHistory.note(firstIndex, entries)) this.updateMembers();
+    const membersMayHaveChanged = this.memberHistory.note(firstIndex, entries);
+    if (membersMayHaveChanged) this.updateMembers();
   }
 
   /** Records that all disk writes numbered up to `write` are durable. */
   markDurable(write: number): void {
-    const endsVote = this.durableWrite < this.#hardStateWrite && write >= this.#hardStateWrite;
+    const completesHardState = this.durableWrite < this.#hardStateWrite && write >= this.#hardStateWrite;
     const wasSlow = this.isSyncingVote;
     this.#writes.markDurable(write);
-    if (!endsVote || this.leader !== null) return;
-    // The term and the vote have just become durable, so this server's vote, or its requests for votes, are sent only
-    // now.
+    if (completesHardState && this.leader === null) this.#adjustElectionTimerAfterSync(wasSlow);
+  }
+
+  /**
+   * Runs when the term and the vote have become durable during an election. Only now does the driver send this server's
+   * vote, or its requests for votes. So after a slow sync, the election needs more time.
+   */
+  #adjustElectionTimerAfterSync(wasSlow: boolean): void {
     if (this.role === "candidate") this.#voteTiming.onRequested(this.term, this.now);
     if (!wasSlow) return;
+
     const { electionDeadline } = this;
-    this.#voteTiming.onSlowSync(this.now - this.#hardStateWrittenAt, this.votedFor !== null);
-    // A refusal must not reset the timer, or candidates that cannot win would keep this server from campaigning.
-    if (this.votedFor === null) return;
+    const hasVoted = this.votedFor !== null;
+    this.#voteTiming.onSlowSync(this.now - this.#hardStatePendingSince, hasVoted);
+
+    // Restart the timer, but never shorten it. A server that has refused its vote leaves the timer alone, or candidates
+    // that cannot win would keep it from campaigning.
+    if (!hasVoted) return;
     this.resetElectionTimer();
     this.electionDeadline = Math.max(this.electionDeadline, electionDeadline);
   }

@@ -12,28 +12,34 @@ import type { ServerLog, Slice, Snapshot } from "./types.js";
  */
 const RESTART_MS = 600_000;
 
-/** The server that has sent each received snapshot. A Paxos learner need not get it from the leader. */
+/**
+ * The id of the server that sent each received snapshot. With Paxos, that need not be the leader. A node's integrity
+ * checks (server/group/integrity.ts) see only the snapshot on its way to storage, and look up here whose state it is.
+ */
 export const snapshotSenders = new WeakMap<SnapshotBlob, number>();
 
 /**
  * Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled.
  *
- * A large snapshot is spooled: its chunks go to a file as they arrive. It can be installed only once they are all
- * written, which is after the last chunk was handled. So the sender, once it has nothing else in flight, sends one
- * more, empty chunk, as it does for an empty snapshot.
+ * A large snapshot is spooled: its chunks go to a file as they arrive. When the last chunk arrives, its write has yet
+ * to complete, so the snapshot cannot be installed. Once all chunks are acknowledged, the sender therefore sends one
+ * more chunk, which is empty, and that chunk triggers the installation. An empty snapshot is sent as one empty chunk
+ * too.
  */
 export class IncomingSnapshot {
   /** Identifies the sender. Two servers may serialize the same state differently, so their chunks must not be mixed. */
   readonly source: number;
   readonly index: number;
   readonly size: number;
+  /** The chunks that are in memory, in order. */
   readonly parts: Uint8Array[] = [];
+  /** The number of bytes that have arrived without a gap. */
   received = 0;
-  /** The size of the first chunk. All but the last have it. */
+  /** The size of the first chunk, and so of all but the last. Paxos computes from it which offsets to request next. */
   chunkBytes = 0;
   /** The blob that storage fills, or null if the snapshot is collected in `parts`. */
   readonly spool: SnapshotBlob | null;
-  /** The first and the last write to the spool. */
+  /** The numbers of the first and the last disk write to the spool. */
   #firstWrite = Infinity;
   #lastWrite = 0;
   #checksum = 0;
@@ -47,6 +53,7 @@ export class IncomingSnapshot {
     this.size = size;
   }
 
+  /** Whether all bytes have arrived. They may not be on disk yet. */
   get isWhole(): boolean {
     return this.received === this.size;
   }
@@ -66,12 +73,13 @@ export class IncomingSnapshot {
    * write.
    */
   spill(persist: (chunk: IncomingChunk) => number): void {
-    const { index, parts, spool: data } = this;
-    if (data === null) return;
+    const { index, parts, spool } = this;
+    if (spool === null) return;
+
     let offset = this.received - bytesIn(parts);
     for (const bytes of parts.splice(0)) {
       if (bytes.length === 0) continue;
-      this.#lastWrite = persist({ index, data, offset, bytes });
+      this.#lastWrite = persist({ index, data: spool, offset, bytes });
       this.#firstWrite = Math.min(this.#firstWrite, this.#lastWrite);
       offset += bytes.length;
     }
@@ -85,6 +93,8 @@ export class IncomingSnapshot {
     if (offset < this.received || offset - this.received > maxAheadBytes) return false;
     if (offset + data.length > this.size) return false;
     this.#outOfOrder.set(offset, data);
+
+    // Move the buffered chunks that now continue the received prefix to `parts`.
     for (
       let next = this.#outOfOrder.get(this.received);
       next !== undefined;
@@ -102,9 +112,14 @@ export class IncomingSnapshot {
   /** Returns the whole snapshot, or null if it does not have the sender's checksum. Older releases send none. */
   verified(expected: number | undefined): SnapshotBlob | null {
     if (expected !== undefined && expected !== this.#checksum) return null;
-    return Object.assign(this.spool?.pin() ?? new SnapshotBlob(this.parts), { checksum: this.#checksum });
+
+    // Pinning keeps the spool's file readable while the service restores its state from it.
+    const blob = this.spool === null ? new SnapshotBlob(this.parts) : this.spool.pin();
+    return Object.assign(blob, { checksum: this.#checksum });
   }
 }
+
+// ---- sending a snapshot ---------------------------------------------------------------------------------------------
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -123,10 +138,12 @@ export function chunkAt(data: SnapshotBlob, offset: number, maxBytes: number): C
   return { data: found ?? NO_BYTES, slice, length };
 }
 
+// ---- log compaction -------------------------------------------------------------------------------------------------
+
 /**
- * The highest index that compaction may drop. While a follower is catching up, the log retains up to a snapshot's size
- * of older entries, because they are cheaper to send than a second snapshot. That does not apply if a snapshot fits in
- * one message.
+ * Returns the highest index that compaction may drop. The log retains `keptLogBytes` of the entries that the snapshot
+ * covers. While a follower is catching up, it retains up to the snapshot's size if that is more, because those entries
+ * are cheaper to send than a second snapshot. That does not apply if a snapshot fits in one message.
  */
 export function compactionLimit(
   log: ServerLog,
@@ -135,12 +152,14 @@ export function compactionLimit(
   isCatchingUp: boolean,
 ): number {
   const snapshotBytes = snapshot?.data.length ?? 0;
-  const isWorthIt = snapshotBytes > config.snapshotChunkBytes && isCatchingUp;
-  let bytes = Math.max(isWorthIt ? snapshotBytes : 0, config.keptLogBytes);
+  const retainsSnapshotSize = snapshotBytes > config.snapshotChunkBytes && isCatchingUp;
+  let budgetBytes = Math.max(retainsSnapshotSize ? snapshotBytes : 0, config.keptLogBytes);
+
+  // Walk back from the snapshot's last entry, and retain entries while they fit in the budget.
   let index = snapshot?.index ?? 0;
-  while (index > log.lastIncludedIndex && bytes > 0) {
-    bytes -= log.sizeAt(index);
-    if (bytes >= 0) index--;
+  while (index > log.lastIncludedIndex && budgetBytes > 0) {
+    budgetBytes -= log.sizeAt(index);
+    if (budgetBytes >= 0) index--;
   }
   return index;
 }
@@ -163,9 +182,15 @@ export function pagedCompactionLimit(
 ): number {
   const { log, snapshot, config, followers, maxLogEntries, now } = state;
   const limit = compactionLimit(log, snapshot, config, isCatchingUp);
-  const expected = followers.filter(({ lastReplyAt }) => now - lastReplyAt < RESTART_MS);
-  const stored = Math.min(...expected.map(({ matchIndex }) => matchIndex));
-  if (stored >= limit) return limit;
-  const byCount = (snapshot?.index ?? 0) - maxLogEntries;
-  return Math.min(limit, Math.max(stored, byCount, compactionLimit(log, snapshot, config, true)));
+
+  // Without any such follower, `Math.min()` is Infinity, and nothing more is retained.
+  const recentFollowers = followers.filter(({ lastReplyAt }) => now - lastReplyAt < RESTART_MS);
+  const lowestMatchIndex = Math.min(...recentFollowers.map(({ matchIndex }) => matchIndex));
+  if (lowestMatchIndex >= limit) return limit;
+
+  // Retain the entries after `lowestMatchIndex`, as far as both bounds allow.
+  const boundByCount = (snapshot?.index ?? 0) - maxLogEntries;
+  const boundBySize = compactionLimit(log, snapshot, config, /* isCatchingUp */ true);
+  const limitForFollowers = Math.max(lowestMatchIndex, boundByCount, boundBySize);
+  return Math.min(limit, limitForFollowers);
 }

@@ -38,12 +38,18 @@ export function pickSuccessor(leader: Leader, { among, preferred = [] }: Transfe
   const active = leader.voters.filter((voter) => leader.isActive(voter));
   const allowed = active.filter(({ id }) => among?.includes(id));
   const candidates = allowed.length > 0 ? allowed : active;
-  const delayOf = (voter: Progress): number =>
-    Math.max(voter.lastRoundTripMs, now - voter.oldestSentAt, now - voter.lastReplyAt - config.heartbeatMs);
+
+  // A voter's delay is the worst of three signs of slowness.
+  const delayOf = (voter: Progress): number => {
+    const unacknowledgedMs = now - voter.oldestSentAt;
+    const heartbeatOverdueMs = now - voter.lastReplyAt - config.heartbeatMs;
+    return Math.max(voter.lastRoundTripMs, unacknowledgedMs, heartbeatOverdueMs);
+  };
   // A voter is healthy if its delay is within about twice the lowest, because all disks may be slow. The factor is two
   // because even on equal disks, an entry waits for one sync on one voter and for two on another.
   const maxDelayMs = 2 * Math.min(...candidates.map(delayOf)) + config.heartbeatMs;
   const healthy = candidates.filter((voter) => delayOf(voter) <= maxDelayMs);
+
   const rankOf = ({ id }: Progress): number => (preferred.includes(id) ? preferred.indexOf(id) : preferred.length);
   return healthy.sort((a, b) => rankOf(a) - rankOf(b) || b.matchIndex - a.matchIndex)[0];
 }
@@ -56,20 +62,23 @@ export class Transfer {
   hasToldTarget = false;
   readonly #leader: Leader;
   /** The caller's options: which successors it prefers, and whether it keeps waiting for a stalled target. */
-  readonly #wish: TransferWish;
+  readonly #options: TransferWish;
   readonly #mayChangeTarget: boolean;
   readonly #beganAt: number;
   /** The handover begins once the target has stored this index. */
   #catchUpIndex: number;
 
-  constructor(leader: Leader, target: Progress, mayChangeTarget: boolean, wish: TransferWish) {
+  constructor(leader: Leader, target: Progress, mayChangeTarget: boolean, options: TransferWish) {
     this.#leader = leader;
-    this.#wish = wish;
+    this.#options = options;
     this.#mayChangeTarget = mayChangeTarget;
     this.#beganAt = leader.now;
     this.#catchUpIndex = leader.commitIndex;
     leader.transferTarget = target.id;
-    const waitMs = wish.keepsWaiting === undefined ? this.#handoverMs(target) : leader.config.electionTimeoutMaxMs;
+
+    // If the caller cannot wait, the catch-up has a single deadline, which allows for a slow target. If the caller can,
+    // the deadline is only the first time at which `tick` asks it whether to go on.
+    const waitMs = options.keepsWaiting === undefined ? this.#handoverMs(target) : leader.config.electionTimeoutMaxMs;
     leader.transferDeadline = leader.now + waitMs;
   }
 
@@ -87,12 +96,21 @@ export class Transfer {
     const leader = this.#leader;
     const { electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatMs } = leader.config;
     const ageMs = leader.now - this.#beganAt;
-    if (this.#mayChangeTarget && !this.isHandingOver && !this.hasToldTarget && ageMs >= electionTimeoutMinMs) {
-      leader.transferTarget = pickSuccessor(leader, { ...this.#wish, preferred: [] })?.id ?? leader.transferTarget;
+
+    const isCatchingUp = !this.isHandingOver && !this.hasToldTarget;
+    if (this.#mayChangeTarget && isCatchingUp && ageMs >= electionTimeoutMinMs) {
+      // The first choice is taking too long, so drop the preferences, and pick the healthy voter with the longest log.
+      leader.transferTarget = pickSuccessor(leader, { ...this.#options, preferred: [] })?.id ?? leader.transferTarget;
     }
     if (leader.now < leader.transferDeadline) return;
-    if (ageMs >= electionTimeoutMaxMs + MAX_DELAY_MS || !this.#wish.keepsWaiting?.()) return leader.endTransfer(false);
-    // Do not stop the writes again before the target has stored the entries that this handover waited for.
+
+    // The deadline has passed. The transfer fails, unless there is time left and the caller keeps waiting.
+    if (ageMs >= electionTimeoutMaxMs + MAX_DELAY_MS) return leader.endTransfer(/* ok */ false);
+    const keepsWaiting = this.#options.keepsWaiting?.();
+    if (!keepsWaiting) return leader.endTransfer(/* ok */ false);
+
+    // Take writes again. Do not stop them a second time before the target has stored the entries that this handover
+    // waited for.
     if (this.isHandingOver) this.#catchUpIndex = leader.log.lastIndex;
     this.isHandingOver = false;
     leader.transferDeadline = leader.now + heartbeatMs;
@@ -105,12 +123,16 @@ export class Transfer {
       .filter((voter) => voter.id !== transferTarget && this.#leader.isActive(voter))
       .map((voter) => voter.lastRoundTripMs)
       .sort((a, b) => a - b);
-    // The target has its own vote and the leader's.
-    const missingVotes = Math.floor((voters.length - 1) / 2);
+
+    // `voters` excludes the leader. The target has its own vote and the leader's, and gets the rest of its majority
+    // from the fastest other voters. With five servers, for example, it needs one more vote.
+    const majority = Math.floor((voters.length + 1) / 2) + 1;
+    const missingVotes = majority - 2;
     const voteMs = roundTrips[missingVotes - 1] ?? 0;
     return voteMs > config.electionTimeoutMaxMs ? voteMs : 0;
   }
 
+  /** Returns the time limit of a handover: an election timeout, plus a few syncs if the target is slow. */
   #handoverMs(target: Progress): number {
     const { electionTimeoutMaxMs, heartbeatMs } = this.#leader.config;
     const isSlow = this.#leader.isActive(target) && target.lastRoundTripMs > heartbeatMs;

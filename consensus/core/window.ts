@@ -1,11 +1,12 @@
 import { Queue } from "../../runtime/index.js";
 
-/** A request in flight. */
+/** A request in flight. It carries either a range of log entries or a chunk of a snapshot. */
 export interface InflightRequest {
   /** The sequence number that matches a reply to this request. */
   readonly seq: number;
-  /** The first entry in the request. For a snapshot chunk, `firstIndex` and `lastIndex` are byte offsets. */
+  /** The index of the request's first entry, or the byte offset at which its chunk starts. */
   readonly firstIndex: number;
+  /** The index of the request's last entry, or the byte offset just past its chunk. */
   readonly lastIndex: number;
   readonly bytes: number;
   readonly sentAt: number;
@@ -15,24 +16,32 @@ export interface InflightRequest {
  * A sliding window of the requests in flight to one peer, for flow control. A closed window allows one request at a
  * time, and an open one pipelines requests up to a count and a byte limit.
  *
- * The window also tracks a snapshot transfer. The receiver has every byte before `offset`, and may buffer out-of-order
- * chunks. Every byte before `nextOffset` has been sent or, on a Paxos learner, requested.
+ * The requests carry either log entries or snapshot chunks. Both are ranges that the peer acknowledges cumulatively, as
+ * in TCP, so one window serves both. During a snapshot transfer, two offsets divide the snapshot's bytes:
+ *
+ *     0 ... received ... offset ... in flight ... nextOffset ... not sent yet ... end
  */
 export class Window {
+  /** The receiver has every byte of the snapshot before this offset. It may also have buffered later chunks. */
   offset = 0;
+  /** Every byte of the snapshot before this offset has been sent or, on a Paxos learner, requested. */
   nextOffset = 0;
   /** The requests in flight, oldest first. */
   protected readonly inflight = new Queue<InflightRequest>();
   #bytes = 0;
-  /** The sequence numbers of the snapshot chunks that were acknowledged while an earlier chunk is still missing. */
-  readonly #outOfOrder = new Set<number>();
-  #isPipelining = false;
+  /**
+   * The sequence numbers of the acknowledged chunks that are still in the window. A chunk stays in the window until the
+   * receiver has all earlier chunks too.
+   */
+  readonly #acknowledgedChunks = new Set<number>();
+  #isPipeliningChunks = false;
 
   /**
-   * Whether chunks are pipelined: from the first acknowledgement until a loss, so that a dead server is not flooded.
+   * Whether several requests may be in flight at once. This is the rule for snapshot chunks: the window is open from
+   * the first acknowledgement until a loss, so that a dead server is not flooded. `Progress` adds the rule for entries.
    */
   protected get isOpen(): boolean {
-    return this.#isPipelining;
+    return this.#isPipeliningChunks;
   }
 
   get inflightMessages(): number {
@@ -43,6 +52,7 @@ export class Window {
     return this.#bytes;
   }
 
+  /** The time at which the oldest request in flight was sent, or Infinity if there is none. */
   get oldestSentAt(): number {
     return this.inflight.at(0)?.sentAt ?? Infinity;
   }
@@ -66,7 +76,7 @@ export class Window {
   /** Abandons the requests in flight and stops pipelining. A snapshot transfer resumes at byte `offset`. */
   restartAt(offset: number): void {
     this.removeAll();
-    this.#isPipelining = false;
+    this.#isPipeliningChunks = false;
     this.offset = offset;
     this.nextOffset = offset;
   }
@@ -80,16 +90,19 @@ export class Window {
 
   /** Records the acknowledgement of chunk `seq` by a receiver that has every byte before `offset`. */
   acknowledgeChunk(seq: number, offset: number): void {
-    if (this.isInflight(seq)) this.#outOfOrder.add(seq);
+    if (this.isInflight(seq)) this.#acknowledgedChunks.add(seq);
+
     if (offset > this.offset) {
-      this.#isPipelining = true;
+      this.#isPipeliningChunks = true;
       this.offset = offset;
       this.nextOffset = Math.max(this.nextOffset, offset);
       this.removeUpTo(offset);
     }
-    // The receiver lacks the oldest chunk in flight. If it acknowledged that chunk earlier, it restarted and lost it:
-    // resend.
-    if (this.#outOfOrder.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);
+
+    // The oldest chunk that remains in the window is one that the receiver lacks. If the receiver has acknowledged that
+    // chunk, it must have restarted and lost it. Send everything again from the receiver's offset.
+    const oldest = this.inflight.at(0);
+    if (oldest !== undefined && this.#acknowledgedChunks.has(oldest.seq)) this.restartAt(offset);
   }
 
   /** Removes the requests in flight that end at or before `lastIndex`, which the peer has acknowledged. */
@@ -107,7 +120,7 @@ export class Window {
   protected remove(at: number): void {
     const { bytes, seq } = this.inflight.at(at) as InflightRequest;
     this.#bytes -= bytes;
-    this.#outOfOrder.delete(seq);
+    this.#acknowledgedChunks.delete(seq);
     if (at === 0) {
       this.inflight.shift();
     } else {
@@ -117,7 +130,7 @@ export class Window {
 
   protected removeAll(): void {
     this.inflight.clear();
-    this.#outOfOrder.clear();
+    this.#acknowledgedChunks.clear();
     this.#bytes = 0;
   }
 }
