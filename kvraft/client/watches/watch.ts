@@ -1,7 +1,16 @@
-// The client's watches. From cluster version 2 on they share a stream; before that each is a separate long poll.
+// The client's side of `Clerk.watch`. A `Watch` fetches the changes under a prefix into a buffer, from which its reader
+// (the program's `for await` loop) takes them. `Watches` holds all watches of one clerk. It also lets lock waiters wait
+// for their turn, because they use the same stream.
+//
+// From cluster version 2 on, all watches subscribe to a shared stream (client-stream.ts). Before that version, each
+// watch sends its own long polls. A *probe* is a query that tells the client whether the cluster has streams, and what
+// the store's revision is.
 //
 // A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch
 // whose reader falls behind leaves the stream, and subscribes again when its buffer is empty.
+//
+// If a replica finds that its state has diverged from that of the others, it may have served wrong changes. It then
+// issues a *recall*, and the watches that it may have served fail as if their revisions had been compacted.
 
 import {
   AbortError,
@@ -57,7 +66,9 @@ export interface WatchOptions {
 const GUARANTEED_BYTES = 1024;
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 64 << 20;
-const CHANGE_BYTES = 100;
+
+/** The estimated memory of one buffered change, apart from its key and its value. */
+const CHANGE_OVERHEAD_BYTES = 100;
 
 /** The watches and lock waiters of one clerk. */
 export class Watches {
@@ -82,18 +93,21 @@ export class Watches {
   /** Returns the store's next revision, and finds out whether the cluster has streams. */
   async probe(prefix: string, options: InternalCallOptions): Promise<number> {
     const [next, , flag] = await query(this.client, [QueryKind.changes, prefix, 0], options);
+    // The stream for a store without shards records the answer. A sharded store always has streams.
     this.streams.plain.onProbe(flag === HAS_STREAMS);
     return next;
   }
 
   /**
-   * Waits until `key` is among the first `permits` keys of its wait queue. Resolves to false if the key is gone, and at
-   * once to null if the cluster has no streams.
+   * Waits until a lock waiter's `key`, which was created at the revision `created`, is among the first `permits` keys
+   * of its wait queue, and then resolves to true. Resolves to false if the key is gone, and at once to null if the
+   * cluster has no streams.
    */
   async awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
     if (this.streams.of(key).needsProbe) await this.probe(key, { name: "lock", signal });
     const stream = this.streams.of(key);
     if (!stream.isSupported) return null;
+
     return new Promise((resolve, reject) => {
       const abort = (): void => reject(new AbortError("lock was aborted", false, signal.reason));
       if (signal.aborted) return abort();
@@ -101,14 +115,23 @@ export class Watches {
         stream.unsubscribe(id);
         abort();
       });
+
       const id = stream.subscribe({
         name: "lock",
         isWaiter: true,
         wasAccepted: false,
-        query: (token, own, isResumed) => [StreamKind.awaitPermit, token, own, key, created, permits, isResumed],
+        query: (streamToken, subscriptionId, isResumed) => [
+          StreamKind.awaitPermit,
+          streamToken,
+          subscriptionId,
+          key,
+          created,
+          permits,
+          isResumed,
+        ],
         onEvent: ([, , isAdmitted]) => {
           removeListener();
-          stream.unsubscribe(id, true);
+          stream.unsubscribe(id, /* isDroppedByLeader */ true);
           resolve(isAdmitted === true);
         },
         onError: (error) => {
@@ -136,29 +159,32 @@ class Watch implements StreamListener {
   readonly name: string;
   readonly isExact: boolean;
   readonly wantsProgress: boolean;
+  /** Whether a leader has accepted the subscription before. The stream sets this, and sends it when it resubscribes. */
   wasAccepted = false;
+
   readonly #owner: Watches;
   readonly #prefix: string;
   #stream: ClientStream;
+
   /** The first revision that has not been received, or 0 before the starting point is known. See also `#position`. */
-  #next: number;
+  #nextRevision: number;
   readonly #unread = new Queue<RevisionRow>();
   #unreadBytes = 0;
   /** The watch's id in the stream, or 0 while it is not subscribed. */
   #id = 0;
   /** Whether the watch has caught up with the store, and gets each change as it is applied. */
   #isSynced = false;
-  /**
-   * The last recall that is known to precede the watch, or 0. A recall is the notice that a replica has diverged, which
-   * ends the watches that it may have served.
-   */
-  #recall = 0;
+  /** The index of the last recall that happened before the watch caught up with the store, or 0 if there was none. */
+  #earlierRecall = 0;
   /** Whether the watch has had no item since the last progress notification. */
   #isQuiet = false;
   /** Whether a long poll, or a probe for the store's revision and for stream support, is in flight. */
   #isQuerying = false;
+  /** The long poll or probe that is in flight, so that the watch can cancel it. */
   #call: Call | undefined;
+  /** Why the watch has ended, or undefined while it runs. */
   #error: Error | undefined;
+  /** Wakes the reader if it is waiting for an item. */
   #wake: (() => void) | undefined;
   readonly #removeAbortListener: (() => void) | undefined;
   #isRead = false;
@@ -167,21 +193,22 @@ class Watch implements StreamListener {
   /**
    * Whether the clerk was closed before the watch began. That is an error, unlike a close that ends a running watch.
    */
-  readonly #isTooLate: boolean;
+  readonly #beganAfterClose: boolean;
   /** Whether the consumer has left its `for await` loop, in which case ending the watch throws no error. */
   #hasReturned = false;
 
   constructor(owner: Watches, prefix: string, { from, exact, progress = false, signal }: WatchOptions) {
-    // A program's own class of options may have a method of this name.
+    // The options may be an instance of a program's class that has an unrelated method `exact()`. That is no option.
     this.isExact = Boolean(exact) && typeof exact !== "function";
     this.name = this.isExact ? "exact watch" : "watch";
     this.#owner = owner;
     this.#prefix = prefix;
     this.#stream = owner.streams.of(prefix);
-    this.#next = from === undefined ? 0 : Math.max(from, 1);
-    this.#mayBeAhead = this.#next > 1;
+    this.#nextRevision = from === undefined ? 0 : Math.max(from, 1);
+    this.#mayBeAhead = this.#nextRevision > 1;
     this.wantsProgress = progress;
-    this.#isTooLate = owner.isClosed;
+    this.#beganAfterClose = owner.isClosed;
+
     if (signal?.aborted === true) {
       this.#abort(signal);
     } else if (owner.isClosed) {
@@ -189,11 +216,12 @@ class Watch implements StreamListener {
     } else {
       this.#removeAbortListener = signal && onAbort(signal, () => this.#abort(signal));
       owner.open.add(this);
+      // An open watch keeps the process alive.
       owner.runtime[Internal.processRef]?.ref();
-      if (this.#next === 0 || this.#stream.needsProbe) {
+      if (this.#nextRevision === 0 || this.#stream.needsProbe) {
         this.#probe();
       } else {
-        this.#fill();
+        this.#requestChanges();
       }
     }
   }
@@ -218,11 +246,12 @@ class Watch implements StreamListener {
     for (;;) {
       while (this.#unread.length > 0) yield changesOf(this.#take());
       if (this.#error !== undefined) break;
-      this.#fill();
+      this.#requestChanges();
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
+
     this.#removeAbortListener?.();
-    if (this.#error instanceof ClosedError && !this.#isTooLate) return;
+    if (this.#error instanceof ClosedError && !this.#beganAfterClose) return;
     if (!this.#hasReturned) await rejectAtCaller(this.#error);
   }
 
@@ -238,19 +267,22 @@ class Watch implements StreamListener {
 
   #put(changes: RevisionRow): void {
     this.#unread.push(changes);
-    this.#count(memoryOf(changes));
+    this.#addUnreadBytes(memoryOf(changes));
     this.#isQuiet = false;
     this.#wake?.();
   }
 
   #take(): RevisionRow {
     const changes = this.#unread.shift() as RevisionRow;
-    this.#count(-memoryOf(changes));
+    this.#addUnreadBytes(-memoryOf(changes));
     return changes;
   }
 
-  /** A watch that has ended no longer counts against the stream's limit: its reader may never come back. */
-  #count(bytes: number): void {
+  /**
+   * Adjusts the size of the buffer, and the total of all watches. A watch that has ended no longer counts towards that
+   * total, because its reader may never come back.
+   */
+  #addUnreadBytes(bytes: number): void {
     this.#unreadBytes += bytes;
     if (this.#error === undefined) this.#owner.streams.unreadBytes += bytes;
   }
@@ -261,13 +293,16 @@ class Watch implements StreamListener {
   }
 
   /** Requests further changes, through the stream or by a long poll, unless a request is already active. */
-  #fill(): void {
+  #requestChanges(): void {
     if (this.#id !== 0 || this.#isQuerying || this.#error !== undefined) return;
-    // The probe may have revealed that the store is sharded.
+
+    // A sharded store has one stream for each shard. The client may have learned only from the probe that the store is
+    // sharded, so look the stream up again.
     this.#stream = this.#owner.streams.of(this.#prefix);
     if (this.#stream.isSupported) {
       this.#id = this.#stream.subscribe(this);
     } else if (this.#stream.claimProbe()) {
+      // Every few seconds, one of the long-polling watches asks whether the cluster has been upgraded to streams.
       this.#probe();
     } else {
       this.#longPoll();
@@ -277,53 +312,65 @@ class Watch implements StreamListener {
   // ---- probes and long polls ----------------------------------------------------------------------------------------
 
   #probe(): void {
-    const options = { name: this.name, isExact: this.isExact, goesFirst: this.#next === 0, onBegin: this.#onBegin() };
-    this.#await(this.#owner.probe(this.#prefix, options), (next) => {
-      if (this.#next === 0 && this.wantsProgress) this.#put([next - 1]);
-      this.#next ||= next;
-      if (this.#mayBeAhead && next < this.#next) this.#warnAhead(next - 1);
+    // A watch without `from` starts at the revision that the probe returns. `goesFirst` holds back the clerk's later
+    // writes until then, so that the watch misses none of them.
+    const options = {
+      name: this.name,
+      isExact: this.isExact,
+      goesFirst: this.#nextRevision === 0,
+      onBegin: this.#callRecorder(),
+    };
+    this.#awaitQuery(this.#owner.probe(this.#prefix, options), (next) => {
+      if (this.#nextRevision === 0 && this.wantsProgress) this.#put([next - 1]);
+      this.#nextRevision ||= next;
+      if (this.#mayBeAhead && next < this.#nextRevision) this.#warnAhead(next - 1);
       this.#mayBeAhead = false;
-      this.#fill();
+      this.#requestChanges();
     });
   }
 
   /**
-   * Checks the start of the watch against the position in its first reply. That may be out of date, for example at a
-   * new leader, so only a probe, which is a linearizable read, can tell that the watch is ahead.
+   * Checks whether the caller's `from` lies beyond the store's next revision, as a stream or a long poll has reported
+   * it. The report may be out of date, for example at a new leader. So if the watch seems to be ahead, it makes sure
+   * with a probe, which is a linearizable read.
    */
   #checkStart(next: number): void {
-    this.#mayBeAhead &&= next < this.#next;
+    this.#mayBeAhead &&= next < this.#nextRevision;
     if (this.#mayBeAhead && !this.#isQuerying) this.#probe();
   }
 
   #warnAhead(revision: number): void {
     this.#owner.runtime.warn?.(
-      `watch(${show(this.#prefix)}) starts at revision ${this.#next}, but the store is at revision ${revision}, so it skips ` +
+      `watch(${show(this.#prefix)}) starts at revision ${this.#nextRevision}, but the store is at revision ${revision}, so it skips ` +
         "the changes in between; if that revision comes from another or a re-created store, list the keys and watch from there",
     );
   }
 
   #longPoll(): void {
-    const options = { name: this.name, isExact: this.isExact, longPoll: true, onBegin: this.#onBegin() };
-    const reply = query(this.#owner.client, [QueryKind.changes, this.#prefix, this.#next], options);
-    this.#await(reply, (result) => {
+    const options = { name: this.name, isExact: this.isExact, longPoll: true, onBegin: this.#callRecorder() };
+    const reply = query(this.#owner.client, [QueryKind.changes, this.#prefix, this.#nextRevision], options);
+    this.#awaitQuery(reply, (result) => {
       // A result of one element means that the revision is compacted. That element is the oldest available revision.
-      if (result.length === 1) return this.onError(new CompactedError(this.name, this.#next, result[0]));
+      if (result.length === 1) return this.onError(new CompactedError(this.name, this.#nextRevision, result[0]));
+
       const [next, revisions] = result;
       this.#checkStart(next);
       // The server that replied is still behind the revision that the watch needs, so ignore the reply.
-      if (next < this.#next) return;
+      if (next < this.#nextRevision) return;
+
       for (const changes of revisions) this.#receive(changes);
       if (this.wantsProgress && this.#unread.length === 0) this.#put([next - 1]);
-      this.#next = next;
+      this.#nextRevision = next;
     });
   }
 
-  #onBegin(): (call: Call) => void {
+  /** Returns the `onBegin` option of a query, which remembers the call so that it can be cancelled. */
+  #callRecorder(): (call: Call) => void {
     return (call) => (this.#call = call);
   }
 
-  #await<T>(result: Promise<T>, onResult: (result: T) => void): void {
+  /** Passes the result of a probe or long poll to `onResult`, unless the watch has ended meanwhile. */
+  #awaitQuery<T>(result: Promise<T>, onResult: (result: T) => void): void {
     this.#isQuerying = true;
     result.then(
       (value) => {
@@ -339,36 +386,38 @@ class Watch implements StreamListener {
   // ---- the stream ---------------------------------------------------------------------------------------------------
 
   /**
-   * The next revision that the watch needs. The stream advances all synced watches at once while their keys do not
-   * change.
+   * The next revision that the watch needs. A synced watch gets no event for a revision that changes none of its keys,
+   * so the stream's own position may be further on than `#nextRevision`.
    */
   get #position(): number {
-    return this.#isSynced ? Math.max(this.#next, this.#stream.next) : this.#next;
+    return this.#isSynced ? Math.max(this.#nextRevision, this.#stream.next) : this.#nextRevision;
   }
 
   query(token: string, id: number, isResumed: boolean): SubscribeQuery {
-    return [StreamKind.watch, token, id, this.#prefix, this.#next, isResumed];
+    return [StreamKind.watch, token, id, this.#prefix, this.#nextRevision, isResumed];
   }
 
   onEvent(event: StreamEvent, next: number): void {
     switch (event[EVENT_KIND_AT]) {
       case EventKind.changes:
         this.#mayBeAhead = false;
-        this.#next = event[ChangesEventAt.changes][0];
+        // If the buffer is full, the watch drops this revision, and asks for it again when it resubscribes.
+        this.#nextRevision = event[ChangesEventAt.changes][0];
         if (this.#isFull) return this.#unsubscribe();
-        this.#next++;
+        this.#nextRevision++;
         return this.#receive(event[ChangesEventAt.changes]);
       case EventKind.synced:
         this.#isSynced = true;
-        this.#recall = event[SyncedEventAt.recall] ?? this.#recall;
+        this.#earlierRecall = event[SyncedEventAt.recall] ?? this.#earlierRecall;
         return this.#checkStart(next);
       case EventKind.lagging:
         this.#isSynced = false;
-        this.#next = event[LaggingEventAt.next];
+        this.#nextRevision = event[LaggingEventAt.next];
         return;
       case EventKind.compacted:
-        // A recall that precedes this watch does not concern it, so the watch subscribes again.
-        if (event[CompactedEventAt.recall] === this.#recall) return this.#subscribeAsNew();
+        // A recall also arrives as this event, with the recall's index. If the watch has caught up with the store since
+        // that very recall, its changes are sound, and it subscribes again.
+        if (event[CompactedEventAt.recall] === this.#earlierRecall) return this.#subscribeAsNew();
         return this.onError(
           new CompactedError(this.name, event[CompactedEventAt.wanted], event[CompactedEventAt.oldest]),
         );
@@ -377,20 +426,22 @@ class Watch implements StreamListener {
   }
 
   onReset(): void {
-    this.#next = this.#position;
+    this.#nextRevision = this.#position;
     this.#isSynced = false;
   }
 
   onProgress(): void {
     const { next } = this.#stream;
-    if (this.#isQuiet && this.#isSynced && next >= this.#next && this.#unread.length === 0) this.#put([next - 1]);
+    if (this.#isQuiet && this.#isSynced && next >= this.#nextRevision && this.#unread.length === 0)
+      this.#put([next - 1]);
     this.#isQuiet = true;
   }
 
+  /** Subscribes like a watch that no leader has served yet. The leader applies a recall less strictly to those. */
   #subscribeAsNew(): void {
     this.#unsubscribe();
     this.wasAccepted = false;
-    this.#fill();
+    this.#requestChanges();
   }
 
   #unsubscribe(): void {
@@ -404,18 +455,24 @@ class Watch implements StreamListener {
   /** Ends the watch with an error, which the iterator throws after it has yielded the buffered changes. */
   onError(error: Error): void {
     if (this.#error !== undefined) return;
+
     this.#owner.streams.unreadBytes -= this.#unreadBytes;
     this.#error = error;
     if (this.#owner.open.delete(this)) this.#owner.runtime[Internal.processRef]?.unref();
+
     this.#unsubscribe();
     if (this.#call?.isOver === false) endEarly(this.#call, () => error);
+
+    // While changes are buffered, an abort must still be able to discard them.
     if (this.#unread.length === 0) this.#removeAbortListener?.();
     this.#wake?.();
   }
 
+  /** Ends the watch at once, and discards the buffered changes. */
   #abort(signal: AbortSignal | undefined): void {
     const error = new AbortError("watch was aborted", false, signal?.reason);
     this.onError(error);
+    // If the watch had already ended, `onError` has kept the earlier error. The abort takes precedence.
     this.#error = error;
     this.#unread.clear();
     this.#removeAbortListener?.();
@@ -423,10 +480,13 @@ class Watch implements StreamListener {
 }
 
 /** Estimates the memory of a revision's changes. */
-function memoryOf(changes: RevisionRow): number {
+function memoryOf(row: RevisionRow): number {
   let bytes = 0;
-  for (const row of changes) {
-    bytes += CHANGE_BYTES + (typeof row === "number" ? 0 : row[0].length + (row[KeyValueAt.value]?.length ?? 0));
+  // The row's first element is the revision's number, and the others are its changes.
+  for (const change of row) {
+    bytes +=
+      CHANGE_OVERHEAD_BYTES +
+      (typeof change === "number" ? 0 : change[0].length + (change[KeyValueAt.value]?.length ?? 0));
   }
   return bytes;
 }

@@ -16,14 +16,18 @@ export class Branch<T extends MapItem> {
   readonly owner: object | null;
   readonly children: TreeNode<T>[];
   /**
-   * The separator of each child: none of its keys is smaller, and all keys of the previous child are. No search reads
-   * the first.
+   * The separator keys: child `i` holds the keys in [bounds[i], bounds[i + 1]). No search reads `bounds[0]`, so that
+   * one may be out of date.
    */
   readonly bounds: string[];
   /** The number of items below this node, and their maxima as in `Leaf`. */
   size = 0;
   maxWeight = -Infinity;
   maxModified = 0;
+  /**
+   * With fewer children, the branch is merged with its neighbours. It is half of the number that the branch was built
+   * with, and not a constant, so that a branch which starts small is not rebuilt again at once.
+   */
   readonly #minChildren: number;
 
   constructor(owner: object | null, children: TreeNode<T>[], bounds: string[], minChildren = children.length >>> 1) {
@@ -75,10 +79,11 @@ export class Branch<T extends MapItem> {
     for (const node of nodes) this.include(node);
   }
 
-  /** Returns new branches that share the children of this node's children in [start, end) evenly. */
+  /** Returns replacements for the child branches in [start, end), with the grandchildren spread evenly over them. */
   regroup(start: number, end: number): Branch<T>[] {
     const old = this.children.slice(start, end) as Branch<T>[];
     const children = old.flatMap((branch) => branch.children);
+    // A child's first separator may be out of date, so this node's separator for that child takes its place.
     const bounds = old.flatMap((branch, i) => branch.bounds.with(0, this.bounds[start + i] as string));
     const share = Math.ceil(children.length / Math.ceil(children.length / FILL));
     const branches: Branch<T>[] = [];
@@ -131,6 +136,7 @@ function* walk<T extends MapItem>(ahead: TreeNode<T>[], options: WalkOptions): G
       charge(1);
       const first = node.indexOf(from);
       const last = node.lastIndexFor(to);
+      // `ahead` is a stack, so the child that is visited first is pushed last.
       for (let i = 0; i <= last - first; i++) ahead.push(node.childAt(isReverse ? first + i : last - i));
     }
   }

@@ -1,5 +1,6 @@
 // Allocates the buffers in which the B+tree's leaves (leaf.ts) keep their records. A free list reuses buffers, to spare
-// the garbage collector. A leaf's *load* is about the bytes of its records (`loadOf` in leaf.ts).
+// the garbage collector. A leaf's *load* says how full it is: it is the total size of its records, in which each item
+// counts for a minimum number of bytes (`loadOf` in leaf.ts).
 
 import { allocate, MAX_RECORD_BYTES, NO_BYTES, type PageBytes } from "./records.js";
 
@@ -9,8 +10,8 @@ export const PAGE_BYTES = 16 << 10;
 export const FILL = PAGE_BYTES - MAX_RECORD_BYTES;
 const MIN_PAGE_BYTES = 256;
 /**
- * The store counts a fixed overhead for each item, so a page of long records must not have more free space than one of
- * short ones.
+ * A new buffer has about this much free space for each item at most. The store estimates its memory use with a fixed
+ * overhead for each item, and that estimate would be too low if the free space grew with the size of the records.
  */
 const FREE_BYTES_PER_ITEM = 64;
 const SIZE_STEP = 512;
@@ -21,6 +22,7 @@ const MAX_FREE_BUFFERS = 64;
  * reused.
  */
 function bufferSizeFor(recordBytes: number, count: number): number {
+  // Find the smallest power of two that the records fill to at most FILL / PAGE_BYTES, as they do in a new full page.
   let size = MIN_PAGE_BYTES;
   while (size < PAGE_BYTES && size * FILL < recordBytes * PAGE_BYTES) size *= 2;
   return Math.min(size, Math.ceil((recordBytes + count * FREE_BYTES_PER_ITEM) / SIZE_STEP) * SIZE_STEP);
@@ -34,7 +36,7 @@ export function isOversized(bytes: PageBytes, recordBytes: number, count: number
   return bytes.length > bufferSizeFor(recordBytes, count) + 2 * SIZE_STEP;
 }
 
-/** All trees share these, oldest first. */
+/** The unused buffers of all trees, oldest first. */
 const free: PageBytes[] = [];
 
 /** Returns a buffer that may hold old records. */

@@ -29,6 +29,7 @@ export function fingerprintOf(key: string): string {
   return String.fromCharCode(hashOfText(key));
 }
 
+/** Returns the fingerprints of a page's keys. A slot holds either the offset of a record, or the item as an object. */
 export function fingerprintsOf({ slots, bytes }: Page<Keyed>): string {
   const hashes = slots.map((slot) => (typeof slot === "number" ? hashOfRecord(bytes, slot) : hashOfText(slot.key)));
   return String.fromCharCode(...hashes);

@@ -4,8 +4,12 @@
 // reads, so while a reader holds a frozen view of the tree, a write copies the slots but no records. When the buffer is
 // full, the tree replaces the leaf.
 //
-// A *slot* holds the offset of an item's packed record in the buffer, or else the item as an object. A leaf's *load*
-// says how full it is, in bytes. A key's *fingerprint* is its hash, as one character.
+// A *slot* holds the offset of an item's packed record in the buffer, or else the item as an object. A record that is
+// deleted or replaced leaves a *gap* in the buffer until the leaf is rebuilt. A leaf's *load* says how full it is, in
+// bytes and without the gaps. A key's *fingerprint* is its hash, as one character.
+//
+// Each item has a *weight*, and each node knows the highest weight below it, so the tree has its maximum at hand. By
+// default the weight is the item's version. priority-list.ts uses it to find the next TTL to expire.
 
 import { FILL, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
 import { fingerprintOf, fingerprintsOf } from "./fingerprints.js";
@@ -27,11 +31,14 @@ export interface Schema<T extends MapItem> {
   readonly format: RecordFormat<T> | null;
   /** Returns an item's weight. Each node knows the highest weight below it. */
   weigh(version: number, modified: number): number;
-  /** Whether an upper bound of that weight will do. A delete then need not weigh the rest of its leaf. */
+  /**
+   * Whether a node's `maxWeight` may be higher than the true maximum. Deleting a leaf's heaviest item then need not
+   * weigh the other items again.
+   */
   readonly keepsBounds?: boolean;
   /**
-   * Called before leaves are replaced. The function that it returns gets the new leaves, which have the same items in
-   * order.
+   * The tree calls this before it replaces leaves, so that pointers to their records can be moved. It then calls the
+   * returned function with the new leaves, which have the same items in the same order.
    */
   onRebuild?(oldLeaves: readonly Leaf<T>[]): ((leaves: readonly Leaf<T>[]) => void) | undefined;
 }
@@ -42,7 +49,8 @@ const OBJECT_LOAD = 128;
 const MAX_TRIES = 3;
 
 /**
- * An item's load is the size of its record. Short records and objects count for more, which bounds the number of slots.
+ * Returns the load of an item whose record has `size` bytes. A size of 0 means that the item is kept as an object.
+ * Objects and short records count for more than their size, which bounds the number of slots in a leaf.
  */
 export function loadOf(size: number): number {
   return size === 0 ? OBJECT_LOAD : Math.max(size, MIN_RECORD_LOAD);
@@ -85,7 +93,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
     return this.load < this.#minLoad;
   }
 
-  /** Whether the leaf is so full that closing its gaps would not help for long. */
+  /**
+   * Whether the leaf has used up half of the room that a new full leaf has left. Rebuilding it alone, without its gaps,
+   * would then free too little space to last.
+   */
   get isFull(): boolean {
     return this.load > (PAGE_BYTES + FILL) / 2;
   }
@@ -121,15 +132,16 @@ export class Leaf<T extends MapItem> extends Page<T> {
   }
 
   /**
-   * Inserts an item, or replaces the one with its key, whose weight must not be higher. `index` is the result of
-   * `search`: the key's index, or for a new key the complement (`~`) of its place.
+   * Inserts an item, or replaces the one with its key. The new item must weigh at least as much as the old one, because
+   * this method never lowers `maxWeight`. `index` is the result of `search`: the key's index, or for a new key the
+   * complement (`~`) of the index at which it belongs.
    */
   put(index: number, item: T, schema: Schema<T>): void {
     const { slots } = this;
     const record = writer.encode(item, schema.format);
     const growth = loadOf(record?.length ?? 0) - (index < 0 ? 0 : loadOf(this.sizeAt(index)));
     this.load += growth;
-    if (growth < 0) this.#checkBuffer();
+    if (growth < 0) this.#noteIfOversized();
     const slot = record === null ? item : (this.#store(record, index) ?? item);
     this.isAscending = ~index === slots.length;
     if (index >= 0) {
@@ -138,7 +150,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
       slots.splice(~index, 0, slot);
       this.#spliceFingerprints(~index, 0, fingerprintOf(item.key));
     }
-    this.#include(item.version ?? 0, item.modified, schema);
+    this.#raiseMaxima(item.version ?? 0, item.modified, schema);
   }
 
   /**
@@ -165,7 +177,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
     this.load -= loadOf(this.sizeAt(index));
     this.slots.splice(index, 1);
     this.#spliceFingerprints(index, 1);
-    this.#checkBuffer();
+    this.#noteIfOversized();
+
+    // If the heaviest item was deleted, find the new maximum. No item is heavier than the deleted one, so the search
+    // stops at an item of equal weight.
     if (weight !== this.maxWeight) return;
     let max = -Infinity;
     for (let i = 0; i < this.size && max < weight; i++) max = Math.max(max, this.weightAt(i, schema));
@@ -178,7 +193,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     this.#fingerprints = [all.slice(0, start), inserted, all.slice(start + count)].join("");
   }
 
-  #checkBuffer(): void {
+  #noteIfOversized(): void {
     this.#needsNewBuffer ||= isOversized(this.bytes, this.load, this.size);
   }
 
@@ -190,7 +205,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     this.#spliceFingerprints(start, end - start);
     this.isShared = true;
     this.summarize(schema);
-    this.#checkBuffer();
+    this.#noteIfOversized();
     removed.summarize(schema);
     return removed;
   }
@@ -216,14 +231,14 @@ export class Leaf<T extends MapItem> extends Page<T> {
       const slot = this.slots[index] as Slot<T>;
       this.load += loadOf(this.sizeAt(index));
       if (typeof slot !== "number") {
-        this.#include(slot.version ?? 0, slot.modified, schema);
+        this.#raiseMaxima(slot.version ?? 0, slot.modified, schema);
       } else {
-        this.#include(reader.open(this.bytes, slot).number(), reader.number(), schema);
+        this.#raiseMaxima(reader.open(this.bytes, slot).number(), reader.number(), schema);
       }
     }
   }
 
-  #include(version: number, modified: number, schema: Schema<T>): void {
+  #raiseMaxima(version: number, modified: number, schema: Schema<T>): void {
     this.maxWeight = Math.max(this.maxWeight, schema.weigh(version, modified));
     this.maxModified = Math.max(this.maxModified, modified);
   }
@@ -232,6 +247,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
   static divide<T extends MapItem>(page: Page<T>, share: number, owner: object, schema: Schema<T>): Leaf<T>[] {
     const leaves: Leaf<T>[] = [];
     for (let index = 0, offset = 0; index < page.slots.length;) {
+      // Choose the items of the next leaf.
       const first = index;
       const start = offset;
       for (let load = 0; load < share && index < page.slots.length; index++) {
@@ -241,10 +257,13 @@ export class Leaf<T extends MapItem> extends Page<T> {
       }
       const slots = page.slots.slice(first, index);
       for (let i = 0; i < slots.length; i++) if (typeof slots[i] === "number") (slots[i] as number) -= start;
+
       const leaf = new Leaf(owner, slots, takeBuffer(offset - start, slots.length), offset - start);
       leaf.bytes.set(page.bytes.subarray(start, offset));
       leaf.summarize(schema);
       leaf.#fingerprints = fingerprintsOf(leaf);
+      // The leaf is thin once it is less than half full and has also lost a quarter of its load. The second condition
+      // keeps a leaf that starts small from being rebuilt again at once.
       leaf.#minLoad = Math.min(PAGE_BYTES / 2, leaf.load - (leaf.load >>> 2));
       leaves.push(leaf);
     }
@@ -252,7 +271,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
   }
 }
 
-/** Returns the load of each leaf if `load` is spread evenly over as few as leave room for writes. */
+/** Spreads `load` evenly over the fewest leaves that each get at most `FILL`, and returns the load of one leaf. */
 export function evenShareOf(load: number): number {
   return load / Math.ceil(load / FILL);
 }

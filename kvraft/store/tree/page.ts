@@ -55,7 +55,8 @@ export class Page<T extends Keyed> {
     const { bytes, slots } = this;
     let low = 0;
     let high = slots.length;
-    // The keys between the two bounds share the prefix that both bounds share with `key`, so a comparison skips it.
+    // These count the leading characters that `key` shares with the keys just below and just above the search range. If
+    // both are at least 5, every key in the range shares 5 characters with `key`, so a comparison skips those.
     let lowMatch = 0;
     let highMatch = 0;
     while (low < high) {
@@ -91,6 +92,13 @@ export class Page<T extends Keyed> {
   }
 }
 
+/**
+ * The buffer that all packers share. The packed records grow from its start. The page that is being added is *staged*
+ * (copied) at its end, so that its records can be moved with `copyWithin`. Copying them from another buffer would
+ * allocate a `subarray` for each record.
+ *
+ *   | packed records -> |     free     | staged page |
+ */
 let scratch = NO_BYTES;
 
 /**
@@ -112,27 +120,29 @@ export class Packer<T extends Keyed> {
 
   /** Appends the items of a page, and encodes those objects that can be records. */
   add({ slots, bytes }: Page<T>): this {
-    // A copy within one buffer needs no view for each record, so the page first moves to the buffer's end.
-    let source = this.#stage(bytes);
+    let stagedAt = this.#stage(bytes);
     for (const slot of slots) {
       if (typeof slot === "number") {
-        const size = sizeAt(scratch, source + slot);
-        scratch.copyWithin(this.#claim(size), source + slot, source + slot + size);
+        const size = sizeAt(scratch, stagedAt + slot);
+        scratch.copyWithin(this.#appendSlot(size), stagedAt + slot, stagedAt + slot + size);
         continue;
       }
       const record = writer.encode(slot, this.#format);
       if (record === null) {
         this.#slots.push(slot);
       } else {
-        const offset = this.#claim(record.length);
-        if (this.#length + bytes.length > source) source = this.#stage(bytes);
+        const offset = this.#appendSlot(record.length);
+        // The staging reserved no room for new records. If the page's own records might now run into the staged copy,
+        // stage the page again, which grows the buffer.
+        if (this.#length + bytes.length > stagedAt) stagedAt = this.#stage(bytes);
         scratch.set(record, offset);
       }
     }
     return this;
   }
 
-  #claim(size: number): number {
+  /** Adds a slot for a record of this size, and returns the offset at which the caller must write the record. */
+  #appendSlot(size: number): number {
     const offset = this.#length;
     this.#slots.push(offset);
     this.#length += size;

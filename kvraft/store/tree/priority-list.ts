@@ -1,6 +1,8 @@
-// A B+tree (sorted-list.ts) that is also a priority queue, with which the store finds the next TTL to expire. It works
-// as in a tournament tree: each node knows the highest weight below it, so the queue takes no memory for an item. These
-// methods change only the weights of nodes, which no view reads, so they copy nothing.
+// A B+tree (sorted-list.ts) that is also a priority queue, with which the store finds the next TTL to expire. An item's
+// priority is its *weight*. The weight of a TTL is its negated end time, so the heaviest item expires first.
+//
+// It works as in a tournament tree: each node knows the highest weight below it, so the queue takes no memory for an
+// item. These methods change only the weights of nodes, which no frozen view reads, so they copy nothing.
 
 import { Branch, type TreeNode } from "./branch.js";
 import type { Leaf, MapItem, Schema } from "./leaf.js";
@@ -17,17 +19,18 @@ export class PriorityList<T extends MapItem> extends SortedList<T> {
   }
 
   /**
-   * An upper bound of the weights in the queue. An item's weight may fall at any time, but must not rise without
-   * `reweigh`.
+   * An upper bound of the weights in the queue. `weigh` may depend on outside state, such as the clock of the TTLs, so
+   * the weight of an unchanged item can change. It may fall at any time, but if it rises, the caller must `reweigh`.
    */
   get maxWeight(): number {
     return this.root.maxWeight;
   }
 
   /**
-   * Offers to `take` each item of the heaviest leaf that has at least `minWeight`. If that returns true, the item
-   * leaves the queue, but not the list. `add` puts it back into the queue. The item may also be offered again without
-   * an `add`.
+   * Finds the heaviest leaf, and calls `take` for each of its items that weighs at least `minWeight`.
+   *
+   * If `take` returns true, the item stays in the tree, but no longer counts for `maxWeight`, until `add` writes it
+   * again. Nothing marks the item as taken, so it may be offered again whenever its leaf is visited or weighed anew.
    */
   takeHeaviest(minWeight: number, take: (item: T) => boolean): void {
     const heaviest = ({ children }: Branch<T>): TreeNode<T> =>
@@ -44,6 +47,7 @@ export class PriorityList<T extends MapItem> extends SortedList<T> {
 
   /** Weighs the items in the leaf of `key` again. Returns a key of the next leaf, or undefined after the last. */
   reweigh(key: string): string | undefined {
+    // On the way down, `childOfKey` notes the separator to the right of the path. The lowest one begins the next leaf.
     let next: string | undefined;
     const childOfKey = (branch: Branch<T>): TreeNode<T> => {
       const index = branch.indexOf(key);

@@ -41,6 +41,7 @@ export function allocate(length: number): PageBytes {
 
 export const NO_BYTES = allocate(0);
 
+/** Returns the size of the record at `offset`. */
 export function sizeAt(bytes: Uint8Array, offset: number): number {
   return (bytes[offset] as number) | ((bytes[offset + 1] as number) << 8);
 }
@@ -69,17 +70,17 @@ export class RecordWriter {
   readonly #views: (Uint8Array | undefined)[] = new Array(MAX_RECORD_BYTES + 1).fill(undefined);
   #at = 0;
   /** Whether the record can represent all that was written to it. */
-  #isExact = true;
+  #isEncodable = true;
 
   /** Returns an item's record, which is valid until the next call, or null if the item must stay an object. */
   encode<T extends Keyed>(item: T, format: RecordFormat<T> | null): Uint8Array | null {
     const { key } = item;
     if (format === null || key.length > MAX_PACKED_KEY || !format.fits(item)) return null;
     this.#at = HEADER_BYTES;
-    this.#isExact = true;
+    this.#isEncodable = true;
     this.latin1(key);
     format.write(item, this);
-    if (!this.#isExact) return null;
+    if (!this.#isEncodable) return null;
     const bytes = this.#bytes;
     const size = this.#at;
     writeUint16(bytes, 0, size);
@@ -90,7 +91,7 @@ export class RecordWriter {
   /** Writes a non-negative safe integer as a varint (LEB128). */
   number(value: number): void {
     if (!Number.isSafeInteger(value) || value < 0) {
-      this.#isExact = false;
+      this.#isEncodable = false;
       return;
     }
     const bytes = this.#bytes;
@@ -99,7 +100,8 @@ export class RecordWriter {
     bytes[this.#at++] = rest;
   }
 
-  // Each of the following has no length of its own, so it must be the last field.
+  // The next three methods write no length, because the reader takes all bytes up to the record's end. So a format may
+  // call them only for its last field. (`encode` also writes the key with `latin1`, but its length is in the header.)
 
   latin1(text: string): void {
     const bytes = this.#bytes;
@@ -107,7 +109,7 @@ export class RecordWriter {
     let bits = 0;
     for (let i = 0; i < text.length; i++) bits |= bytes[start + i] = text.charCodeAt(i);
     this.#at += text.length;
-    if (bits > 0xff) this.#isExact = false;
+    if (bits > 0xff) this.#isEncodable = false;
   }
 
   utf8(text: string): void {
@@ -171,10 +173,13 @@ export class RecordReader {
 
   bytes(): Uint8Array {
     const { buffer, byteOffset } = this.#bytes;
+    // The inner array is a view of the page, and the outer one copies it.
     return new Uint8Array(new Uint8Array(buffer, byteOffset + this.#at, this.bytesLeft));
   }
 }
 
-/** All pages share these two, because no use of them spans a pause. */
+/**
+ * All pages share one writer and one reader. That is safe because no caller yields or awaits in the middle of a record.
+ */
 export const writer = new RecordWriter();
 export const reader = new RecordReader();

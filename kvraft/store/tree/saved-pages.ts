@@ -10,11 +10,14 @@ import { MAX_PACKED_KEY, MAX_RECORD_BYTES, type PageBytes, type RecordFormat } f
 export interface SavedPage<T> {
   /** These bytes are valid only until any list changes, or the next page is requested. */
   readonly records: Uint8Array;
-  /** The items between those records that have none. */
+  /** The page's items that are kept as objects, and so are missing from `records`. */
   readonly objects: readonly T[];
 }
 
-/** Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects. */
+/**
+ * Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects first. The store
+ * needs that for the records of long keys, which hold only a reference to the key (key-refs.ts).
+ */
 export function* savedPages<T extends MapItem>(
   leaves: Iterable<Leaf<T>>,
   maxBytes: number,

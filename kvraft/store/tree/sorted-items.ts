@@ -7,7 +7,7 @@ import { Branch, leavesOf, type TreeNode } from "./branch.js";
 import type { Leaf, MapItem, Schema } from "./leaf.js";
 import type { RecordFormat } from "./records.js";
 
-/** The number of keys that `boundAfter` and `boundBefore` take for a block. */
+/** `boundAfter` and `boundBefore` let a caller skip through the keys in blocks of this many, without reading them. */
 const BLOCK_KEYS = 128;
 
 /** Charges the search for a key. Each comparison may read all of it. */
@@ -15,7 +15,10 @@ export function chargeSearch(key: string): void {
   charge(2 + (key.length >>> 6));
 }
 
-/** @internal Reads an item of a leaf in place of the tree's format. It gets the key if that is known. */
+/**
+ * @internal Decodes the item at `index` of a leaf. A caller can pass such a function to replace the default decoding,
+ * which is `Leaf.itemAt`. `key` is the item's key, if the tree already knows it.
+ */
 export type ItemReader<T extends MapItem> = (leaf: Leaf<T>, index: number, key?: string) => T;
 
 /**
@@ -33,8 +36,12 @@ export class SortedItems<T extends MapItem> {
    */
   #pathKey: string | undefined;
   #leaf: Leaf<T> | undefined;
-  /** @internal The index in each branch on the way to that key, and then the result of `Page.search`. */
+  /**
+   * @internal The way from the root to the key of the last search: the index of the child in each branch, and last the
+   * key's index in its leaf. If the key is absent, that last index is the complement (`~`) of where it belongs.
+   */
   protected readonly path: number[] = [0];
+  /** The position of the leaf's index in `path`. */
   #depth = 0;
 
   /** @internal */
@@ -49,6 +56,7 @@ export class SortedItems<T extends MapItem> {
 
   /** The item with the largest key. */
   get last(): T | undefined {
+    // The empty bound means all keys.
     return this.below("").next().value ?? undefined;
   }
 
@@ -106,7 +114,8 @@ export class SortedItems<T extends MapItem> {
   }
 
   /**
-   * Like `modifiedAfter`, with one list for each leaf that it has to read, so that the caller can pause between leaves.
+   * Like `modifiedAfter`, but yields one array for each leaf that it has to read, so that the caller can pause between
+   * leaves. These arrays have nothing to do with the fixed-size blocks of `boundAfter`.
    */
   *blocksModifiedAfter(time: number, from: string, to: string): Generator<T[], void, undefined> {
     chargeSearch(from);
@@ -122,16 +131,16 @@ export class SortedItems<T extends MapItem> {
     }
   }
 
-  /** Returns the key that lies `count` blocks of keys after `key`, or "" if there is none. */
+  /** Returns the key that lies `count` blocks of 128 keys after `key`, or "" if there is none. */
   boundAfter(key: string, count: number): string {
     const rank = this.#rankOf(key) + count * BLOCK_KEYS;
-    return rank < this.size ? this.#keyAt(rank) : "";
+    return rank < this.size ? this.#keyOfRank(rank) : "";
   }
 
-  /** Returns the key that lies `count` blocks of keys before `key`, or "" if no key lies before that one. */
+  /** Returns the key that lies `count` blocks of 128 keys before `key`, or "" if no key lies before that one. */
   boundBefore(key: string, count: number): string {
     const rank = this.#rankOf(key) - count * BLOCK_KEYS;
-    return rank > 0 && rank < this.size ? this.#keyAt(rank) : "";
+    return rank > 0 && rank < this.size ? this.#keyOfRank(rank) : "";
   }
 
   /** @deprecated Use `from`. This returns all items at once, leaf by leaf. */
@@ -176,7 +185,7 @@ export class SortedItems<T extends MapItem> {
     return rank + node.lowerBound(key);
   }
 
-  #keyAt(rank: number): string {
+  #keyOfRank(rank: number): string {
     let left = rank;
     let node = this.root;
     while (node instanceof Branch) {

@@ -1,4 +1,5 @@
-// A copy-on-write B+tree whose leaves are byte pages, so that the garbage collector finds no object for a key.
+// A copy-on-write B+tree. Its leaves pack their items into byte buffers, so that the garbage collector does not have to
+// trace millions of small objects.
 //
 // `freeze` returns a view in O(1), after which a write copies the nodes on its path. A node that is too full or too
 // thin is rebuilt together with its two neighbours, as in SQLite. That one operation splits and merges, and keeps pages
@@ -12,7 +13,9 @@ import { Packer, type Page } from "./page.js";
 import { damagedPage, type RecordFormat } from "./records.js";
 import { chargeSearch, SortedItems } from "./sorted-items.js";
 
+/** The work that one change reports to `charge` (see sorted-items.ts). */
 const CHANGE_WORK = 2;
+/** The memory of one slot of a leaf. */
 const SLOT_BYTES = 8;
 
 const byVersion = (version: number): number => version;
@@ -24,7 +27,10 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
    * taken bounds the memory that the view keeps alive.
    */
   copiedBytes = 0;
-  /** The ownership token. Each view replaces it, which marks all existing nodes as shared. */
+  /**
+   * The list may change in place only the nodes that carry this token, and must copy any other node first. `freeze`
+   * replaces the token, which marks all existing nodes as shared.
+   */
   #owner: object;
 
   constructor();
@@ -36,7 +42,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     this.#owner = owner;
   }
 
-  /** Inserts an item, or replaces the one with its key, whose version must not be higher. */
+  /** Inserts an item, or replaces the one with its key. The new item's version must be at least that of the old one. */
   add(item: T): void {
     this.#write(item.key, item);
   }
@@ -64,7 +70,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return new SortedItems(removed, this.schema);
   }
 
-  /** Removes the last leaf, and returns its items. */
+  /** Unlike `Array.pop`, removes a whole batch of items from the end (the tree's last leaf), and returns them. */
   pop(): readonly T[] {
     const [leaf] = leavesOf(this.root, { isReverse: true });
     return leaf === undefined ? [] : [...this.cut(leaf.keyAt(0), "").from()];
@@ -108,6 +114,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   /** Puts an item, or deletes the key if `item` is null. */
   #write(key: string, item: T | null): void {
     charge(CHANGE_WORK);
+    // `seek` records the way to the key in `path`, which `#writeTo` follows.
     this.seek(key);
     this.#writeTo((this.root = this.#own(this.root)), 0, item);
     this.#balanceRoot();
@@ -118,10 +125,14 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     if (node instanceof Leaf) {
       return item === null ? node.delete(index, this.schema) : node.put(index, item, this.schema);
     }
+
     const child = this.#ownChild(node, index);
     const { size, maxWeight } = child;
     this.#writeTo(child, depth + 1, item);
+
     node.size += child.size - size;
+    // If the child held this node's highest weight and has become lighter, the maximum must be found among all
+    // children.
     if (child.maxWeight < maxWeight && maxWeight === node.maxWeight) {
       node.summarize();
     } else {
@@ -134,6 +145,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   #cutFrom(node: TreeNode<T>, from: string, to: string): TreeNode<T> {
     charge(CHANGE_WORK);
     if (node instanceof Leaf) return node.cut(from, to, this.schema);
+
+    // The range covers a part of the first and of the last child, and all of each child in between.
     const first = node.indexOf(from);
     const last = node.lastIndexFor(to);
     const bounds = node.bounds.slice(first, last + 1);
@@ -149,6 +162,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return new Branch(null, removed, bounds);
   }
 
+  /** Returns the node if this list may change it, and otherwise a copy that it may change. */
   #own(node: TreeNode<T>): TreeNode<T> {
     if (node.owner === this.#owner) return node;
     if (node instanceof Leaf) this.copiedBytes += node.size * SLOT_BYTES;
@@ -163,7 +177,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return new Branch(this.#owner, [node], [""]);
   }
 
-  /** Ends every change. */
+  /** Adds or removes a level at the top of the tree, if necessary. This is the last step of every change. */
   #balanceRoot(): void {
     this.forgetPath();
     if (this.size === 0) this.root = new Leaf(this.#owner);
@@ -194,7 +208,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   #repack(parent: Branch<T>, start: number, end: number, share?: number): void {
     const packer = new Packer(this.schema.format);
     const oldLeaves = parent.children.slice(start, end) as Leaf<T>[];
-    const onRebuilt = this.schema.onRebuild?.(oldLeaves);
+    const onNewLeaves = this.schema.onRebuild?.(oldLeaves);
+
     let load = 0;
     for (const leaf of oldLeaves) {
       charge(leaf.size >>> 4);
@@ -206,8 +221,9 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
         this.copiedBytes += leaf.bytes.length;
       }
     }
+
     const leaves = Leaf.divide(packer.page, share ?? evenShareOf(load), this.#owner, this.schema);
     parent.replace(start, end - start, leaves);
-    onRebuilt?.(leaves);
+    onNewLeaves?.(leaves);
   }
 }
