@@ -155,6 +155,21 @@ export interface WatchIterator extends AsyncIterator<Changes> {
   [Internal.hasUnread]?(): boolean;
 }
 
+/**
+ * Where a watch stands with the stream.
+ *
+ *   unsubscribed -> catchingUp    It subscribes, and the leader sends it changes from the history.
+ *   catchingUp   -> synced        It has caught up with the store, and gets each change as it is applied.
+ *   synced       -> catchingUp    It has fallen behind, or the stream was lost and subscribes it again.
+ *   any          -> unsubscribed  Its buffer is full, it has ended, or it starts over after a recall.
+ *
+ * A watch that uses long polls stays unsubscribed.
+ */
+type SubscriptionState = "unsubscribed" | "catchingUp" | "synced";
+
+/** Whether the program has not begun to iterate over a watch, has begun, or has left its `for await` loop early. */
+type ReaderState = "notStarted" | "iterating" | "returned";
+
 class Watch implements StreamListener {
   readonly name: string;
   readonly isExact: boolean;
@@ -170,15 +185,16 @@ class Watch implements StreamListener {
   #nextRevision: number;
   readonly #unread = new Queue<RevisionRow>();
   #unreadBytes = 0;
+
+  #subscription: SubscriptionState = "unsubscribed";
+  #reader: ReaderState = "notStarted";
   /** The watch's id in the stream, or 0 while it is not subscribed. */
   #id = 0;
-  /** Whether the watch has caught up with the store, and gets each change as it is applied. */
-  #isSynced = false;
   /** The index of the last recall that happened before the watch caught up with the store, or 0 if there was none. */
   #earlierRecall = 0;
   /** Whether the watch has had no item since the last progress notification. */
   #isQuiet = false;
-  /** Whether a long poll, or a probe for the store's revision and for stream support, is in flight. */
+  /** Whether a long poll or a probe is in flight. A subscribed watch may probe too; see `#checkStart`. */
   #isQuerying = false;
   /** The long poll or probe that is in flight, so that the watch can cancel it. */
   #call: Call | undefined;
@@ -187,15 +203,12 @@ class Watch implements StreamListener {
   /** Wakes the reader if it is waiting for an item. */
   #wake: (() => void) | undefined;
   readonly #removeAbortListener: (() => void) | undefined;
-  #isRead = false;
   /** Whether the revision that the caller has asked for may be one that the store has not reached. */
   #mayBeAhead: boolean;
   /**
    * Whether the clerk was closed before the watch began. That is an error, unlike a close that ends a running watch.
    */
   readonly #beganAfterClose: boolean;
-  /** Whether the consumer has left its `for await` loop, in which case ending the watch throws no error. */
-  #hasReturned = false;
 
   constructor(owner: Watches, prefix: string, { from, exact, progress = false, signal }: WatchOptions) {
     // The options may be an instance of a program's class that has an unrelated method `exact()`. That is no option.
@@ -227,15 +240,16 @@ class Watch implements StreamListener {
   }
 
   iterator(): WatchIterator {
-    if (this.#isRead) throw new InvalidArgumentError("a watch can be read once; call watch() again");
-    this.#isRead = true;
+    if (this.#reader !== "notStarted") throw new InvalidArgumentError("a watch can be read once; call watch() again");
+    this.#reader = "iterating";
+
     const items = this.#items();
     return {
       [Internal.hasUnread]: () => this.#unread.length > 0,
       next: () => items.next(),
       // Abort the watch first: on its own, the generator's `return` would block until the next change arrives.
       return: (value?: unknown) => {
-        this.#hasReturned = true;
+        this.#reader = "returned";
         this.#abort(undefined);
         return items.return(value as undefined);
       },
@@ -252,7 +266,7 @@ class Watch implements StreamListener {
 
     this.#removeAbortListener?.();
     if (this.#error instanceof ClosedError && !this.#beganAfterClose) return;
-    if (!this.#hasReturned) await rejectAtCaller(this.#error);
+    if (this.#reader !== "returned") await rejectAtCaller(this.#error);
   }
 
   // ---- the buffer ---------------------------------------------------------------------------------------------------
@@ -294,13 +308,14 @@ class Watch implements StreamListener {
 
   /** Requests further changes, through the stream or by a long poll, unless a request is already active. */
   #requestChanges(): void {
-    if (this.#id !== 0 || this.#isQuerying || this.#error !== undefined) return;
+    if (this.#subscription !== "unsubscribed" || this.#isQuerying || this.#error !== undefined) return;
 
     // A sharded store has one stream for each shard. The client may have learned only from the probe that the store is
     // sharded, so look the stream up again.
     this.#stream = this.#owner.streams.of(this.#prefix);
     if (this.#stream.isSupported) {
       this.#id = this.#stream.subscribe(this);
+      this.#subscription = "catchingUp";
     } else if (this.#stream.claimProbe()) {
       // Every few seconds, one of the long-polling watches asks whether the cluster has been upgraded to streams.
       this.#probe();
@@ -390,7 +405,7 @@ class Watch implements StreamListener {
    * so the stream's own position may be further on than `#nextRevision`.
    */
   get #position(): number {
-    return this.#isSynced ? Math.max(this.#nextRevision, this.#stream.next) : this.#nextRevision;
+    return this.#subscription === "synced" ? Math.max(this.#nextRevision, this.#stream.next) : this.#nextRevision;
   }
 
   query(token: string, id: number, isResumed: boolean): SubscribeQuery {
@@ -407,11 +422,11 @@ class Watch implements StreamListener {
         this.#nextRevision++;
         return this.#receive(event[ChangesEventAt.changes]);
       case EventKind.synced:
-        this.#isSynced = true;
+        this.#subscription = "synced";
         this.#earlierRecall = event[SyncedEventAt.recall] ?? this.#earlierRecall;
         return this.#checkStart(next);
       case EventKind.lagging:
-        this.#isSynced = false;
+        this.#subscription = "catchingUp";
         this.#nextRevision = event[LaggingEventAt.next];
         return;
       case EventKind.compacted:
@@ -427,12 +442,12 @@ class Watch implements StreamListener {
 
   onReset(): void {
     this.#nextRevision = this.#position;
-    this.#isSynced = false;
+    this.#subscription = "catchingUp";
   }
 
   onProgress(): void {
     const { next } = this.#stream;
-    if (this.#isQuiet && this.#isSynced && next >= this.#nextRevision && this.#unread.length === 0)
+    if (this.#isQuiet && this.#subscription === "synced" && next >= this.#nextRevision && this.#unread.length === 0)
       this.#put([next - 1]);
     this.#isQuiet = true;
   }
@@ -445,7 +460,7 @@ class Watch implements StreamListener {
   }
 
   #unsubscribe(): void {
-    this.#isSynced = false;
+    this.#subscription = "unsubscribed";
     this.#stream.unsubscribe(this.#id);
     this.#id = 0;
   }
