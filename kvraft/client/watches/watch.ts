@@ -192,7 +192,7 @@ class Watch implements StreamListener {
   #id = 0;
   /** The index of the last recall that happened before the watch caught up with the store, or 0 if there was none. */
   #earlierRecall = 0;
-  /** Whether the watch has had no item since the last progress notification. */
+  /** Whether the watch has had no item since the last call of `onProgress`. */
   #isQuiet = false;
   /** Whether a long poll or a probe is in flight. A subscribed watch may probe too; see `#checkStart`. */
   #isQuerying = false;
@@ -286,6 +286,11 @@ class Watch implements StreamListener {
     this.#wake?.();
   }
 
+  /** Buffers a progress notification, which is a revision without changes. */
+  #putProgress(revision: number): void {
+    this.#put([revision]);
+  }
+
   #take(): RevisionRow {
     const changes = this.#unread.shift() as RevisionRow;
     this.#addUnreadBytes(-memoryOf(changes));
@@ -335,11 +340,15 @@ class Watch implements StreamListener {
       goesFirst: this.#nextRevision === 0,
       onBegin: this.#callRecorder(),
     };
-    this.#awaitQuery(this.#owner.probe(this.#prefix, options), (next) => {
-      if (this.#nextRevision === 0 && this.wantsProgress) this.#put([next - 1]);
-      this.#nextRevision ||= next;
-      if (this.#mayBeAhead && next < this.#nextRevision) this.#warnAhead(next - 1);
+    this.#awaitQuery(this.#owner.probe(this.#prefix, options), (storeNext) => {
+      if (this.#nextRevision === 0) {
+        if (this.wantsProgress) this.#putProgress(storeNext - 1);
+        this.#nextRevision = storeNext;
+      }
+
+      if (this.#mayBeAhead && storeNext < this.#nextRevision) this.#warnAhead(storeNext - 1);
       this.#mayBeAhead = false;
+
       this.#requestChanges();
     });
   }
@@ -349,8 +358,9 @@ class Watch implements StreamListener {
    * it. The report may be out of date, for example at a new leader. So if the watch seems to be ahead, it makes sure
    * with a probe, which is a linearizable read.
    */
-  #checkStart(next: number): void {
-    this.#mayBeAhead &&= next < this.#nextRevision;
+  #checkStart(storeNext: number): void {
+    const seemsAhead = storeNext < this.#nextRevision;
+    if (!seemsAhead) this.#mayBeAhead = false;
     if (this.#mayBeAhead && !this.#isQuerying) this.#probe();
   }
 
@@ -374,7 +384,7 @@ class Watch implements StreamListener {
       if (next < this.#nextRevision) return;
 
       for (const changes of revisions) this.#receive(changes);
-      if (this.wantsProgress && this.#unread.length === 0) this.#put([next - 1]);
+      if (this.wantsProgress && this.#unread.length === 0) this.#putProgress(next - 1);
       this.#nextRevision = next;
     });
   }
@@ -445,10 +455,14 @@ class Watch implements StreamListener {
     this.#subscription = "catchingUp";
   }
 
+  /** Called every few seconds. Buffers a progress notification if the watch has had no item since the previous call. */
   onProgress(): void {
     const { next } = this.#stream;
-    if (this.#isQuiet && this.#subscription === "synced" && next >= this.#nextRevision && this.#unread.length === 0)
-      this.#put([next - 1]);
+    const isUpToDate = this.#subscription === "synced" && next >= this.#nextRevision;
+    const isIdle = this.#isQuiet && this.#unread.length === 0;
+    if (isUpToDate && isIdle) this.#putProgress(next - 1);
+
+    // The next item resets this.
     this.#isQuiet = true;
   }
 

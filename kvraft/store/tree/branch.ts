@@ -85,7 +85,9 @@ export class Branch<T extends MapItem> {
     const children = old.flatMap((branch) => branch.children);
     // A child's first separator may be out of date, so this node's separator for that child takes its place.
     const bounds = old.flatMap((branch, i) => branch.bounds.with(0, this.bounds[start + i] as string));
-    const share = Math.ceil(children.length / Math.ceil(children.length / FILL));
+
+    const branchCount = Math.ceil(children.length / FILL);
+    const share = Math.ceil(children.length / branchCount);
     const branches: Branch<T>[] = [];
     for (let at = 0; at < children.length; at += share) {
       branches.push(new Branch(this.owner, children.slice(at, at + share), bounds.slice(at, at + share)));

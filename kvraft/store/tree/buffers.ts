@@ -25,7 +25,11 @@ function bufferSizeFor(recordBytes: number, count: number): number {
   // Find the smallest power of two that the records fill to at most FILL / PAGE_BYTES, as they do in a new full page.
   let size = MIN_PAGE_BYTES;
   while (size < PAGE_BYTES && size * FILL < recordBytes * PAGE_BYTES) size *= 2;
-  return Math.min(size, Math.ceil((recordBytes + count * FREE_BYTES_PER_ITEM) / SIZE_STEP) * SIZE_STEP);
+
+  // A few long records get a smaller buffer than that.
+  const allowedBytes = recordBytes + count * FREE_BYTES_PER_ITEM;
+  const maxSize = Math.ceil(allowedBytes / SIZE_STEP) * SIZE_STEP;
+  return Math.min(size, maxSize);
 }
 
 /**
@@ -49,5 +53,7 @@ export function takeBuffer(recordBytes: number, count: number): PageBytes {
 
 /** Takes back a buffer that no leaf and no view reads any more. */
 export function releaseBuffer(buffer: PageBytes): void {
-  if (buffer.length > 0 && free.push(buffer) > MAX_FREE_BUFFERS) free.shift();
+  if (buffer.length === 0) return;
+  free.push(buffer);
+  if (free.length > MAX_FREE_BUFFERS) free.shift();
 }

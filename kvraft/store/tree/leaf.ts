@@ -32,8 +32,8 @@ export interface Schema<T extends MapItem> {
   /** Returns an item's weight. Each node knows the highest weight below it. */
   weigh(version: number, modified: number): number;
   /**
-   * Whether a node's `maxWeight` may be higher than the true maximum. Deleting a leaf's heaviest item then need not
-   * weigh the other items again.
+   * Whether the nodes keep only an upper bound of that weight, instead of the exact maximum. Deleting a leaf's heaviest
+   * item then need not weigh the other items again.
    */
   readonly keepsBounds?: boolean;
   /**
@@ -139,16 +139,23 @@ export class Leaf<T extends MapItem> extends Page<T> {
   put(index: number, item: T, schema: Schema<T>): void {
     const { slots } = this;
     const record = writer.encode(item, schema.format);
-    const growth = loadOf(record?.length ?? 0) - (index < 0 ? 0 : loadOf(this.sizeAt(index)));
+    const oldLoad = index < 0 ? 0 : loadOf(this.sizeAt(index));
+    const growth = loadOf(record?.length ?? 0) - oldLoad;
     this.load += growth;
     if (growth < 0) this.#noteIfOversized();
-    const slot = record === null ? item : (this.#store(record, index) ?? item);
-    this.isAscending = ~index === slots.length;
+
+    // The item stays an object if it has no record, or if the buffer has no room for the record.
+    const offset = record === null ? null : this.#store(record, index);
+    const slot = offset ?? item;
+
     if (index >= 0) {
+      this.isAscending = false;
       slots[index] = slot;
     } else {
-      slots.splice(~index, 0, slot);
-      this.#spliceFingerprints(~index, 0, fingerprintOf(item.key));
+      const insertAt = ~index;
+      this.isAscending = insertAt === slots.length;
+      slots.splice(insertAt, 0, slot);
+      this.#spliceFingerprints(insertAt, 0, fingerprintOf(item.key));
     }
     this.#raiseMaxima(item.version ?? 0, item.modified, schema);
   }
@@ -213,13 +220,20 @@ export class Leaf<T extends MapItem> extends Page<T> {
   weightAt(index: number, schema: Schema<T>): number {
     const slot = this.slots[index] as Slot<T>;
     if (typeof slot !== "number") return schema.weigh(slot.version ?? 0, slot.modified);
-    return schema.weigh(reader.open(this.bytes, slot).number(), reader.number());
+
+    reader.open(this.bytes, slot);
+    const version = reader.number();
+    const modified = reader.number();
+    return schema.weigh(version, modified);
   }
 
   modifiedAt(index: number): number {
     const slot = this.slots[index] as Slot<T>;
     if (typeof slot !== "number") return slot.modified;
-    reader.open(this.bytes, slot).number();
+
+    reader.open(this.bytes, slot);
+    // Skip the first field, which is the version.
+    reader.number();
     return reader.number();
   }
 
@@ -233,7 +247,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
       if (typeof slot !== "number") {
         this.#raiseMaxima(slot.version ?? 0, slot.modified, schema);
       } else {
-        this.#raiseMaxima(reader.open(this.bytes, slot).number(), reader.number(), schema);
+        reader.open(this.bytes, slot);
+        const version = reader.number();
+        const modified = reader.number();
+        this.#raiseMaxima(version, modified, schema);
       }
     }
   }
@@ -255,8 +272,13 @@ export class Leaf<T extends MapItem> extends Page<T> {
         load += loadOf(size);
         offset += size;
       }
+
+      // Their records move to the start of a new buffer, so their offsets change.
       const slots = page.slots.slice(first, index);
-      for (let i = 0; i < slots.length; i++) if (typeof slots[i] === "number") (slots[i] as number) -= start;
+      for (let i = 0; i < slots.length; i++) {
+        const slot = slots[i];
+        if (typeof slot === "number") slots[i] = slot - start;
+      }
 
       const leaf = new Leaf(owner, slots, takeBuffer(offset - start, slots.length), offset - start);
       leaf.bytes.set(page.bytes.subarray(start, offset));
@@ -264,7 +286,8 @@ export class Leaf<T extends MapItem> extends Page<T> {
       leaf.#fingerprints = fingerprintsOf(leaf);
       // The leaf is thin once it is less than half full and has also lost a quarter of its load. The second condition
       // keeps a leaf that starts small from being rebuilt again at once.
-      leaf.#minLoad = Math.min(PAGE_BYTES / 2, leaf.load - (leaf.load >>> 2));
+      const quarter = leaf.load >>> 2;
+      leaf.#minLoad = Math.min(PAGE_BYTES / 2, leaf.load - quarter);
       leaves.push(leaf);
     }
     return leaves;

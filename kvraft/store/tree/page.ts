@@ -70,9 +70,12 @@ export class Page<T extends Keyed> {
         const shorter = Math.min(length, key.length);
         while (match < shorter && bytes[start + match] === key.charCodeAt(match)) match++;
         order = match < shorter ? (bytes[start + match] as number) - key.charCodeAt(match) : length - key.length;
+      } else if (slot.key < key) {
+        order = -1;
       } else {
-        order = slot.key < key ? -1 : Number(slot.key !== key);
+        order = slot.key === key ? 0 : 1;
       }
+
       if (order === 0) return middle;
       if (order < 0) {
         low = middle + 1;
@@ -124,9 +127,11 @@ export class Packer<T extends Keyed> {
     for (const slot of slots) {
       if (typeof slot === "number") {
         const size = sizeAt(scratch, stagedAt + slot);
-        scratch.copyWithin(this.#appendSlot(size), stagedAt + slot, stagedAt + slot + size);
+        const target = this.#appendSlot(size);
+        scratch.copyWithin(target, stagedAt + slot, stagedAt + slot + size);
         continue;
       }
+
       const record = writer.encode(slot, this.#format);
       if (record === null) {
         this.#slots.push(slot);

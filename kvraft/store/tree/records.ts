@@ -41,8 +41,7 @@ export function allocate(length: number): PageBytes {
 
 export const NO_BYTES = allocate(0);
 
-/** Returns the size of the record at `offset`. */
-export function sizeAt(bytes: Uint8Array, offset: number): number {
+function readUint16(bytes: Uint8Array, offset: number): number {
   return (bytes[offset] as number) | ((bytes[offset + 1] as number) << 8);
 }
 
@@ -51,8 +50,13 @@ function writeUint16(bytes: Uint8Array, offset: number, value: number): void {
   bytes[offset + 1] = value >>> 8;
 }
 
+/** Returns the size of the record at `offset`. */
+export function sizeAt(bytes: Uint8Array, offset: number): number {
+  return readUint16(bytes, offset);
+}
+
 export function keyLengthAt(bytes: Uint8Array, offset: number): number {
-  return sizeAt(bytes, offset + 2);
+  return readUint16(bytes, offset + 2);
 }
 
 export function keyAt(bytes: PageBytes, offset: number): string {
@@ -106,10 +110,16 @@ export class RecordWriter {
   latin1(text: string): void {
     const bytes = this.#bytes;
     const start = this.#at;
-    let bits = 0;
-    for (let i = 0; i < text.length; i++) bits |= bytes[start + i] = text.charCodeAt(i);
+    let allCodes = 0;
+    for (let i = 0; i < text.length; i++) {
+      const code = text.charCodeAt(i);
+      bytes[start + i] = code;
+      allCodes |= code;
+    }
     this.#at += text.length;
-    if (bits > 0xff) this.#isEncodable = false;
+
+    // The bitwise OR of all characters shows whether any of them needs more than one byte.
+    if (allCodes > 0xff) this.#isEncodable = false;
   }
 
   utf8(text: string): void {

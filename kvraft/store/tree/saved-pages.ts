@@ -16,7 +16,7 @@ export interface SavedPage<T> {
 
 /**
  * Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects first. The store
- * needs that for the records of long keys, which hold only a reference to the key (key-refs.ts).
+ * does so for leased items with long keys, which a snapshot must save one by one (key-refs.ts).
  */
 export function* savedPages<T extends MapItem>(
   leaves: Iterable<Leaf<T>>,
@@ -51,13 +51,16 @@ export function readPage<T extends MapItem>(
   if (!isBytes(records)) throw damagedPage("it has no bytes");
   const bytes = asPageBytes(records);
   const slots: number[] = [];
-  for (let offset = 0, previous = -1; offset < bytes.length; previous = offset, offset += sizeAt(bytes, offset)) {
+
+  let previous: number | undefined;
+  for (let offset = 0; offset < bytes.length; offset += sizeAt(bytes, offset)) {
     if (!hasValidHeader(bytes, offset)) throw damagedPage(`the record at byte ${offset} has an impossible size`);
-    if (previous >= 0 && !precedes(bytes, previous, offset)) {
+    if (previous !== undefined && !precedes(bytes, previous, offset)) {
       throw damagedPage(`the key at byte ${offset} is out of order`);
     }
     onRecord(bytes, offset);
     slots.push(offset);
+    previous = offset;
   }
   return new Page<T>(slots, bytes);
 }

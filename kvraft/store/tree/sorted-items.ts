@@ -157,14 +157,22 @@ export class SortedItems<T extends MapItem> {
   protected seek(key: string): Leaf<T> {
     chargeSearch(key);
     if (key === this.#pathKey) return this.#leaf as Leaf<T>;
+
     const { path } = this;
     let depth = 0;
     let node = this.root;
-    while (node instanceof Branch) node = node.childAt((path[depth++] = node.indexOf(key)));
+    while (node instanceof Branch) {
+      const index = node.indexOf(key);
+      path[depth] = index;
+      depth++;
+      node = node.childAt(index);
+    }
     path[depth] = node.find(key);
+
     this.#depth = depth;
     this.#pathKey = key;
-    return (this.#leaf = node);
+    this.#leaf = node;
+    return node;
   }
 
   /** @internal */
@@ -190,7 +198,10 @@ export class SortedItems<T extends MapItem> {
     let node = this.root;
     while (node instanceof Branch) {
       let index = 0;
-      while (left >= node.childAt(index).size) left -= node.childAt(index++).size;
+      while (left >= node.childAt(index).size) {
+        left -= node.childAt(index).size;
+        index++;
+      }
       node = node.childAt(index);
     }
     return node.keyAt(left);

@@ -17,6 +17,10 @@ import { chargeSearch, SortedItems } from "./sorted-items.js";
 const CHANGE_WORK = 2;
 /** The memory of one slot of a leaf. */
 const SLOT_BYTES = 8;
+/** A node is rebuilt in a group of this many siblings: itself and its two neighbours. */
+const REBUILT_SIBLINGS = 3;
+/** A load per leaf that is never reached, so that all items go into one leaf. */
+const SINGLE_LEAF = Infinity;
 
 const byVersion = (version: number): number => version;
 
@@ -65,7 +69,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   /** Removes the keys in [from, to) in O(log n), and returns them. The range must not be empty. */
   cut(from: string, to: string): SortedItems<T> {
     chargeSearch(from);
-    const removed = this.#cutFrom((this.root = this.#own(this.root)), from, to);
+    this.root = this.#own(this.root);
+    const removed = this.#cutFrom(this.root, from, to);
     this.#balanceRoot();
     return new SortedItems(removed, this.schema);
   }
@@ -89,14 +94,17 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   append(page: Page<T>): void {
     if (page.slots.length === 0) return;
     if (this.countIn(page.keyAt(0), "") > 0) throw damagedPage("its keys are not above those of the page before");
+
     let load = 0;
     for (let index = 0; index < page.slots.length; index++) load += loadOf(page.sizeAt(index));
+
     for (const leaf of Leaf.divide(page, evenShareOf(load), this.#owner, this.schema)) {
       if (this.size === 0) {
         this.root = leaf;
       } else {
         const root = this.root instanceof Leaf ? this.#branchAbove(this.root) : (this.#own(this.root) as Branch<T>);
-        this.#appendTo((this.root = root), leaf);
+        this.root = root;
+        this.#appendTo(root, leaf);
       }
       this.#balanceRoot();
     }
@@ -116,7 +124,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     charge(CHANGE_WORK);
     // `seek` records the way to the key in `path`, which `#writeTo` follows.
     this.seek(key);
-    this.#writeTo((this.root = this.#own(this.root)), 0, item);
+    this.root = this.#own(this.root);
+    this.#writeTo(this.root, 0, item);
     this.#balanceRoot();
   }
 
@@ -152,12 +161,23 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     const bounds = node.bounds.slice(first, last + 1);
     const removed = [this.#cutFrom(this.#ownChild(node, first), from, to)];
     if (last > first) {
-      removed.push(...node.children.slice(first + 1, last), this.#cutFrom(this.#ownChild(node, last), from, to));
+      removed.push(...node.children.slice(first + 1, last));
+      const lastChild = this.#ownChild(node, last);
+      removed.push(this.#cutFrom(lastChild, from, to));
       node.replace(first + 1, last - first - 1, []);
     }
-    // The empty children go first, so that none is rebuilt as a neighbour.
-    for (const index of [first + 1, first]) if (node.children[index]?.size === 0) node.replace(index, 1, []);
-    for (const index of [first + 1, first]) if (index < node.children.length) this.#balance(node, index);
+
+    // The children that were cut are now at `first` and, if there are two, at `first + 1`. The right one is handled
+    // first, because removing the left one would shift its index.
+    const edges = [first + 1, first];
+    // Empty children are removed before any balancing, so that none is rebuilt as a neighbour.
+    for (const index of edges) {
+      if (node.children[index]?.size === 0) node.replace(index, 1, []);
+    }
+    for (const index of edges) {
+      if (index < node.children.length) this.#balance(node, index);
+    }
+
     node.summarize();
     return new Branch(null, removed, bounds);
   }
@@ -181,7 +201,13 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   #balanceRoot(): void {
     this.forgetPath();
     if (this.size === 0) this.root = new Leaf(this.#owner);
-    if (this.root.needsRebuild) this.#balance((this.root = this.#branchAbove(this.root)), 0);
+
+    if (this.root.needsRebuild) {
+      // Only a child can be rebuilt, so the root gets a parent. If it is not split, the loop below removes that again.
+      const parent = this.#branchAbove(this.root);
+      this.root = parent;
+      this.#balance(parent, 0);
+    }
     while (this.root instanceof Branch && this.root.children.length === 1) this.root = this.root.childAt(0);
   }
 
@@ -190,16 +216,22 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     const child = parent.childAt(index);
     if (child.size === 0) return parent.replace(index, 1, []);
     if (!child.needsRebuild) return;
+
+    // The siblings in [start, end) are centred on the child, or shifted inwards if it is the first or the last.
     const count = parent.children.length;
-    const start = Math.max(0, Math.min(index - 1, count - 3));
-    const end = Math.min(start + 3, count);
+    const start = Math.max(0, Math.min(index - 1, count - REBUILT_SIBLINGS));
+    const end = Math.min(start + REBUILT_SIBLINGS, count);
+
     if (child instanceof Branch) {
       parent.replace(start, end - start, parent.regroup(start, end));
     } else if (!child.isFull && !child.isThin) {
-      this.#repack(parent, index, index + 1, Infinity);
+      // The leaf's load is fine. It only needs a buffer of another size, or without gaps.
+      this.#repack(parent, index, index + 1, SINGLE_LEAF);
     } else if (child.isFull && child.isAscending && index === count - 1) {
+      // Keys are being appended in order. Leave a full leaf behind, because the next keys will come after it.
       this.#repack(parent, index, count, FULL_SHARE);
     } else {
+      // The leaf is too full or too thin, so it shares its items evenly with its neighbours.
       this.#repack(parent, start, end);
     }
   }
