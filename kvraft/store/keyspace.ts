@@ -12,7 +12,7 @@
 
 import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { supports, type ApplyContext } from "../../service/internal.js";
-import { isRemoval, type Step } from "./history/changeset.js";
+import { isRemoval, type UndoEntry } from "./history/changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
@@ -249,7 +249,7 @@ export class Keyspace {
   }
 
   /** Undoes a refused transaction by its undo log, `steps`, and brings back the leases that it has ended. */
-  *rollBack(steps: readonly Step[], clusterVersion: number): Steps {
+  *rollBack(steps: readonly UndoEntry[], clusterVersion: number): Steps {
     if (steps.some(isRemoval)) yield* this.collectAll();
     // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1
     // revives only the leases that ended before the rollback. So it loses such a dedicated lease, but all version 1

@@ -26,7 +26,7 @@ import type { QueryResult, Query, ReadResult, WriteOp, WriteResult } from "../co
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
 import { canonicalChunks } from "./snapshots/canonical.js";
-import { Changeset, isRemoval, type Step } from "./history/changeset.js";
+import { Changeset, isRemoval, type UndoEntry } from "./history/changeset.js";
 import { isDamagedCopy } from "./items/damaged-text.js";
 import { Fanout } from "./watches/fanout.js";
 import { History } from "./history/history.js";
@@ -368,11 +368,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
    * Hands a revision's undo log, `steps`, to the history and the watches, and empties it. If that may take long, it
    * returns a generator that does the work, and that yields where the server may pause it.
    */
-  #commit(steps: Step[], { limits }: WriteContext): Steps | undefined {
+  #commit(steps: UndoEntry[], { limits }: WriteContext): Steps | undefined {
     const retention = this.#isHistoryLasting ? this.#hooks.retention : undefined;
     const spare = retention ? spareBytes(retention, this.#keys, this.#clusterVersion, this.#history) : 0;
     const historyBytes = (limits.historyBytes ?? 0) + spare;
-    const first = steps[0] as Step;
+    const first = steps[0] as UndoEntry;
     if (steps.length > 1 || isRemoval(first) || this.#fanout.size > 0 || this.#hooks.listener !== undefined) {
       return this.#commitAll(steps.splice(0), historyBytes);
     }
@@ -385,7 +385,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return undefined;
   }
 
-  *#commitAll(steps: readonly Step[], historyBytes: number): Steps {
+  *#commitAll(steps: readonly UndoEntry[], historyBytes: number): Steps {
     const fanout = this.#fanout;
     const view = this.#view;
     const changes = new Changeset(this.#writer.revision);

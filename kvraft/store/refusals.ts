@@ -1,5 +1,8 @@
 // Decides whether the store must refuse a write, because it would exceed a limit or is an invalid increment. A refusal
 // is a result and not an exception, because it arises in `apply`, where every replica must decide alike.
+//
+// A `Refusal` is the tuple [reason, the amount that the write would reach, the limit]. If the reason is not a limit,
+// both numbers are 0.
 
 import { supports, type ApplyContext } from "../../service/internal.js";
 import { OUT_OF_BOUNDS, Refused, type IncrementRefusal, type IncrementStep, type Refusal } from "../commands.js";
@@ -12,8 +15,8 @@ import type { StoredValue } from "./items/stored-value.js";
 export const MAX_VALUE_BYTES = 256 << 20;
 
 /**
- * The cluster version (`rules`) and the limits under which a write is applied. Replicas that agree on them get the same
- * result.
+ * The settings under which a write is applied. `rules` is the cluster version, a number that says which features are in
+ * force, and `limits` bounds the store's size. Replicas that agree on both get the same result.
  */
 export type WriteContext = Pick<ApplyContext, "rules" | "limits">;
 
@@ -23,15 +26,21 @@ export type WriteContext = Pick<ApplyContext, "rules" | "limits">;
  */
 export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, context: WriteContext): Refusal | null {
   if (item !== undefined && countsTheSame(item, next)) return null;
+
   const { limits } = context;
   const maxBytes = Math.min(limits.valueBytes, MAX_VALUE_BYTES);
   if (next.bytes > maxBytes && next.bytes > (item?.bytes ?? 0)) return [Refused.valueBytes, next.bytes, maxBytes];
   if (item === undefined && keys.items.size >= limits.keys) return [Refused.keys, keys.items.size + 1, limits.keys];
+
+  // The store's size includes deleted items that are not freed yet. So if the write seems too large, `hasCapacity`
+  // frees such items, and measures the size again after each block of them.
   const growth = bytesOf(next, context.rules) - bytesOf(item, context.rules);
   if (growth > 0 && keys.bytesIn(context.rules) + growth > limits.stateBytes) {
-    const wanted = (): number => keys.bytesIn(context.rules) + growth;
-    if (!keys.hasCapacity(wanted, limits.stateBytes)) return [Refused.stateBytes, wanted(), limits.stateBytes];
+    const sizeAfterWrite = (): number => keys.bytesIn(context.rules) + growth;
+    if (!keys.hasCapacity(sizeAfterWrite, limits.stateBytes))
+      return [Refused.stateBytes, sizeAfterWrite(), limits.stateBytes];
   }
+
   return heapRefusalOf(keys, heapBytesOf(next, context.rules) - heapBytesOf(item, context.rules), context);
 }
 
@@ -42,15 +51,16 @@ export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, c
 export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }: WriteContext): Refusal | null {
   const { heapBytes = Infinity } = limits;
   if (growth <= 0 || keys.heapBytesIn(rules) + growth <= heapBytes) return null;
-  const wanted = (): number => keys.heapBytesIn(rules) + growth;
-  return keys.hasCapacity(wanted, heapBytes) ? null : [Refused.stateBytes, wanted(), heapBytes];
+  const sizeAfterWrite = (): number => keys.heapBytesIn(rules) + growth;
+  return keys.hasCapacity(sizeAfterWrite, heapBytes) ? null : [Refused.stateBytes, sizeAfterWrite(), heapBytes];
 }
 
 /**
- * Checks that an item's lease may be replaced with a dedicated one that is an object. The item itself does not grow by
- * that.
+ * Checks that the heap has room when an existing key gets a lease of its own that is stored as a JavaScript object, as
+ * the lease of a lock is. `refusalOf` would miss that growth, because the item itself may keep its size.
  */
 export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, context: WriteContext): Refusal | null {
+  // Lease objects count separately only from cluster version 4 ("packedPages") on; see items/footprint.ts.
   if (item === undefined || !supports(context.rules, "packedPages")) return null;
   return keys.leases.objectOf(item.lease)?.isOwn === true ? null : heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
 }
@@ -68,7 +78,10 @@ export function sumOf(value: StoredValue | undefined, by: number): number | Refu
   return sum + 0;
 }
 
-/** Like `sumOf`, within the bounds of the step at `position` of a transaction. */
+/**
+ * Like `sumOf`, for the increment at `position` in a transaction, which may have bounds for the sum. Its refusal is the
+ * tuple [reason, position, the value found]. The value is 0 unless the reason is `OUT_OF_BOUNDS`.
+ */
 export function boundedSumOf(
   value: StoredValue | undefined,
   step: IncrementStep,

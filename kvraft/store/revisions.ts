@@ -19,8 +19,9 @@ import { storedRowOf, type StoredRow } from "./items/stored-rows.js";
 /** The minimum size of one change in the history. */
 const MIN_CHANGE_BYTES = 100;
 
-/** The history records a bulk delete of more keys than this in slices. */
+/** If the bulk deletes of a revision remove more keys than this, their records may be deferred. */
 const MAX_EAGER_RECORDS = 4096;
+/** The number of deferred records that are built between two chances to pause. */
 const FILLED_AT_ONCE = 128;
 
 /**
@@ -45,6 +46,7 @@ export function* record(changes: Changeset, { history, items }: StoreView, maxBy
       if (mustPause()) yield;
     }
   }
+
   for (const past of undoRecords.values()) {
     // A key that was created and deleted again has not changed.
     if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
@@ -70,6 +72,8 @@ export function* rowsOf(changes: Changeset, fanout: Fanout, { items, unknown }: 
       rows.push([fromByteString(key)]);
     }
   }
+
+  // A bulk delete may have very many rows. They are built only if a watch covers its keys, and only when they are read.
   const removals = changes.removals.filter(({ prefix }) => fanout.watches(prefix));
   function* all(): Generator<StoredRow> {
     for (const { key } of changes.removed(removals)) yield [fromByteString(key)];

@@ -12,7 +12,8 @@ import { damagedPage, HEADER_BYTES, keyLengthAt, MAX_RECORD_BYTES, sizeAt, type 
 import { checkedRecord, readPage } from "./tree/saved-pages.js";
 
 /**
- * One item that stands for `count` of them. They have the same sizes and type of value, and all or none have a lease.
+ * One item that stands for `count` items of the same *shape*: they have the same key length, value size and type of
+ * value, and either all or none of them have a lease.
  */
 export interface Sample {
   readonly item: Item;
@@ -21,7 +22,7 @@ export interface Sample {
 
 /**
  * Returns the page, with samples that cover all its items. An item is a sample of its own if it is in a wait queue, if
- * its text is not ASCII, or if `isWanted` says so. @throws InvariantError
+ * its text is not ASCII, or if `needsOwnSample` says so. @throws InvariantError
  */
 export function readItems(
   records: unknown,
@@ -46,7 +47,10 @@ export function readItems(
   return { page, samples };
 }
 
-/** Invalid UTF-8 decodes without an error, to text of another size. */
+/**
+ * Decodes an item, and throws if it is damaged. Invalid UTF-8 decodes without an error, so it is recognized by the
+ * replacement character U+FFFD together with a size that differs from the record's.
+ */
 function checkedItem(bytes: PageBytes, offset: number): Item {
   const item = checkedRecord(ITEM_RECORD, bytes, offset);
   const { value } = item;
@@ -62,6 +66,7 @@ function isAscii(bytes: Uint8Array, start: number, end: number): boolean {
   return bits < 0x80;
 }
 
+/** Whether the record's key starts with a prefix under which locks and jobs keep their wait queues. */
 function mayBeInQueue(bytes: Uint8Array, offset: number): boolean {
   for (const root of QUEUE_ROOTS) {
     let matched = 0;

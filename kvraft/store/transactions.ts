@@ -1,5 +1,8 @@
 // Applies a Clerk's transaction to the store, for writer.ts: evaluates its conditions, runs one branch, and rolls that
 // branch back if the store refuses a step. The generators yield where the server may pause a long command.
+//
+// Rolling back the delete of a large range is slow. So a transaction with such a delete first has a cheap *dry run*
+// (dry-run.ts). If the store refuses the dry run, the real branch never runs.
 
 import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -27,6 +30,7 @@ export type TransactionWrite = Extract<WriteOp, { readonly 0: typeof OpKind.tran
 /** The store, as one transaction sees it. */
 export interface TransactionTarget {
   readonly keys: Keyspace;
+  /** The revision that readers see for a key of release 0.1, which stored no revisions. */
   readonly unknown: UnknownRevision;
   readonly onValue: ValueObserver;
   write(op: SimpleOp, context: WriteContext): Steps<number | Refusal>;
@@ -45,6 +49,7 @@ export function* applyTransaction(
   const isTrue = yield* areMet(conditions, store);
   const ops = isTrue ? then : otherwise;
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
+
   const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
   const dryResult = dryOps && (yield* run(store, ops, withoutStoreLimits(context), isTrue, dryOps));
   // A refusal begins with a number, and a transaction's result with a boolean.
@@ -65,16 +70,19 @@ function* areMet(
   return true;
 }
 
+/** Whether a range still has the keys that a client has read at some revision, and none of them was modified since. */
 function* isUnchanged(condition: RangeCondition, { floor, items }: Keyspace): Steps<boolean> {
   const [prefix, , count, revision] = condition;
-  // A cluster that was restored from a backup began at `floor`. A read before that may have seen writes that are lost.
+  // If the cluster was restored from a backup, it began at the revision `floor`. A read at a lower revision may have
+  // seen writes that the backup lacks.
   if (revision < floor) return false;
   const [from, to] = boundsOf([prefix, condition[RangeConditionAt.from], condition[RangeConditionAt.to]]);
   return items.countIn(from, to) === count && !(yield* items.isModifiedAfter(revision, from, to));
 }
 
 /**
- * Whether a new lease has the id of an existing one or of another new one. A rollback revives leases by id, so an id
+ * Each put with a TTL creates a lease. Returns whether such a lease has the id of an existing lease or of another new
+ * lease. A rollback revives leases by id, so an id
  * must mean one lease throughout the transaction, even if an earlier step ends that lease.
  */
 function* reusesLease(ops: readonly TransactionStep[], keys: Keyspace): Steps<boolean> {
@@ -94,10 +102,12 @@ function* run(
   const isDry = dryOps !== undefined;
   const { items, leases } = store.keys;
   leases.beginTransaction();
+
   const results: (number | KeyValue | null)[] = [];
   let readBytes = 0;
   let refusal: Refusal | undefined;
-  /** The position in `branch` of the last increment. A dry run has other steps too, but keeps the increments' order. */
+  // A refused increment reports its position in `branch`. The loop cannot simply count, because a dry run replaces each
+  // deleteRange with any number of deletes. So it searches `branch`, starting behind the previous increment.
   let position = -1;
   for (const op of dryOps ?? branch) {
     if (mustPause()) yield;
@@ -123,6 +133,7 @@ function* run(
     }
     if (refusal !== undefined) break;
   }
+
   if (refusal !== undefined || isDry) yield* store.rollBack();
   yield* leases.endTransactionInSteps();
   return refusal ?? [isTrue, store.revision(), results];

@@ -1,15 +1,22 @@
-// Applies commands to the keys and leases of a store.
+// Applies committed commands to the keys and leases of a store. kv-store.ts calls it for each command in the log.
 //
-// A command records the previous state of each key that it changes. That undo log rolls back a refused transaction, and
-// otherwise becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the
-// history, in which servers may differ. `context.rules` is the cluster version, or 0 for a write of release 0.1.
+// While a command runs, the writer records the previous state of each changed key in an *undo log*. If the store
+// refuses a transaction, the undo log rolls it back. Otherwise the changes become one revision, and the listener passes
+// the undo log on to the history and the watches.
 //
-// A command runs as a generator (`Steps`), which yields where the server may pause it. `#steps` is something else: the
-// undo log. *Garbage* is the items of a large delete, which are freed later (keyspace.ts). A command that
-// command-table.ts marks as quick runs without pauses.
+// A command takes one of two paths. `applyQuickly` runs a write of one key without a pause. `apply` runs any command as
+// a generator (`Steps`), which yields where the server may pause it. For example, an Append usually goes this way:
 //
-// An Append ends here. Its session caches the result, and on the leader service/server/rsm.ts hands that to the waiting
-// handler, whose reply resolves the Clerk's promise.
+//   applyQuickly -> #applyToKey -> #writeKey -> #append, and then #endRevision
+//
+// The result goes back to the client's session, which caches it for retries. On the leader, service/server/rsm.ts also
+// hands the result to the waiting RPC handler, whose reply resolves the Clerk's promise.
+//
+// Every replica must get the same result. So a result depends only on the keyspace and the `WriteContext`, and never on
+// the history, in which replicas may differ. `context.rules` is the cluster version, or 0 for a write of release 0.1.
+//
+// A large delete is *lazy*: its keys vanish at once, but remain in memory as *garbage* until they are collected
+// (keyspace.ts). A key with a TTL has a *dedicated* lease, which belongs to that key alone (leases/leases.ts).
 
 import { chargeBytes, mustPause, runToEnd, utf8Length, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -29,10 +36,11 @@ import {
   RevokeAt,
   ttlOfPut,
 } from "../commands.js";
-import type { IncrementStep, LeaderOp, Refusal, ResultOf, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
+import type { Effect, IncrementStep, LeaderOp, Refusal, ResultOf, SimpleOp, Span } from "../commands.js";
+import type { WriteOp, WriteResult } from "../commands.js";
 import type { EtcdPut, Int64 } from "../etcd-commands.js";
 import { stampOf } from "../stamps.js";
-import { removalOf, type Step } from "./history/changeset.js";
+import { removalOf, type UndoEntry } from "./history/changeset.js";
 import { applyEtcd, applyEtcdPut, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./history/change-log.js";
 import type { RemovedItems } from "./item-map.js";
@@ -63,19 +71,25 @@ type Increment = Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
 type Touch = Extract<WriteOp, { readonly 0: typeof OpKind.touch }>;
 export type QuickWrite = KeyWrite | EtcdPut;
 type DeleteRange = Extract<SimpleOp, { readonly 0: typeof OpKind.deleteRange }>;
+/** The id and the TTL of a dedicated lease that a write creates. `isRenewed` says whether it gets keep-alives. */
 type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
 
-/** The undo log copies each item to the heap. Beyond this many, a transaction deletes even its small ranges lazily. */
-const MAX_COPIED_STEPS = 8192;
+/**
+ * Each entry of the undo log copies an item to the heap. Once the log has more entries than this, a transaction deletes
+ * even its small ranges lazily, which takes one entry for a whole range.
+ */
+const MAX_UNDO_ENTRIES = 8192;
 
 export interface WriterListener {
+  /** Called when a command compares a stored value with an operand. */
   readonly onValue: ValueObserver;
   /** Called when a bulk delete has left items for `Keyspace.collect`. */
   onGarbage(): void;
   /**
-   * Called with the undo log of each revision, which the listener must empty. It returns the rest of its work, if any.
+   * Called with the undo log of each revision, which the listener must empty. If the listener has more work to do,
+   * it returns a generator, which the writer runs to its end.
    */
-  onRevision(steps: Step[], context: WriteContext): Steps | undefined;
+  onRevision(steps: UndoEntry[], context: WriteContext): Steps | undefined;
 }
 
 export class Writer {
@@ -83,7 +97,8 @@ export class Writer {
   readonly #listener: WriterListener;
   #revision: number;
   /** The changes of the current revision so far. */
-  readonly #steps: Step[] = [];
+  readonly #undoLog: UndoEntry[] = [];
+  /** The operations through which etcd/writes.ts applies etcd's commands. */
   readonly #etcdTarget: EtcdTarget;
 
   constructor(keys: Keyspace, revision: number, listener: WriterListener) {
@@ -95,10 +110,10 @@ export class Writer {
       onValue: listener.onValue,
       revision: () => this.#revision,
       put: (key, item, value, lease, context) => this.#put(key, item, value, context, lease),
-      deleteRange: (from, to, context) => this.#deleteRange(["", from, to], context),
+      deleteRange: (from, to, context) => this.#deleteRange([/* prefix */ "", from, to], context),
       grant: (lease, ttlMs, owner, context) => this.#grant(lease, ttlMs, owner, context),
       revoke: (lease, context) => this.#revoke(lease, context),
-      undo: (context) => this.#undo(context),
+      undo: (context) => this.#prepareRollBack(context),
     };
   }
 
@@ -111,33 +126,37 @@ export class Writer {
   }
 
   /**
-   * Whether a command needs no steps. A write to a store with garbage may have to collect it to find out whether it
-   * fits.
+   * Whether `applyQuickly` can run a command. While the store has garbage, no command is quick, because a write may
+   * have to collect that garbage to find out whether it fits.
    */
   isQuick(op: WriteOp | LeaderOp): op is QuickWrite {
     return isQuick(op) && !this.#keys.hasGarbage;
   }
 
+  /** Applies a write for which `isQuick` is true, without a pause. */
   applyQuickly(op: QuickWrite, context: WriteContext): WriteResult {
-    this.#takeStamp(op, context);
+    this.#advanceTtlClock(op, context);
     const result =
       op[0] === OpKind.etcdTxn
-        ? applyEtcdPut(op, context, this.#forEtcd())
+        ? applyEtcdPut(op, context, this.#beginEtcdCommand())
         : this.#applyToKey(storedCommand(op, this.#keys.encodeKey) as KeyWrite, context);
-    const rest = this.#commit(context);
-    if (rest !== undefined) runToEnd(rest);
+
+    const remainingWork = this.#endRevision(context);
+    if (remainingWork !== undefined) runToEnd(remainingWork);
     return result;
   }
 
+  /** Applies any command, and yields where the server may pause it. */
   *apply(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
-    this.#takeStamp(op, context);
-    const result = yield* this.#apply(storedCommand(op, this.#keys.encodeKey), context);
-    const rest = this.#commit(context);
-    if (rest !== undefined) yield* rest;
+    this.#advanceTtlClock(op, context);
+    const result = yield* this.#dispatch(storedCommand(op, this.#keys.encodeKey), context);
+
+    const remainingWork = this.#endRevision(context);
+    if (remainingWork !== undefined) yield* remainingWork;
     return result;
   }
 
-  *#apply(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
+  *#dispatch(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
     const keys = this.#keys;
     const { leases } = keys;
     switch (op[0]) {
@@ -147,7 +166,7 @@ export class Writer {
       case OpKind.compact:
       case OpKind.etcdGrant:
       case OpKind.etcdRevoke:
-        return yield* applyEtcd(op, context, this.#forEtcd());
+        return yield* applyEtcd(op, context, this.#beginEtcdCommand());
       case OpKind.grant:
         return yield* this.#grant(op[GrantAt.lease], op[GrantAt.ttlMs], op[GrantAt.owner], context);
       case OpKind.revoke:
@@ -158,13 +177,13 @@ export class Writer {
           if (mustPause()) yield;
           if (op[ExpireAt.ifEmpty] === true && keys.hasKeys(id)) continue;
           yield* this.#revoke(id, context);
-          yield* this.#commit(context) ?? [];
+          yield* this.#endRevision(context) ?? [];
         }
         return this.#revision;
       case OpKind.checkpoint:
         yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
         // The stamp of a term's first checkpoint counts only now that the term is known.
-        this.#takeStamp(op, context);
+        this.#advanceTtlClock(op, context);
         leases.ttlClock.checkpoint(stampOf(op));
         return this.#revision;
       case OpKind.putFor: {
@@ -173,12 +192,12 @@ export class Writer {
         // version every key with a TTL counts as renewed.
         const isRenewed = queue !== undefined || !supports(context.rules, "leaseClock");
         yield* keys.makeRoom(maxGrowthOf(key, value), context);
-        const result = this.#putFor(key, value, { lease, ttlMs, isRenewed }, context);
+        const result = this.#putWithTtl(key, value, { lease, ttlMs, isRenewed }, context);
         if (typeof result !== "number") return result;
         return queue === undefined ? this.#revision : [this.#revision, yield* keys.othersIn(queue, key)];
       }
       case OpKind.deleteRange: {
-        const count = (yield* this.#write(op, context)) as number;
+        const count = (yield* this.#writeInSteps(op, context)) as number;
         return resultOf(op[0], count, this.#revision);
       }
       default:
@@ -188,17 +207,19 @@ export class Writer {
   }
 
   /** Advances the clock of TTLs by the leader's timestamp on the command, if it has one (stamps.ts). */
-  #takeStamp(op: WriteOp | LeaderOp, { rules }: WriteContext): void {
+  #advanceTtlClock(op: WriteOp | LeaderOp, { rules }: WriteContext): void {
     const { leases } = this.#keys;
     leases.ttlClock.advance(stampOf(op), leases.term, supports(rules, "ttlDeadlines"));
   }
 
-  #forEtcd(): EtcdTarget {
+  /** Prepares the store for a command of etcd's API, and returns the operations that the command may use. */
+  #beginEtcdCommand(): EtcdTarget {
     // To etcd's clients an empty store is at revision 1, and revision 0 means "absent".
     this.#revision ||= 1;
     return this.#etcdTarget;
   }
 
+  /** Applies a write of one key that is a command of its own, and returns the result for the client. */
   #applyToKey(op: KeyWrite, context: WriteContext): WriteResult {
     if (op[0] === OpKind.increment) return this.#increment(op, context);
     if (op[0] === OpKind.touch) return this.#touch(op, context);
@@ -213,6 +234,7 @@ export class Writer {
     return this.#putSum(key, item, sum, [lease, ttlMs], context) ?? [this.#revision, sum];
   }
 
+  /** Applies the increment at `position` in a transaction's branch, and returns the sum. */
   *#incrementStep(step: IncrementStep, position: number, context: WriteContext): Steps<number | Refusal> {
     const [, key, , , , lease, ttlMs] = step;
     if (this.#keys.hasGarbage) yield* this.#keys.makeRoom(maxGrowthOf(key, ""), context);
@@ -223,7 +245,7 @@ export class Writer {
     return this.#putSum(key, item, sum, [lease, ttlMs], context) ?? sum;
   }
 
-  /** Stores the sum of an increment, and returns null unless that is refused. Only a new key gets the TTL. */
+  /** Stores the sum of an increment. Only a new key gets the TTL. Returns the refusal, or null on success. */
   #putSum(
     key: string,
     item: Item | undefined,
@@ -233,19 +255,21 @@ export class Writer {
   ): Refusal | null {
     const result =
       item === undefined && ttlMs !== undefined
-        ? this.#putFor(key, String(sum), { lease: lease as number, ttlMs, isRenewed: false }, context)
+        ? this.#putWithTtl(key, String(sum), { lease: lease as number, ttlMs, isRenewed: false }, context)
         : this.#put(key, item, String(sum), context, item?.lease);
     return typeof result === "number" ? null : result;
   }
 
+  /** Gives a key a new TTL, by putting its present value again. */
   #touch([, key, lease, ttlMs]: Touch, context: WriteContext): ResultOf<Touch> | Refusal {
     const item = this.#keys.items.get(key);
     // A negated revision tells the client that the key is absent.
     if (item === undefined) return 0 - this.#revision;
-    const result = this.#putFor(key, item.value, { lease, ttlMs, isRenewed: false }, context);
+    const result = this.#putWithTtl(key, item.value, { lease, ttlMs, isRenewed: false }, context);
     return typeof result === "number" ? this.#revision : result;
   }
 
+  /** Collects garbage until the write fits into the store's limits, or no garbage is left. */
   *#makeRoom(op: KeyWrite, context: WriteContext): Steps {
     const keys = this.#keys;
     if (op[0] === OpKind.delete || !keys.hasGarbage) return;
@@ -254,7 +278,8 @@ export class Writer {
     yield* keys.makeRoom(maxGrowthOf(op[OpAt.key], value, oldBytes), context);
   }
 
-  *#write(op: SimpleOp, context: WriteContext): Steps<number | Refusal> {
+  /** Like `#writeKey`, but it may pause. It also takes a deleteRange, whose effect is the number of deleted keys. */
+  *#writeInSteps(op: SimpleOp, context: WriteContext): Steps<Effect | Refusal> {
     if (op[0] === OpKind.deleteRange) {
       const [, ...span] = op;
       return yield* this.#deleteRange(span, context);
@@ -263,7 +288,13 @@ export class Writer {
     return this.#writeKey(op, context);
   }
 
-  #writeKey(op: Exclude<SimpleOp, DeleteRange>, context: WriteContext): number | Refusal {
+  /**
+   * Writes one key, and returns the write's *effect*, unless the store refuses it:
+   * - put, append: the key's new version.
+   * - putIf: the new version, or on a mismatch the negated stored version, which is 0 for an absent key.
+   * - delete: the deleted version, or 0 if the key was absent.
+   */
+  #writeKey(op: Exclude<SimpleOp, DeleteRange>, context: WriteContext): Effect | Refusal {
     const item = this.#keys.items.get(op[OpAt.key]);
     switch (op[0]) {
       case OpKind.put:
@@ -273,12 +304,12 @@ export class Writer {
           ? this.#put(op[AppendAt.key], item, op[AppendAt.text], context)
           : this.#append(item, op[AppendAt.text], context);
       case OpKind.putIf: {
-        const stored = item?.version ?? 0;
-        return stored === op[PutIfAt.version] ? this.#putWithLease(op, item, context) : 0 - stored;
+        const storedVersion = item?.version ?? 0;
+        return storedVersion === op[PutIfAt.version] ? this.#putWithLease(op, item, context) : 0 - storedVersion;
       }
       case OpKind.delete:
         if (item === undefined) return 0;
-        this.#delete(item, this.#next(), context);
+        this.#delete(item, this.#openRevision(), context);
         return item.version;
       default:
         // `satisfies never` makes the compiler ask for a case when a kind of write is added.
@@ -292,26 +323,27 @@ export class Writer {
       keys: this.#keys,
       onValue: this.#listener.onValue,
       unknown: supports(context.rules, "etcdApi") ? 1 : 0,
-      write: (step, stepContext) => this.#write(step, stepContext),
+      write: (step, stepContext) => this.#writeInSteps(step, stepContext),
       increment: (step, position, stepContext) => this.#incrementStep(step, position, stepContext),
       revision: () => this.#revision,
-      rollBack: this.#undo(context),
+      rollBack: this.#prepareRollBack(context),
     });
   }
 
   /** Returns a function that undoes the current command. Call this before the command's first write. */
-  #undo(context: WriteContext): () => Steps {
+  #prepareRollBack(context: WriteContext): () => Steps {
     const { deletedVersion } = this.#keys;
     const revision = this.#revision;
     return () => this.#rollBack(deletedVersion, revision, context);
   }
 
   *#rollBack(deletedVersion: number, revision: number, context: WriteContext): Steps {
-    yield* this.#keys.rollBack(this.#steps.splice(0), context.rules);
+    yield* this.#keys.rollBack(this.#undoLog.splice(0), context.rules);
     this.#keys.deletedVersion = deletedVersion;
     this.#revision = revision;
   }
 
+  /** Grants a lease that keys can share. Returns 1 if it was granted, and 0 if the id is in use. */
   *#grant(id: Int64, ttlMs: number, owner: string | undefined, context: WriteContext): Steps<number | Refusal> {
     const keys = this.#keys;
     const { leases } = keys;
@@ -328,71 +360,79 @@ export class Writer {
     return keys.leaseOf(id) === undefined && leases.grant(id, ttlMs, false, true, owner) ? 1 : 0;
   }
 
+  /** Deletes the keys in a span, and returns their number. */
   *#deleteRange(span: Span, context: WriteContext): Steps<number> {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
-    const isUndoLogFull = this.#steps.length > MAX_COPIED_STEPS && supports(context.rules, "packedPages");
+    const isUndoLogFull = this.#undoLog.length > MAX_UNDO_ENTRIES && supports(context.rules, "packedPages");
     if (size > (isUndoLogFull ? 1 : MAX_EAGER_DELETES)) {
-      this.#deleteLazily(yield* this.#keys.cut(from, to, context.rules));
+      this.#recordLazyDelete(yield* this.#keys.cut(from, to, context.rules));
     } else if (size > 0) {
-      // The map must not change during an iteration.
+      // Gather the items first, because the map must not change during an iteration.
       const items: Item[] = [];
       for (const item of this.#keys.items.from(from)) {
         if (items.push(item) === size) break;
         if (mustPause()) yield;
       }
       for (const item of items) {
-        this.#delete(item, this.#next(), context);
+        this.#delete(item, this.#openRevision(), context);
         if (mustPause()) yield;
       }
     }
     return size;
   }
 
+  /** Revokes a lease and deletes its keys. Returns 1 if the lease existed, and otherwise 0. */
   *#revoke(id: Int64, context: WriteContext): Steps<number> {
     const keyCount = this.#keys.leaseOf(id)?.keyCount;
     if (keyCount === undefined) return 0;
+
     if (keyCount > LARGE_LEASE_KEYS && supports(context.rules, "boundedWork")) {
-      this.#deleteLazily(yield* this.#keys.hide(id));
+      this.#recordLazyDelete(yield* this.#keys.hide(id));
       return 1;
     }
+
     const lease = this.leases.take(id) as Granted;
     for (const key of lease.keysFrom("")) {
       // Some of the lease's keys may already be deleted and awaiting garbage collection.
       const item = this.#keys.items.get(key);
-      if (item?.lease === id) this.#delete(item, this.#next(), context);
+      if (item?.lease === id) this.#delete(item, this.#openRevision(), context);
       if (mustPause()) yield;
     }
     return 1;
   }
 
-  #deleteLazily(removed: RemovedItems): void {
-    this.#next();
-    this.#steps.push(removalOf(removed));
+  /** Records a lazy delete, whose items the keyspace has just turned into garbage. */
+  #recordLazyDelete(removed: RemovedItems): void {
+    this.#openRevision();
+    this.#undoLog.push(removalOf(removed));
     this.#listener.onGarbage();
   }
 
   #delete(item: Item, revision: number, context: WriteContext): void {
     const keys = this.#keys;
-    this.#steps.push(pastOf(revision, item.key, item));
-    // In release 0.1, the version of a recreated key restarted at 1.
+    this.#undoLog.push(pastOf(revision, item.key, item));
+    // New keys start above `deletedVersion`, so that no version is reused. A write of release 0.1 must not raise it,
+    // because in that release the version of a recreated key restarted at 1.
     if (context.rules > 0) keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
     keys.delete(item);
   }
 
+  /** Puts a key with what the command asks for: no lease, the key's present lease, a TTL, or an existing lease. */
   #putWithLease(op: Put, item: Item | undefined, context: WriteContext): number | Refusal {
     const lease = leaseOfPut(op);
     const key = op[OpAt.key];
     const value = op[PutAt.value];
     if (lease === undefined) return this.#put(key, item, value, context, keepsLease(op) ? item?.lease : 0);
+
     const ttlMs = ttlOfPut(op);
-    if (ttlMs !== undefined) return this.#putFor(key, value, { lease, ttlMs, isRenewed: false }, context);
+    if (ttlMs !== undefined) return this.#putWithTtl(key, value, { lease, ttlMs, isRenewed: false }, context);
     if (this.#keys.leaseOf(lease) === undefined) return [Refused.lease, 0, 0];
     return this.#put(key, item, value, context, lease);
   }
 
-  /** Grants a lease that is dedicated to one key, and puts that key. */
-  #putFor(
+  /** Grants a dedicated lease with this TTL, and puts the key with that lease. Returns the key's new version. */
+  #putWithTtl(
     key: string,
     value: StoredValue,
     { lease, ttlMs, isRenewed }: NewLease,
@@ -402,12 +442,15 @@ export class Writer {
     const { leases } = keys;
     if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
     const item = keys.items.get(key);
-    // A lease that counts by the clock of TTLs is packed into a page. Any other is an object, which needs room on the
-    // heap.
+
+    // A lease that counts by the TTL clock is stored as a compact record. Any other lease is a JavaScript object, which
+    // needs room on the heap. `ttlClock.epoch` is undefined if the command has no valid stamp, so that its TTL cannot
+    // count by that clock.
     const isObject = isRenewed || leases.ttlClock.epoch === undefined;
     const refusal = isObject ? leaseObjectRefusalOf(keys, item, context) : null;
     if (refusal !== null) return refusal;
-    leases.grant(lease, ttlMs, true, isRenewed);
+
+    leases.grant(lease, ttlMs, /* isOwn */ true, isRenewed);
     const result = this.#put(key, item, value, context, lease);
     if (typeof result !== "number") leases.take(lease);
     if (typeof result !== "number") return result;
@@ -417,6 +460,7 @@ export class Writer {
     return result;
   }
 
+  /** Creates or overwrites a key, and returns its new version. `item` is the key's present item. Lease 0 means none. */
   #put(
     key: string,
     item: Item | undefined,
@@ -431,20 +475,24 @@ export class Writer {
     // A page copies a short value itself, and a touch writes the value that is stored already.
     const own =
       (isShort(key, bytes) && this.#keys.isUpgraded) || value === item?.value ? value : toStored(value, bytes);
-    const revision = this.#next();
-    this.#steps.push(pastOf(revision, key, item ?? null));
-    if (item !== undefined) return this.#change(item, own, bytes, context, lease);
+    const revision = this.#openRevision();
+    this.#undoLog.push(pastOf(revision, key, item ?? null));
+    if (item !== undefined) return this.#overwrite(item, own, bytes, context, lease);
     const version = this.#keys.deletedVersion + 1;
+    // A write of release 0.1 gets no revision; see `#overwrite`.
     const modified = context.rules === 0 ? 0 : revision;
-    // Snapshots of cluster version 1 cannot store the base, which is the key's version before its creation.
+    // etcd counts a key's versions from 1, so its clients see `version - base`. Snapshots of cluster version 1 cannot
+    // store a base.
     const base = supports(context.rules, "etcdApi") ? version - 1 : 0;
     this.#keys.add({ key, value: own, bytes, version, base, created: modified, modified, lease });
     return version;
   }
 
+  /** Appends to the text of an existing key, and returns the key's new version. */
   #append(item: Item, text: string, context: WriteContext): number | Refusal {
     const { key, lease, value } = item;
     if (!isStoredText(value)) return [Refused.notText, 0, 0];
+
     chargeBytes(text.length);
     const bytes = item.bytes + utf8Length(text);
     // Check the size before concatenating, because V8 throws if the string gets too long.
@@ -454,15 +502,17 @@ export class Writer {
     const joined = appended(value, text, bytes);
     const refusal = refusalOf(this.#keys, item, { key, value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;
-    // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of
-    // version 1.
-    const isBrief = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
-    const revision = this.#next();
-    this.#steps.push(pastOf(revision, key, item, isBrief ? value.length : -1));
-    return this.#change(item, joined, bytes, context, lease);
+
+    // The old text is a prefix of the new text, so the undo log usually records only its length. But the rollback of a
+    // transaction needs the old text itself, and so do snapshots of cluster version 1.
+    const recordsOnlyLength = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
+    const revision = this.#openRevision();
+    this.#undoLog.push(pastOf(revision, key, item, recordsOnlyLength ? value.length : -1));
+    return this.#overwrite(item, joined, bytes, context, lease);
   }
 
-  #change(item: Item, value: StoredValue, bytes: number, context: WriteContext, lease: Int64): number {
+  /** Replaces an existing item with its next version, and returns that version. */
+  #overwrite(item: Item, value: StoredValue, bytes: number, context: WriteContext, lease: Int64): number {
     const { key, base, created } = item;
     const version = item.version + 1;
     // Writes of release 0.1 get no revision, to match a replica that restored them from a 0.1 snapshot, which stores
@@ -472,14 +522,14 @@ export class Writer {
     return version;
   }
 
-  /** Returns the revision for a change. All changes of one command share a revision. */
-  #next(): number {
-    if (this.#steps.length === 0) this.#revision++;
+  /** Returns the revision for a change. The first change starts a new revision, which lasts until `#endRevision`. */
+  #openRevision(): number {
+    if (this.#undoLog.length === 0) this.#revision++;
     return this.#revision;
   }
 
-  /** Ends the present revision, if anything has changed. */
-  #commit(context: WriteContext): Steps | undefined {
-    return this.#steps.length > 0 ? this.#listener.onRevision(this.#steps, context) : undefined;
+  /** Hands the undo log to the listener, if anything has changed. Returns the listener's remaining work. */
+  #endRevision(context: WriteContext): Steps | undefined {
+    return this.#undoLog.length > 0 ? this.#listener.onRevision(this.#undoLog, context) : undefined;
   }
 }

@@ -17,8 +17,11 @@ export interface Past {
   /** The previous item, or null if the key was absent. */
   readonly before: Item | null;
   /**
-   * If the change was an append, the old text's length, and otherwise -1. A snapshot keeps nothing else of that text.
-   * So `before` has neither its value nor its size on any replica, and a reader gets both from `itemBeforeAppend`.
+   * The offset at which an append added its text, which is the old text's length. It is -1 (`WHOLE_VALUE`) if `before`
+   * holds the whole old value, as it does for any other change.
+   *
+   * With an offset, `before` has an empty value of size 0, and `itemBeforeAppend` recovers the old text from a later
+   * value of the key. A snapshot saves only the offset, so this way a record is the same before and after a restore.
    */
   readonly appendedAt: number;
   /** The estimated memory of this record. */
@@ -29,7 +32,8 @@ const PAST_BYTES = 100;
 
 export function pastOf(revision: number, key: string, item: Item | null, appendedAt = -1): Past {
   const before = item === null || appendedAt < 0 ? item : { ...item, value: "", bytes: 0 };
-  // Cluster version 1 counts the UTF-16 length of the key, and so decides which changes its snapshots hold.
+  // The size of the records decides how many of them fit into a snapshot. It counts the key's UTF-16 length, so that
+  // the snapshots of cluster version 1 hold the changes that this version prescribes.
   if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };
   const bytes = PAST_BYTES + costOf(before) + surchargeOf(before.value, before.bytes);
   return { revision, key, before, appendedAt, bytes };
@@ -58,6 +62,7 @@ function readSummary(input: RecordReader): Summary {
   return { revision: input.number(), bytes: input.number(), offHeapBytes: input.number() };
 }
 
+/** The encoding of a change in a packed segment: its summary, and unless the key was absent, the previous item. */
 const PAST_RECORD: RecordFormat<Past> = {
   fits: ({ before }: Past): boolean => before === null || ITEM_RECORD.fits(before),
   write(past: Past, output: RecordWriter): void {
@@ -66,6 +71,7 @@ const PAST_RECORD: RecordFormat<Past> = {
     output.number(bytes);
     output.number(offHeapBytes);
     if (past.before === null) return;
+    // The encoding has no negative numbers, so -1 is stored as 0.
     output.number(past.appendedAt + 1);
     ITEM_RECORD.write(past.before, output);
   },
@@ -83,7 +89,7 @@ const DROPPED = pastOf(0, "", null);
 
 const segmentOf = (position: number): number => Math.floor(position / SEGMENT_CHANGES);
 
-/** Consecutive changes, which no later write affects. Each read decodes one. */
+/** An immutable view of consecutive changes. A change is decoded each time it is read. */
 export class PastChanges implements Iterable<Past> {
   readonly length: number;
   readonly #segments: readonly Page<Past>[];
@@ -120,6 +126,10 @@ export class ChangeLog {
   base = 0;
   /** The highest position that is set or reserved, or `base` if there is none. */
   last = 0;
+  /**
+   * The segments by number. A segment's slot holds either the change itself, or the offset of the packed change in the
+   * segment's buffer. A `ChunkedArray` takes the index before its first element, so -1 makes it start at segment 0.
+   */
   readonly #segments = new ChunkedArray<Page<Past>>(-1);
   /** The only segment that no `PastChanges` shares, and whose slots may therefore be overwritten. */
   #unshared: Page<Past> | undefined;
@@ -143,7 +153,7 @@ export class ChangeLog {
     return typeof slot === "number" ? readSummary(reader.open(bytes, slot)) : summaryOf(slot);
   }
 
-  /** Sets a position that has no change yet. `packs` says whether a segment that this completes becomes a page. */
+  /** Sets a position that has no change yet. If that fills a segment and `packs` is true, the segment is packed. */
   set(position: number, past: Past, packs: boolean): void {
     this.last = Math.max(this.last, position);
     const number = segmentOf(position);
@@ -156,6 +166,7 @@ export class ChangeLog {
     }
   }
 
+  /** Overwrites a change. The segment is copied first if a `PastChanges` may share it. */
   replace(position: number, past: Past): void {
     let segment = this.#segmentAt(position);
     if (segment !== this.#unshared) {
@@ -165,6 +176,7 @@ export class ChangeLog {
     segment.slots[position % SEGMENT_CHANGES] = past;
   }
 
+  /** Drops the oldest change. A packed change stays in its buffer until the whole segment is dropped. */
   dropFirst(): void {
     const position = ++this.base;
     const index = position % SEGMENT_CHANGES;
@@ -178,6 +190,7 @@ export class ChangeLog {
 
   clear(): void {
     this.base = this.last;
+    // The emptied array must start at the segment of the next position, so it gets the number before that.
     this.#segments.clear(segmentOf(this.last + 1) - 1);
     this.#unshared = undefined;
   }
@@ -196,6 +209,7 @@ export class ChangeLog {
 
 function packed(segment: Page<Past>): Page<Past> {
   const { slots, bytes } = new Packer(PAST_RECORD).add(segment).page;
+  // The packer's bytes lie in a scratch buffer that it reuses, so the segment needs a copy.
   const own = allocate(bytes.length);
   own.set(bytes);
   return new Page(slots, own);

@@ -7,12 +7,14 @@ import type { RemovedItems } from "../item-map.js";
 import type { Item } from "../items/items.js";
 
 /**
- * The keys that one bulk delete has removed. They are not copied, so that the delete costs little for any number of
- * them.
+ * The keys that one bulk delete has removed: a large range, or the keys of a large lease. The keys are not copied, so
+ * that the delete costs little for any number of them.
  */
 export interface Removal {
   readonly size: number;
-  /** The number of items that a scan visits: `size`, plus the tombstoned items between them. */
+  /**
+   * The number of items that a scan visits: `size`, plus the items among them that were deleted earlier but not freed.
+   */
   readonly span: number;
   /** The common prefix of the deleted keys. */
   readonly prefix: string;
@@ -22,12 +24,17 @@ export interface Removal {
 
 /** Describes a bulk delete of `items`, which must not be empty. */
 export function removalOf(items: RemovedItems): Removal {
+  // `all` also has the items in the range that were deleted earlier but not freed.
   const { all } = items;
   const first = (all.from().next().value ?? undefined)?.key ?? "";
   const last = all.last?.key ?? "";
+
+  // The keys are sorted, so they all share the common prefix of the first and the last.
   let length = 0;
   while (length < first.length && first[length] === last[length]) length++;
+
   return {
+    // Empty bounds mean the whole range.
     size: items.countIn("", ""),
     span: all.size,
     prefix: first.slice(0, length),
@@ -36,10 +43,10 @@ export function removalOf(items: RemovedItems): Removal {
 }
 
 /** One record in a command's undo log: the previous state of a single key, or a bulk removal. */
-export type Step = Past | Removal;
+export type UndoEntry = Past | Removal;
 
-export function isRemoval(step: Step): step is Removal {
-  return "size" in step;
+export function isRemoval(entry: UndoEntry): entry is Removal {
+  return "size" in entry;
 }
 
 /** The net effect of one revision, computed from its undo log. */
@@ -54,12 +61,13 @@ export class Changeset {
   }
 
   /** Adds the next record of the undo log. */
-  add(step: Step): void {
-    if (isRemoval(step)) return void this.removals.push(step);
-    chargeBytes(step.key.length);
-    const first = this.undoRecords.get(step.key);
-    if (first !== undefined) this.undoRecords.delete(step.key);
-    this.undoRecords.set(step.key, first ?? this.#firstPast(step));
+  add(entry: UndoEntry): void {
+    if (isRemoval(entry)) return void this.removals.push(entry);
+    chargeBytes(entry.key.length);
+    const first = this.undoRecords.get(entry.key);
+    // Keep the key's first record, but move it to the end of the map's order.
+    if (first !== undefined) this.undoRecords.delete(entry.key);
+    this.undoRecords.set(entry.key, first ?? this.#stateBeforeRevision(entry));
   }
 
   /** An upper bound on the number of changed keys. */
@@ -92,9 +100,9 @@ export class Changeset {
 
   /**
    * Returns a key's state before the whole revision. A key that seems new may have existed until a bulk delete earlier
-   * in it.
+   * in the same revision removed it.
    */
-  #firstPast(past: Past): Past {
+  #stateBeforeRevision(past: Past): Past {
     for (const removal of past.before === null ? this.removals : []) {
       const [item] = removal.from(past.key);
       if (item?.key === past.key) return pastOf(past.revision, past.key, item);

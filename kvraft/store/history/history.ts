@@ -5,9 +5,18 @@
 // built only when a read needs it, so plain writes do not pay for it; reads of the last few changes scan the log
 // instead.
 //
-// A *position* numbers the changes in the undo log, and a `Past` is the record of one change. To *compact* is to drop
-// the oldest changes. A *bulk delete* removes many keys in one step, and only reserves positions, whose records are
-// built later. In the reads, `now` returns a key's present item.
+// A *position* numbers the changes in the undo log, from 1 on, and a `Past` is the record of one change. For example:
+//
+//   position   1          2          3
+//   revision   7          8          8
+//   record     a: absent  a: "x"     b: "y"      the index by key: a -> [1, 2], b -> [3]
+//
+// To read key a at revision 7, find its first change after that revision, at position 2. The value before it was "x".
+// If a key has no later change, the read calls `now`, which returns the key's present item in the store.
+//
+// To *compact* is to drop the oldest changes. That happens when the history exceeds its limit of bytes (`add`, `trim`),
+// and after etcd's Compact (`release`). A *bulk delete* removes many keys at once. It only *reserves* positions, whose
+// records are built later. `charge` reports CPU work to the meter that tells a long operation when to pause.
 
 import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
@@ -24,15 +33,18 @@ import type { Item, Lookup } from "../items/items.js";
 import type { RecordFormat } from "../tree/records.js";
 import { SortedList } from "../tree/sorted-list.js";
 
-/** The positions of one key's changes in the log, ascending. Those before `first` are compacted. */
+/** An entry of the index by key. */
 interface KeyChanges {
   readonly key: string;
+  /** Always 0. The B+tree that holds the index requires this field in every record. */
   readonly modified: number;
+  /** The positions of the key's changes in the undo log, ascending. */
   readonly positions: number[];
+  /** The number of elements at the start of `positions` whose changes have been compacted. */
   first: number;
 }
 
-/** A key with more changes than this stays an object, so that adding one takes constant time. */
+/** An index entry with more positions than this is not packed into bytes, so that adding one takes constant time. */
 const MAX_PACKED_POSITIONS = 16;
 
 const KEY_CHANGES_RECORD: RecordFormat<KeyChanges> = {
@@ -65,8 +77,9 @@ interface WholeText {
 interface Reserved {
   /** The revision of a bulk delete. It is undefined for a chunk, which spans many revisions. */
   readonly revision: number | undefined;
+  /** Builds the record for the position `next`. */
   readonly takeNext: () => Past;
-  /** These changes count this much in `bytes` until they all have records. */
+  /** The size that the reservation adds to `History.bytes` until all its records are built. */
   readonly estimatedBytes: number;
   next: number;
   readonly last: number;
@@ -86,12 +99,12 @@ const SCAN_PER_KEY = 8;
  * key.
  */
 const MAX_GAP = 8;
-/** Scanning this many records takes about as long as visiting one key. */
-const RECORDS_PER_WORK = 8;
+/** Scanning this many records costs one unit of the work meter, which is about the time of visiting one key. */
+const RECORDS_PER_WORK_UNIT = 8;
 /** A read by prefix queries the index by key for at least this many positions of the undo log at a time. */
 const MIN_WINDOW = 32_768;
 /** If one write compacts more changes than this, the index is dropped instead of updated. */
-const MAX_UNINDEXED = 4096;
+const MAX_INDEX_UPDATES = 4096;
 /** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
 const MAX_COMPACTED = 65_536;
 /**
@@ -104,15 +117,16 @@ export class History {
   readonly #changes = new ChangeLog();
   #bytes = 0;
   #offHeapBytes = 0;
-  /** The reservations, oldest first, and the limit of bytes at the time of the newest change. */
+  /** The reservations, oldest first. */
   #reserved: Reserved[] = [];
+  /** The limit of bytes that the caller has passed most recently. */
   #maxBytes = Infinity;
   #index = new SortedList(KEY_CHANGES_RECORD);
   /** The index by key covers the undo log up to this position. */
   #indexedTo = 0;
   /** The oldest revision that has not been compacted. The history holds all changes from it on. */
   oldest = 1;
-  /** Log positions and index entries that reads have visited, for tests and benchmarks. */
+  /** A statistic for tests and benchmarks: how many log positions and index entries the reads have visited. */
   steps = 0;
 
   get bytes(): number {
@@ -123,14 +137,17 @@ export class History {
     return this.#offHeapBytes;
   }
 
-  /** Compacts the oldest changes beyond `maxBytes`. `usualBytes` is the limit that later calls will have. */
+  /**
+   * Appends a change, and compacts the oldest changes beyond `maxBytes`. If that limit is only temporary, as during a
+   * restore, `usualBytes` is the limit that will follow. It decides whether the history is large enough to be packed.
+   */
   add(past: Past, maxBytes: number, usualBytes = maxBytes): void {
     charge(1);
     const packs = usualBytes > MAX_UNPACKED_BYTES || this.#bytes > MAX_UNPACKED_BYTES;
     this.#changes.set(this.#changes.last + 1, past, packs);
-    this.#count(summaryOf(past), 1);
+    this.#addToSize(summaryOf(past), 1);
     this.#maxBytes = maxBytes;
-    this.#compact();
+    this.#compactToLimit();
   }
 
   /**
@@ -164,12 +181,12 @@ export class History {
   /** Compacts the oldest changes beyond `maxBytes`. */
   trim(maxBytes: number): void {
     this.#maxBytes = maxBytes;
-    this.#compact();
+    this.#compactToLimit();
   }
 
   /**
-   * Compacts up to `count` changes from before `revision`, while there are over `minBytes`. Returns whether more may be
-   * left.
+   * Frees memory after etcd's Compact: compacts up to `count` changes from before `revision`, but stops once the
+   * history is down to `minBytes`. Returns whether more may be left.
    */
   release(revision: number, minBytes: number, count: number): boolean {
     for (let left = count; left > 0; left--) {
@@ -179,7 +196,7 @@ export class History {
     return true;
   }
 
-  #count({ bytes, offHeapBytes }: Summary, sign: 1 | -1): void {
+  #addToSize({ bytes, offHeapBytes }: Summary, sign: 1 | -1): void {
     this.#bytes += sign * bytes;
     this.#offHeapBytes += sign * offHeapBytes;
   }
@@ -190,7 +207,7 @@ export class History {
   fill(count: number): boolean {
     const first = this.#reserved.find(isBulkDelete);
     if (first !== undefined) this.#fillTo(first, first.next + count - 1);
-    this.#compact();
+    this.#compactToLimit();
     return this.#reserved.some(isBulkDelete);
   }
 
@@ -199,16 +216,17 @@ export class History {
     const first = this.#reserved.find((reserved) => !isBulkDelete(reserved));
     if (first === undefined) return false;
     this.#fillTo(first, first.last);
-    this.#compact();
+    this.#compactToLimit();
     return true;
   }
 
+  /** Builds the records of a reservation up to and including `position`. */
   #fillTo(reserved: Reserved, position: number): void {
     for (const end = Math.min(position, reserved.last); reserved.next <= end; reserved.next++) {
       charge(1);
       const past = reserved.takeNext();
       this.#changes.set(reserved.next, past, isBulkDelete(reserved) && this.#maxBytes > MAX_UNPACKED_BYTES);
-      this.#count(summaryOf(past), 1);
+      this.#addToSize(summaryOf(past), 1);
     }
     if (reserved.next > reserved.last) this.#reserved = this.#reserved.filter((other) => other !== reserved);
   }
@@ -222,9 +240,9 @@ export class History {
     return this.#reserved.find(({ last }) => last >= position) as Reserved;
   }
 
-  #compact(): void {
+  #compactToLimit(): void {
     for (let count = 0; this.#bytes > this.#maxBytes && count < MAX_COMPACTED; count++) {
-      if (count === MAX_UNINDEXED) this.#dropIndex();
+      if (count === MAX_INDEX_UPDATES) this.#dropIndex();
       this.#compactFirst();
     }
   }
@@ -232,12 +250,13 @@ export class History {
   #compactFirst(): void {
     const position = this.#changes.base + 1;
     const summary = this.#summaryAt(position);
-    this.#count(summary, -1);
+    this.#addToSize(summary, -1);
     this.oldest = summary.revision + 1;
     if (position <= this.#indexedTo) this.#unindexFirst(this.#changes.keyAt(position));
     this.#changes.dropFirst();
   }
 
+  /** Removes a key's oldest change from the index. */
   #unindexFirst(key: string): void {
     const entry = this.#index.find(key) as KeyChanges;
     if (++entry.first === entry.positions.length) return this.#index.delete(entry);
@@ -258,7 +277,10 @@ export class History {
     this.#dropIndex();
   }
 
-  /** Converts the keys to the form of cluster version 2. Records are replaced, because a snapshot may share them. */
+  /**
+   * Converts the keys to their stored form in cluster version 2 (keys.ts). A record is replaced and not modified,
+   * because a snapshot may share it.
+   */
   *upgrade(): Steps {
     for (let position = this.#changes.base + 1; position <= this.#changes.last; position++) {
       if (mustPause()) yield;
@@ -274,20 +296,21 @@ export class History {
   }
 
   #at(position: number): Past {
-    return this.#changes.at(this.#visit(position));
+    return this.#changes.at(this.#prepareRead(position));
   }
 
   #keyAt(position: number): string {
-    return this.#changes.keyAt(this.#visit(position));
+    return this.#changes.keyAt(this.#prepareRead(position));
   }
 
   #summaryAt(position: number): Summary {
-    return this.#changes.summaryAt(this.#visit(position));
+    return this.#changes.summaryAt(this.#prepareRead(position));
   }
 
-  /** Charges the read of a position, builds its record if it is only reserved, and returns the position. */
-  #visit(position: number): number {
-    if (position % RECORDS_PER_WORK === 0) charge(1);
+  /** Prepares a position for reading, and returns it. If the position is only reserved, this builds its record. */
+  #prepareRead(position: number): number {
+    // The work meter takes only whole units, so one position in every few pays for the others.
+    if (position % RECORDS_PER_WORK_UNIT === 0) charge(1);
     if (this.#reserved.length > 0 && !this.#changes.has(position)) {
       this.#fillTo(this.#reservationOf(position), position);
     }
@@ -323,6 +346,7 @@ export class History {
     return end < last;
   }
 
+  /** Whether so few changes follow `position` that a read scans them instead of using the index. */
   #isRecent(position: number): boolean {
     return this.#changes.last - position < MAX_SCAN;
   }
@@ -342,18 +366,23 @@ export class History {
       for (let at = position; at <= this.#changes.last; at++, this.steps++) if (this.#keyAt(at) === key) return at;
       return 0;
     }
+
     this.index();
     this.steps++;
     const entry = this.#index.find(key);
     return entry === undefined ? 0 : (entry.positions[firstFrom(entry, position)] ?? 0);
   }
 
-  /** Returns the key as it was before the change at `position`. */
+  /**
+   * Returns the key as it was before `position`, or null if it was absent. `texts` caches the text at the end of each
+   * key's run of appends between calls.
+   */
   #itemBefore(key: string, position: number, now: Lookup, texts?: KeyMap<WholeText>): Item | null {
     let next = this.#nextChange(key, position);
     if (next === 0) return now(key) ?? null;
     const { before, appendedAt } = this.#at(next);
     if (before === null || appendedAt < 0) return before;
+
     // An append records only the old length, so the old text is a prefix of the key's next value that is stored whole.
     let text = texts?.get(key);
     if (text === undefined || text.position < next) {
@@ -400,6 +429,7 @@ export class History {
     for (const position of this.#positionsUnder(prefix, this.#positionOf(revision))) {
       const past = this.#at(position);
       const current = now(past.key);
+      // If this is the key's latest change, the state after it is the present item.
       const after =
         current?.modified === past.revision ? current : this.#itemBefore(past.key, position + 1, now, texts);
       // A key that one revision created and deleted again has not changed.
@@ -414,11 +444,14 @@ export class History {
   *#positionsUnder(prefix: string, first: number): Generator<number> {
     const { last } = this.#changes;
     let at = first;
+
+    // Scan for as long as the matches are dense. Each match allows `MAX_GAP` further positions.
     for (let end = first + MAX_GAP; at <= last && at < end; at++, this.steps++) {
       if (!this.#keyAt(at).startsWith(prefix)) continue;
       end = at + MAX_GAP;
       yield at;
     }
+
     if (!this.#isRecent(at)) {
       this.index();
       const keys = this.#index.countIn(prefix, prefixEnd(prefix));
@@ -455,11 +488,15 @@ export class History {
   newest(maxBytes: number): { readonly oldest: number; readonly changes: PastChanges } {
     const { base, last } = this.#changes;
     this.#fillFrom(0);
+
+    // If everything fits, start at the oldest change, which leaves the loop nothing to do. Otherwise start behind the
+    // newest change, and go back until the next one would not fit.
     let first = this.#bytes <= maxBytes ? base + 1 : last + 1;
     for (let bytes = 0; first > base + 1; first--) {
       bytes += this.#summaryAt(first - 1).bytes;
       if (bytes > maxBytes) break;
     }
+
     const oldest = first === base + 1 ? this.oldest : this.#summaryAt(first - 1).revision + 1;
     return { oldest, changes: this.#changes.from(first) };
   }

@@ -18,7 +18,8 @@ export interface Retention {
   /** This node's own limit for the history. It applies during a restore, when the leader's limit is not known yet. */
   readonly historyBytes: number;
   /**
-   * Whether the history lasts until etcd's Compact. If not, the memory only bounds what is restored from a snapshot.
+   * Whether the history borrows memory to keep its revisions until a client calls etcd's Compact. If this is false,
+   * only a restore borrows memory, for the history that the snapshot brings along.
    */
   readonly lastsUntilCompacted: boolean;
   /**
@@ -30,7 +31,9 @@ export interface Retention {
 
 /** Returns how many bytes of history fit into the memory that the keys leave. */
 export function spareBytes(retention: Retention, keys: Keyspace, clusterVersion: number, history: History): number {
+  // The part of the history that lies outside the heap needs no room on it, so that part comes on top.
   const byHeap = Math.max(0, retention.heapBytes - keys.heapBytesIn(clusterVersion)) + history.offHeapBytes;
+  // `uncountedBytes` is memory that the keys really take, but that the replicated estimate leaves out.
   const byMemory = retention.bytes - keys.bytesIn(clusterVersion) - keys.uncountedBytes;
   return Math.max(0, Math.min(byMemory, byHeap));
 }

@@ -1,9 +1,13 @@
 // Detects that the replay of an old log may have lost writes, so that the node can warn (server/space/replay-check.ts).
 //
-// On Node 25.4 and later, releases 0.3.0 to 0.5.0 may store zero bytes in place of the end of a put or an append. Their
-// logs have the whole text. So if a client has read damaged text and then compared it, the comparison held for the old
-// release, and fails in a replay. The outcome of the comparison must stay as it is, because 0.6.0 has decided such
-// comparisons as this code does.
+// Releases 0.3.0 to 0.5.0 have a bug on Node 25.4 and later: they may store zero bytes in place of the end of a put or
+// an append. Their log has the whole text. That can make a replay differ from the original run:
+//
+// 1. A client read the damaged text, and made a write conditional on it. The comparison held, and the write happened.
+// 2. A later release replays the log, and stores the intact text. Now the comparison fails, and the write is lost.
+//
+// The store only reports such a comparison, and still lets it fail. Release 0.6.0 lets it fail too, and all replicas
+// must decide alike.
 
 import type { Value } from "../../values.js";
 import type { Item } from "./items.js";
@@ -14,6 +18,8 @@ export function isDamagedCopy(operand: Value, item: Item): boolean {
   if (item.bytes < LONG_TEXT_BYTES) return false;
   const hasZero = typeof operand === "string" ? operand.includes("\0") : operand.includes(0);
   if (!hasZero || !isStoredText(item.value) || Buffer.byteLength(operand) !== item.bytes) return false;
+
+  // Compare both as UTF-8. `undecoded` returns the stored bytes of long text without building a string.
   const copy = Buffer.from(operand);
   const text = Buffer.from(undecoded(item.value));
   return Buffer.compare(copy, text) !== 0 && copy.every((byte, at) => byte === 0 || byte === text[at]);

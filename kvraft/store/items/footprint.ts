@@ -1,10 +1,16 @@
 // Estimates the memory of a store's items (its keys with their values). The store refuses a write that would take this
 // estimate beyond its limits.
 //
-// Replicas must agree on it, so it depends only on the items and the cluster version, never on the layout of pages. Up
-// to version 3 it counts every item as objects on V8's heap, because a peer may hold it so. From version 4 on, a short
-// item counts as a record: its `ITEM_BYTES` stand for its metadata and the slack of its page, and little of it is on
-// the heap.
+// Replicas must agree on the estimate. So it depends only on the items and the cluster version, and never on how a
+// replica really lays them out. There are three formulas:
+//
+//   formula   cluster version   an item counts as
+//   plain     1                 its key, its value and a fixed overhead (`ITEM_BYTES`)
+//   object    2 and 3           the same, plus surcharges for its type of value and its lease
+//   packed    4 and later       a record in a page (a buffer outside V8's heap) if it is short, and otherwise an object
+//
+// Before version 4, a peer may run a release that holds every item as objects on the heap, so no item counts as a
+// record. For a record, `ITEM_BYTES` stands for its metadata and the unused space of its page.
 
 import { supports } from "../../../service/internal.js";
 import { isQueueKey } from "../../commands.js";
@@ -15,7 +21,7 @@ import { isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./stored-value.
 export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
 
 // Like `ITEM_BYTES`, these may change only with the cluster version.
-/** A record's slot on the heap. Its share of the objects around its page comes on top, as a sixteenth of its size. */
+/** The heap that a record takes for its entry in its page's array of slots. */
 const SLOT_HEAP_BYTES = 18;
 /** The record that leads from a lease to a key, apart from its copy of that key. */
 const LEASE_RECORD_BYTES = 80;
@@ -39,19 +45,24 @@ function packedBytesOf(item: Sized): number {
 function packedHeapBytesOf(item: Sized): number {
   const { key, bytes, lease } = item;
   if (!isShort(key, bytes)) return objectHeapBytesOf(item);
-  // Some leases hold their key as a string, and the others in a record.
+
+  // Some leases hold their key as a string on the heap, and the others in a record outside it. So half of it counts.
   const leaseBytes = lease === 0 ? 0 : (SLOT_HEAP_BYTES + key.length) >>> 1;
   const queueBytes = isQueueKey(key) ? QUEUE_ENTRY_BYTES + key.length : 0;
+  // Each page needs some objects on the heap. A record's share of them is estimated as a sixteenth of its size.
   return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes + queueBytes;
 }
 
 /**
- * The objects around one long text. Overwrites leave such objects behind as garbage, so a node under load needs half as
- * much again.
+ * The memory of the objects that wrap the buffer of one long text. Overwrites leave such objects behind for V8's
+ * garbage collector, so a node under load needs half as much again.
  */
 const UNCOUNTED_TEXT_BYTES = 1.5 * LONG_TEXT_HEAP_BYTES;
 
-/** Returns what an item takes beyond its count: the objects around long text. */
+/**
+ * Returns the memory that an item takes although `bytesOf` leaves it out. Replicas must agree on `bytesOf`, so it
+ * cannot be corrected within a cluster version.
+ */
 function uncountedBytesOf({ value, bytes }: Sized): number {
   const isLongText = bytes >= LONG_TEXT_BYTES && isStoredText(value);
   return isLongText ? UNCOUNTED_TEXT_BYTES : 0;
@@ -82,8 +93,9 @@ export function heapBytesOf(item: Sized | undefined, clusterVersion: number): nu
 }
 
 /**
- * Returns an upper bound of the growth by a put or a grant, and by an append to a value of `oldBytes`. It reads no
- * text.
+ * Returns an upper bound of the bytes that a put, an append or a grant adds to the estimate. For an append, `oldBytes`
+ * is the size of the present value. To avoid reading the text, this assumes the worst case of UTF-8: three bytes for
+ * each UTF-16 code unit.
  */
 export function maxGrowthOf(key = "", value: StoredValue = "", oldBytes = 0): number {
   const overhead = ITEM_BYTES + Surcharge.bytesValue + Surcharge.leasedKey + Surcharge.lease;
@@ -91,11 +103,13 @@ export function maxGrowthOf(key = "", value: StoredValue = "", oldBytes = 0): nu
 }
 
 interface LeaseCounts {
+  /** The number of leases that any number of keys can share. */
   readonly sharedCount: number;
+  /** The number of leases that are dedicated to one key, and are stored as objects instead of records. */
   readonly dedicatedObjects: number;
 }
 
-/** A dedicated lease that is an object, such as that of a lock. */
+/** The heap that a lease takes if it is dedicated to one key and stored as an object, as the lease of a lock is. */
 export const LEASE_OBJECT_BYTES = 280;
 
 /** The sums for all cluster versions at once, so that an upgrade need not visit the items. */
@@ -127,7 +141,7 @@ export class Footprint {
   heapBytes(leases: LeaseCounts, clusterVersion: number): number {
     const shared = leases.sharedCount * Surcharge.lease;
     if (!supports(clusterVersion, "packedPages")) return shared + this.#objectHeapBytes;
-    // The upgrade to version 4 must not make a store count as fuller.
+    // Take the lower of the two formulas, because the upgrade to version 4 must not make a store count as fuller.
     return (
       shared + Math.min(this.#objectHeapBytes, this.#packedHeapBytes + leases.dedicatedObjects * LEASE_OBJECT_BYTES)
     );

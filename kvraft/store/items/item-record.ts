@@ -13,7 +13,7 @@ import type { RecordFormat, RecordReader, RecordWriter } from "../tree/records.j
 const BYTES_VALUE = 1;
 const LeaseForm = { none: 0, positive: 2, negative: 4, bigint: 6 } as const;
 
-/** Whether a key and a value of `bytes` are short enough for a page. Replicas count their memory by this. */
+/** Whether a key and a value of `bytes` are short enough for a page. The replicated memory estimate depends on this. */
 export function isShort(key: string, bytes: number): boolean {
   return key.length <= MAX_PACKED_KEY && bytes < LONG_TEXT_BYTES;
 }

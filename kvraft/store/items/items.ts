@@ -17,7 +17,8 @@ export interface Item {
   /** Increases by one with every write. A key's version is never reused, even after the key is deleted. */
   readonly version: number;
   /**
-   * The version before the key's creation, or 0 if cluster version 1 created it. etcd's version is `version - base`.
+   * A new key's version starts above that of every deleted key, whereas etcd counts each key's versions from 1. So
+   * etcd's clients see `version - base`. The base is 0 for a key that was created under cluster version 1.
    */
   readonly base: number;
   /**
@@ -55,10 +56,12 @@ export const Surcharge = {
 /** Returns a key's current item. */
 export type Lookup = (key: string) => Item | undefined;
 
+/** Returns the size of a value in bytes, counting text as UTF-8. */
 export function sizeOf(value: StoredValue): number {
   return typeof value === "string" ? utf8Length(value) : value.byteLength;
 }
 
+/** Returns the estimated memory of a whole item without surcharges: its key, its value and the fixed overhead. */
 export function costOf({ key, bytes }: Item): number {
   return ITEM_BYTES + key.length + bytes;
 }
@@ -83,8 +86,9 @@ export function offHeapBytesOf(value: StoredValue, bytes: number): number {
 }
 
 /**
- * The revision that readers and comparisons see for a key from format 1, which stored none. It is 1 from cluster
- * version 2 on. Before that it is 0, which also stands for an absent key.
+ * Release 0.1 stored no revisions, so the keys that it wrote have 0 in `created` and `modified`. Readers and
+ * comparisons see this number instead. It is 1 from cluster version 2 on. Before that it is 0, which also stands for an
+ * absent key.
  */
 export type UnknownRevision = 0 | 1;
 
