@@ -231,7 +231,7 @@ export class Keyspace {
   }
 
   /** Ends a lease with many keys, tombstones them in O(log n), and returns them. `collect` frees them later. */
-  *hide(id: Int64): Steps<RemovedItems> {
+  *revokeLazily(id: Int64): Steps<RemovedItems> {
     const removed = this.items.hide(id, this.leases.take(id)?.keyList as SortedList<AttachedKey>);
     yield* this.#noteDeleted(removed);
     return removed;
@@ -275,7 +275,7 @@ export class Keyspace {
   }
 
   /** Returns how many keys other than `key`, which exists, are in a wait queue. */
-  *othersIn(queue: string, key: string): Steps<number> {
+  *countOthersIn(queue: string, key: string): Steps<number> {
     let length = this.queues.lengthOf(queue);
     if (length === undefined) {
       length = 0;

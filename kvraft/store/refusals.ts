@@ -37,8 +37,9 @@ export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, c
   const growth = bytesOf(next, context.rules) - bytesOf(item, context.rules);
   if (growth > 0 && keys.bytesIn(context.rules) + growth > limits.stateBytes) {
     const sizeAfterWrite = (): number => keys.bytesIn(context.rules) + growth;
-    if (!keys.hasCapacity(sizeAfterWrite, limits.stateBytes))
+    if (!keys.hasCapacity(sizeAfterWrite, limits.stateBytes)) {
       return [Refused.stateBytes, sizeAfterWrite(), limits.stateBytes];
+    }
   }
 
   return heapRefusalOf(keys, heapBytesOf(next, context.rules) - heapBytesOf(item, context.rules), context);
@@ -62,7 +63,10 @@ export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }:
 export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, context: WriteContext): Refusal | null {
   // Lease objects count separately only from cluster version 4 ("packedPages") on; see items/footprint.ts.
   if (item === undefined || !supports(context.rules, "packedPages")) return null;
-  return keys.leases.objectOf(item.lease)?.isOwn === true ? null : heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
+
+  // If the key has such a lease already (`isOwn`), the new lease only replaces it.
+  if (keys.leases.objectOf(item.lease)?.isOwn === true) return null;
+  return heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
 }
 
 /**
@@ -91,5 +95,6 @@ export function boundedSumOf(
   const sum = sumOf(value, by);
   if (typeof sum !== "number") return [sum[0] as IncrementRefusal[0], position, 0];
   const isWithin = sum >= (atLeast ?? -Infinity) && sum <= (atMost ?? Infinity);
-  return isWithin ? sum : [OUT_OF_BOUNDS, position, sum - by];
+  const found = sum - by;
+  return isWithin ? sum : [OUT_OF_BOUNDS, position, found];
 }

@@ -9,7 +9,6 @@
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Changeset } from "./history/changeset.js";
-import { OpKind, type Effect, type ResultOf, type SimpleOp } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { Fanout } from "./watches/fanout.js";
 import { pastOf } from "./history/change-log.js";
@@ -30,11 +29,18 @@ const FILLED_AT_ONCE = 128;
  */
 export function* record(changes: Changeset, { history, items }: StoreView, maxBytes: number, mayDefer: boolean): Steps {
   const { undoRecords, revision, size, span } = changes;
-  if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
+  // `size` is the number of changed keys, and `span` the number of items that a scan of the bulk deletes visits.
+  const isTooLargeForWatch = Math.max(size, span) > MAX_REVISION_CHANGES;
+  const isTooLargeForHistory = size * MIN_CHANGE_BYTES > maxBytes;
+  if (isTooLargeForWatch || isTooLargeForHistory) return history.clear(revision);
+
+  // `undoRecords` has the keys that were changed one by one. The others were removed by bulk deletes.
   const removed = size - undoRecords.size;
-  // Deferring needs the exact number of records, which costs a lookup for each single change in each bulk delete. The
-  // last condition defers only if that is cheaper than recording. It also ensures that the number is above 0.
-  const isDeferred = mayDefer && removed > MAX_EAGER_RECORDS && undoRecords.size * changes.removals.length < removed;
+  // To reserve positions, the history needs the exact number of records. Counting them takes a lookup of each key of
+  // `undoRecords` in each bulk delete. So deferring pays only if there are fewer lookups than records. That also
+  // ensures that the count is above 0.
+  const lookups = undoRecords.size * changes.removals.length;
+  const isDeferred = mayDefer && removed > MAX_EAGER_RECORDS && lookups < removed;
   if (isDeferred) {
     // Finish the records of the previous deferred revision first. A read or a snapshot builds all deferred records
     // without a pause, so they must not pile up.
@@ -54,20 +60,18 @@ export function* record(changes: Changeset, { history, items }: StoreView, maxBy
   }
 }
 
-/** Returns the result of a simple write, with the store's revision after it. A delete of a missing key negates it. */
-export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): ResultOf<SimpleOp> {
-  if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [revision, effect];
-  return kind === OpKind.delete && effect === 0 ? 0 - revision : revision;
-}
-
-/** Returns the rows of a revision for `Fanout.publish`. */
-export function* rowsOf(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): Steps<Iterable<StoredRow>> {
+/** Returns the rows that a revision's watches receive. A row that has only a key means that the key was deleted. */
+export function* rowsOf(
+  changes: Changeset,
+  fanout: Fanout,
+  { items, unknown: unknownRevision }: StoreView,
+): Steps<Iterable<StoredRow>> {
   const rows: StoredRow[] = [];
   for (const { before, key } of changes.undoRecords.values()) {
     if (mustPause()) yield;
     const after = items.get(key);
     if (after !== undefined) {
-      rows.push(storedRowOf(after, unknown));
+      rows.push(storedRowOf(after, unknownRevision));
     } else if (before !== null) {
       rows.push([fromByteString(key)]);
     }

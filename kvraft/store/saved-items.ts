@@ -26,21 +26,29 @@ export interface Sample {
  */
 export function readItems(
   records: unknown,
-  isWanted: (keyLength: number, lease: Int64) => boolean,
+  needsOwnSample: (keyLength: number, lease: Int64) => boolean,
 ): { readonly page: Page<Item>; readonly samples: readonly Sample[] } {
   const samples: Sample[] = [];
   const byShape = new Map<number, Sample>();
-  const page = readPage<Item>(records, (bytes, offset) => {
-    const { bytes: valueBytes, lease, value } = metadataAt(bytes, offset);
-    const keyLength = keyLengthAt(bytes, offset);
-    const end = offset + sizeAt(bytes, offset);
+  const page = readPage<Item>(records, (pageBytes, offset) => {
+    const { bytes: valueSize, lease, value } = metadataAt(pageBytes, offset);
+    const keyLength = keyLengthAt(pageBytes, offset);
+    const end = offset + sizeAt(pageBytes, offset);
     const isText = typeof value === "string";
     const isUnique =
-      isWanted(keyLength, lease) || mayBeInQueue(bytes, offset) || (isText && !isAscii(bytes, end - valueBytes, end));
-    const shape = 4 * (keyLength * MAX_RECORD_BYTES + valueBytes) + 2 * Number(isText) + Number(lease !== 0);
+      needsOwnSample(keyLength, lease) ||
+      mayBeInQueue(pageBytes, offset) ||
+      (isText && !isAscii(pageBytes, end - valueSize, end));
+
+    // The shape is packed into one number, as a cheap key for the map: the two sizes, and below them two flag bits.
+    const shape = 4 * (keyLength * MAX_RECORD_BYTES + valueSize) + 2 * Number(isText) + Number(lease !== 0);
     const known = isUnique ? undefined : byShape.get(shape);
-    if (known !== undefined) return void known.count++;
-    const sample = { item: checkedItem(bytes, offset), count: 1 };
+    if (known !== undefined) {
+      known.count++;
+      return;
+    }
+
+    const sample = { item: checkedItem(pageBytes, offset), count: 1 };
     samples.push(sample);
     if (!isUnique) byShape.set(shape, sample);
   });

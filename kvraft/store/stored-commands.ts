@@ -1,7 +1,7 @@
 // Converts the keys, prefixes and bounds of the Clerk's commands from text to the form in which the store keeps them.
 
 import { factsOf } from "../command-table.js";
-import { isRange, OpKind } from "../commands.js";
+import { ConditionAt, isRange, OpKind, RangeConditionAt } from "../commands.js";
 import type { Condition, LeaderOp, RangeCondition, TransactionOp, WriteOp } from "../commands.js";
 
 export type KeyEncoder = (text: string) => string;
@@ -16,13 +16,19 @@ export function storedCommand(op: WriteOp | LeaderOp, encode: KeyEncoder): Write
 
 function withStoredKeys<T extends WriteOp | LeaderOp | TransactionOp>(op: T, encode: KeyEncoder): T {
   let stored = op;
-  for (const at of factsOf(op).keysAt) if (op[at] !== undefined) stored = encodeAt(stored, at, encode);
+  // The table of commands says at which positions each kind of command has keys.
+  for (const at of factsOf(op).keysAt) {
+    if (op[at] !== undefined) stored = encodeAt(stored, at, encode);
+  }
   return stored;
 }
 
 function storedCondition(condition: Condition | RangeCondition, encode: KeyEncoder): Condition | RangeCondition {
-  // Position 0 holds the key or prefix. Positions 4 and 5 hold the bounds of a range.
-  return encodeAt(isRange(condition) ? encodeAt(encodeAt(condition, 5, encode), 4, encode) : condition, 0, encode);
+  if (!isRange(condition)) return encodeAt(condition, ConditionAt.key, encode);
+
+  let stored = encodeAt(condition, RangeConditionAt.to, encode);
+  stored = encodeAt(stored, RangeConditionAt.from, encode);
+  return encodeAt(stored, RangeConditionAt.prefix, encode);
 }
 
 /** Encodes one element of a tuple. The tuple is copied if that changes it, because the log may share it. */

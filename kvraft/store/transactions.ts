@@ -31,7 +31,7 @@ export type TransactionWrite = Extract<WriteOp, { readonly 0: typeof OpKind.tran
 export interface TransactionTarget {
   readonly keys: Keyspace;
   /** The revision that readers see for a key of release 0.1, which stored no revisions. */
-  readonly unknown: UnknownRevision;
+  readonly unknownRevision: UnknownRevision;
   readonly onValue: ValueObserver;
   write(op: SimpleOp, context: WriteContext): Steps<number | Refusal>;
   /** A refusal names the step by its `position` in the branch. */
@@ -51,20 +51,25 @@ export function* applyTransaction(
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
 
   const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
-  const dryResult = dryOps && (yield* run(store, ops, withoutStoreLimits(context), isTrue, dryOps));
-  // A refusal begins with a number, and a transaction's result with a boolean.
-  return dryResult && typeof dryResult[0] === "number" ? dryResult : yield* run(store, ops, context, isTrue);
+  if (dryOps !== null) {
+    const dryResult = yield* runBranch(store, ops, withoutStoreLimits(context), isTrue, dryOps);
+    // A refusal begins with a number, and a transaction's result with a boolean.
+    const isRefused = typeof dryResult[0] === "number";
+    if (isRefused) return dryResult;
+  }
+
+  return yield* runBranch(store, ops, context, isTrue);
 }
 
 function* areMet(
   conditions: readonly (Condition | RangeCondition)[],
-  { keys, unknown, onValue }: TransactionTarget,
+  { keys, unknownRevision, onValue }: TransactionTarget,
 ): Steps<boolean> {
   for (const condition of conditions) {
     if (mustPause()) yield;
     const isMet = isRange(condition)
       ? yield* isUnchanged(condition, keys)
-      : holds(condition, keys.items.get(condition[0]), unknown, onValue);
+      : holds(condition, keys.items.get(condition[0]), unknownRevision, onValue);
     if (!isMet) return false;
   }
   return true;
@@ -91,8 +96,11 @@ function* reusesLease(ops: readonly TransactionStep[], keys: Keyspace): Steps<bo
   return new Set(ids).size < ids.length || (yield* someInSteps(ids, (id) => keys.leaseOf(id) !== undefined));
 }
 
-/** Runs a branch. With `dryOps`, it runs those instead, and rolls them back. */
-function* run(
+/**
+ * Runs a branch, and rolls it back if the store refuses a step. `isTrue` says whether the conditions held. In a dry
+ * run, `dryOps` run in place of the branch, and are always rolled back. A null among them is only a chance to pause.
+ */
+function* runBranch(
   store: TransactionTarget,
   branch: readonly TransactionStep[],
   context: WriteContext,
@@ -118,13 +126,16 @@ function* run(
       if (readBytes > MAX_READ_BYTES) {
         refusal = [Refused.readBytes, readBytes, MAX_READ_BYTES];
       } else {
-        results.push(item === undefined ? null : rowOf(item, store.unknown));
+        results.push(item === undefined ? null : rowOf(item, store.unknownRevision));
       }
     } else {
-      if (op[0] === INCREMENT_STEP) position = branch.indexOf(op, position + 1);
-      const result = yield* op[0] === INCREMENT_STEP
-        ? store.increment(op, position, context)
-        : store.write(op, context);
+      let result: number | Refusal;
+      if (op[0] === INCREMENT_STEP) {
+        position = branch.indexOf(op, position + 1);
+        result = yield* store.increment(op, position, context);
+      } else {
+        result = yield* store.write(op, context);
+      }
       if (typeof result === "number") {
         results.push(result);
       } else {

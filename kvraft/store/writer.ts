@@ -42,10 +42,18 @@ import type { EtcdPut, Int64 } from "../etcd-commands.js";
 import { stampOf } from "../stamps.js";
 import { removalOf, type UndoEntry } from "./history/changeset.js";
 import { applyEtcd, applyEtcdPut, type EtcdTarget } from "./etcd/writes.js";
-import { pastOf } from "./history/change-log.js";
+import { pastOf, WHOLE_VALUE } from "./history/change-log.js";
 import type { RemovedItems } from "./item-map.js";
 import { isShort } from "./items/item-record.js";
-import { ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item, type ValueObserver } from "./items/items.js";
+import {
+  ITEM_BYTES,
+  sizeOf,
+  Surcharge,
+  unknownKind,
+  unknownRevisionIn,
+  type Item,
+  type ValueObserver,
+} from "./items/items.js";
 import { maxGrowthOf } from "./items/footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases/leases.js";
@@ -59,7 +67,6 @@ import {
   sumOf,
   type WriteContext,
 } from "./refusals.js";
-import { resultOf } from "./revisions.js";
 import { storedCommand } from "./stored-commands.js";
 import { appended, isStoredText, toStored, type StoredValue } from "./items/stored-value.js";
 import { applyTransaction, type TransactionWrite } from "./transactions.js";
@@ -71,6 +78,9 @@ type Increment = Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
 type Touch = Extract<WriteOp, { readonly 0: typeof OpKind.touch }>;
 export type QuickWrite = KeyWrite | EtcdPut;
 type DeleteRange = Extract<SimpleOp, { readonly 0: typeof OpKind.deleteRange }>;
+type PutFor = Extract<WriteOp, { readonly 0: typeof OpKind.putFor }>;
+type Expire = Extract<LeaderOp, { readonly 0: typeof OpKind.expire }>;
+type Checkpoint = Extract<LeaderOp, { readonly 0: typeof OpKind.checkpoint }>;
 /** The id and the TTL of a dedicated lease that a write creates. `isRenewed` says whether it gets keep-alives. */
 type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
 
@@ -89,7 +99,16 @@ export interface WriterListener {
    * Called with the undo log of each revision, which the listener must empty. If the listener has more work to do,
    * it returns a generator, which the writer runs to its end.
    */
-  onRevision(steps: UndoEntry[], context: WriteContext): Steps | undefined;
+  onRevision(undoLog: UndoEntry[], context: WriteContext): Steps | undefined;
+}
+
+/**
+ * Returns the result of a simple write for the client, given the store's revision after it. A negated revision tells
+ * the client that a delete has found no key.
+ */
+function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): ResultOf<SimpleOp> {
+  if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [revision, effect];
+  return kind === OpKind.delete && effect === 0 ? 0 - revision : revision;
 }
 
 export class Writer {
@@ -157,8 +176,6 @@ export class Writer {
   }
 
   *#dispatch(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
-    const keys = this.#keys;
-    const { leases } = keys;
     switch (op[0]) {
       case OpKind.transaction:
         return yield* this.#transact(op, context);
@@ -172,30 +189,11 @@ export class Writer {
       case OpKind.revoke:
         return yield* this.#revoke(op[RevokeAt.lease], context);
       case OpKind.expire:
-        // Ignore an expiry from an earlier term: Paxos can choose it after a later leader has renewed these leases.
-        for (const id of op[ExpireAt.term] < leases.term ? [] : op[ExpireAt.leases]) {
-          if (mustPause()) yield;
-          if (op[ExpireAt.ifEmpty] === true && keys.hasKeys(id)) continue;
-          yield* this.#revoke(id, context);
-          yield* this.#endRevision(context) ?? [];
-        }
-        return this.#revision;
+        return yield* this.#expire(op, context);
       case OpKind.checkpoint:
-        yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
-        // The stamp of a term's first checkpoint counts only now that the term is known.
-        this.#advanceTtlClock(op, context);
-        leases.ttlClock.checkpoint(stampOf(op));
-        return this.#revision;
-      case OpKind.putFor: {
-        const [, key, value, lease, ttlMs, queue] = op;
-        // Only the keys of locks get keep-alives. Snapshots of cluster version 1 cannot mark those keys, so in that
-        // version every key with a TTL counts as renewed.
-        const isRenewed = queue !== undefined || !supports(context.rules, "leaseClock");
-        yield* keys.makeRoom(maxGrowthOf(key, value), context);
-        const result = this.#putWithTtl(key, value, { lease, ttlMs, isRenewed }, context);
-        if (typeof result !== "number") return result;
-        return queue === undefined ? this.#revision : [this.#revision, yield* keys.othersIn(queue, key)];
-      }
+        return yield* this.#checkpoint(op, context);
+      case OpKind.putFor:
+        return yield* this.#putFor(op, context);
       case OpKind.deleteRange: {
         const count = (yield* this.#writeInSteps(op, context)) as number;
         return resultOf(op[0], count, this.#revision);
@@ -206,7 +204,57 @@ export class Writer {
     }
   }
 
-  /** Advances the clock of TTLs by the leader's timestamp on the command, if it has one (stamps.ts). */
+  /**
+   * Revokes the leases that the leader has found expired. The keys of each lease are deleted in a revision of their
+   * own.
+   */
+  *#expire(op: Expire, context: WriteContext): Steps<number> {
+    // Ignore an expiry from an earlier term. The store can also run on Paxos, which may commit such an entry after a
+    // later leader has renewed these leases.
+    if (op[ExpireAt.term] < this.leases.term) return this.#revision;
+
+    for (const id of op[ExpireAt.leases]) {
+      if (mustPause()) yield;
+      if (op[ExpireAt.ifEmpty] === true && this.#keys.hasKeys(id)) continue;
+      yield* this.#revoke(id, context);
+      const remainingWork = this.#endRevision(context);
+      if (remainingWork !== undefined) yield* remainingWork;
+    }
+    return this.#revision;
+  }
+
+  /** Applies a checkpoint: an entry with which the leader records how much time has passed for the leases. */
+  *#checkpoint(op: Checkpoint, context: WriteContext): Steps<number> {
+    const { leases } = this.#keys;
+    yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
+
+    // The TTL clock accepts only stamps from the term of the last checkpoint. If this is a new leader's first
+    // checkpoint, the clock has therefore ignored its stamp in `apply`, and accepts it only now.
+    this.#advanceTtlClock(op, context);
+    leases.ttlClock.checkpoint(stampOf(op));
+    return this.#revision;
+  }
+
+  /**
+   * Applies a putFor, which puts a key for the time of a TTL. If the key is a contender for a lock, `queue` is the
+   * prefix of the lock's wait queue, and the result also says how many other keys are in that queue.
+   */
+  *#putFor([, key, value, lease, ttlMs, queue]: PutFor, context: WriteContext): Steps<WriteResult> {
+    // Only the keys of locks get keep-alives. Snapshots of cluster version 1 cannot mark those keys, so in that version
+    // every key with a TTL counts as renewed.
+    const isRenewed = queue !== undefined || !supports(context.rules, "leaseClock");
+    yield* this.#keys.makeRoom(maxGrowthOf(key, value), context);
+    const result = this.#putWithTtl(key, value, { lease, ttlMs, isRenewed }, context);
+    if (typeof result !== "number") return result;
+
+    if (queue === undefined) return this.#revision;
+    return [this.#revision, yield* this.#keys.countOthersIn(queue, key)];
+  }
+
+  /**
+   * TTLs count by a replicated clock (leases/ttl-clock.ts). If the leader has put its timestamp, the *stamp*, on the
+   * command, this advances that clock to the stamp.
+   */
   #advanceTtlClock(op: WriteOp | LeaderOp, { rules }: WriteContext): void {
     const { leases } = this.#keys;
     leases.ttlClock.advance(stampOf(op), leases.term, supports(rules, "ttlDeadlines"));
@@ -236,7 +284,7 @@ export class Writer {
 
   /** Applies the increment at `position` in a transaction's branch, and returns the sum. */
   *#incrementStep(step: IncrementStep, position: number, context: WriteContext): Steps<number | Refusal> {
-    const [, key, , , , lease, ttlMs] = step;
+    const [_kind, key, _by, _atLeast, _atMost, lease, ttlMs] = step;
     if (this.#keys.hasGarbage) yield* this.#keys.makeRoom(maxGrowthOf(key, ""), context);
     const item = this.#keys.items.get(key);
     const sum = boundedSumOf(item?.value, step, position);
@@ -273,9 +321,15 @@ export class Writer {
   *#makeRoom(op: KeyWrite, context: WriteContext): Steps {
     const keys = this.#keys;
     if (op[0] === OpKind.delete || !keys.hasGarbage) return;
-    const oldBytes = op[0] === OpKind.append ? keys.items.get(op[AppendAt.key])?.bytes : 0;
-    const value = op[0] === OpKind.increment || op[0] === OpKind.touch ? "" : op[PutAt.value];
-    yield* keys.makeRoom(maxGrowthOf(op[OpAt.key], value, oldBytes), context);
+
+    const key = op[OpAt.key];
+    if (op[0] === OpKind.append) {
+      yield* keys.makeRoom(maxGrowthOf(key, op[AppendAt.text], keys.items.get(key)?.bytes), context);
+    } else if (op[0] === OpKind.increment || op[0] === OpKind.touch) {
+      yield* keys.makeRoom(maxGrowthOf(key, ""), context);
+    } else {
+      yield* keys.makeRoom(maxGrowthOf(key, op[PutAt.value]), context);
+    }
   }
 
   /** Like `#writeKey`, but it may pause. It also takes a deleteRange, whose effect is the number of deleted keys. */
@@ -322,7 +376,7 @@ export class Writer {
     return applyTransaction(op, context, {
       keys: this.#keys,
       onValue: this.#listener.onValue,
-      unknown: supports(context.rules, "etcdApi") ? 1 : 0,
+      unknownRevision: unknownRevisionIn(context.rules),
       write: (step, stepContext) => this.#writeInSteps(step, stepContext),
       increment: (step, position, stepContext) => this.#incrementStep(step, position, stepContext),
       revision: () => this.#revision,
@@ -346,18 +400,25 @@ export class Writer {
   /** Grants a lease that keys can share. Returns 1 if it was granted, and 0 if the id is in use. */
   *#grant(id: Int64, ttlMs: number, owner: string | undefined, context: WriteContext): Steps<number | Refusal> {
     const keys = this.#keys;
-    const { leases } = keys;
-    // A lease without keys takes memory too, so it counts against the limit.
-    const wanted = (): number =>
-      keys.bytesIn(context.rules) +
-      (supports(context.rules, "surcharges") ? Surcharge.lease : (leases.size + 1) * ITEM_BYTES);
-    yield* keys.makeRoom(wanted() - keys.bytesIn(context.rules), context);
-    if (!keys.hasCapacity(wanted, context.limits.stateBytes)) {
-      return [Refused.stateBytes, wanted(), context.limits.stateBytes];
+    const { rules, limits } = context;
+
+    // A lease without keys takes memory too, so it counts against the limits.
+    yield* keys.makeRoom(this.#growthByGrant(rules), context);
+    const sizeAfterGrant = (): number => keys.bytesIn(rules) + this.#growthByGrant(rules);
+    if (!keys.hasCapacity(sizeAfterGrant, limits.stateBytes)) {
+      return [Refused.stateBytes, sizeAfterGrant(), limits.stateBytes];
     }
     const refusal = heapRefusalOf(keys, Surcharge.lease, context);
     if (refusal !== null) return refusal;
-    return keys.leaseOf(id) === undefined && leases.grant(id, ttlMs, false, true, owner) ? 1 : 0;
+
+    if (keys.leaseOf(id) !== undefined) return 0;
+    const isGranted = keys.leases.grant(id, ttlMs, /* isOwn */ false, /* isRenewed */ true, owner);
+    return isGranted ? 1 : 0;
+  }
+
+  /** In cluster version 1 the store's size leaves out the leases, so a grant must find room for all of them. */
+  #growthByGrant(clusterVersion: number): number {
+    return supports(clusterVersion, "surcharges") ? Surcharge.lease : (this.leases.size + 1) * ITEM_BYTES;
   }
 
   /** Deletes the keys in a span, and returns their number. */
@@ -365,13 +426,17 @@ export class Writer {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
     const isUndoLogFull = this.#undoLog.length > MAX_UNDO_ENTRIES && supports(context.rules, "packedPages");
-    if (size > (isUndoLogFull ? 1 : MAX_EAGER_DELETES)) {
+    // A single key takes one entry of the undo log either way, so it is never deleted lazily.
+    const isLazy = size > MAX_EAGER_DELETES || (isUndoLogFull && size > 1);
+
+    if (isLazy) {
       this.#recordLazyDelete(yield* this.#keys.cut(from, to, context.rules));
     } else if (size > 0) {
       // Gather the items first, because the map must not change during an iteration.
       const items: Item[] = [];
       for (const item of this.#keys.items.from(from)) {
-        if (items.push(item) === size) break;
+        items.push(item);
+        if (items.length === size) break;
         if (mustPause()) yield;
       }
       for (const item of items) {
@@ -388,7 +453,7 @@ export class Writer {
     if (keyCount === undefined) return 0;
 
     if (keyCount > LARGE_LEASE_KEYS && supports(context.rules, "boundedWork")) {
-      this.#recordLazyDelete(yield* this.#keys.hide(id));
+      this.#recordLazyDelete(yield* this.#keys.revokeLazily(id));
       return 1;
     }
 
@@ -452,10 +517,14 @@ export class Writer {
 
     leases.grant(lease, ttlMs, /* isOwn */ true, isRenewed);
     const result = this.#put(key, item, value, context, lease);
-    if (typeof result !== "number") leases.take(lease);
-    if (typeof result !== "number") return result;
-    // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback
-    // lost.
+    if (typeof result !== "number") {
+      // The put was refused, so remove its lease again.
+      leases.take(lease);
+      return result;
+    }
+
+    // A put attaches the key to its lease only if the key's lease id changes. But the key may have this id already:
+    // under cluster version 1, a rollback could drop a lease and leave its id on the key (`Keyspace.rollBack`).
     if (item?.lease === lease && supports(context.rules, "leaseClock")) keys.attach(keys.items.get(key) as Item);
     return result;
   }
@@ -472,19 +541,24 @@ export class Writer {
     const bytes = sizeOf(value);
     const refusal = refusalOf(this.#keys, item, { key, value, bytes, lease }, context);
     if (refusal !== null) return refusal;
-    // A page copies a short value itself, and a touch writes the value that is stored already.
-    const own =
-      (isShort(key, bytes) && this.#keys.isUpgraded) || value === item?.value ? value : toStored(value, bytes);
+
+    // `toStored` gives the store its own copy of the value. Two cases need no copy. From cluster version 2 on
+    // (`isUpgraded`), the B+tree copies a short item into one of its pages. And a touch puts the stored value again.
+    const isCopiedByTree = isShort(key, bytes) && this.#keys.isUpgraded;
+    const needsCopy = !isCopiedByTree && value !== item?.value;
+    const stored = needsCopy ? toStored(value, bytes) : value;
+
     const revision = this.#openRevision();
     this.#undoLog.push(pastOf(revision, key, item ?? null));
-    if (item !== undefined) return this.#overwrite(item, own, bytes, context, lease);
+    if (item !== undefined) return this.#overwrite(item, stored, bytes, context, lease);
+
     const version = this.#keys.deletedVersion + 1;
     // A write of release 0.1 gets no revision; see `#overwrite`.
     const modified = context.rules === 0 ? 0 : revision;
     // etcd counts a key's versions from 1, so its clients see `version - base`. Snapshots of cluster version 1 cannot
     // store a base.
     const base = supports(context.rules, "etcdApi") ? version - 1 : 0;
-    this.#keys.add({ key, value: own, bytes, version, base, created: modified, modified, lease });
+    this.#keys.add({ key, value: stored, bytes, version, base, created: modified, modified, lease });
     return version;
   }
 
@@ -507,7 +581,7 @@ export class Writer {
     // transaction needs the old text itself, and so do snapshots of cluster version 1.
     const recordsOnlyLength = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
     const revision = this.#openRevision();
-    this.#undoLog.push(pastOf(revision, key, item, recordsOnlyLength ? value.length : -1));
+    this.#undoLog.push(pastOf(revision, key, item, recordsOnlyLength ? value.length : WHOLE_VALUE));
     return this.#overwrite(item, joined, bytes, context, lease);
   }
 

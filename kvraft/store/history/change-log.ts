@@ -28,9 +28,14 @@ export interface Past {
   readonly bytes: number;
 }
 
+/** The `appendedAt` of a record that holds the whole old value. */
+export const WHOLE_VALUE = -1;
+
+/** The estimated memory of a record, apart from its key and its item. */
 const PAST_BYTES = 100;
 
-export function pastOf(revision: number, key: string, item: Item | null, appendedAt = -1): Past {
+/** Builds the undo record of a change. `item` is the key's item before the change, or null if the key was absent. */
+export function pastOf(revision: number, key: string, item: Item | null, appendedAt = WHOLE_VALUE): Past {
   const before = item === null || appendedAt < 0 ? item : { ...item, value: "", bytes: 0 };
   // The size of the records decides how many of them fit into a snapshot. It counts the key's UTF-16 length, so that
   // the snapshots of cluster version 1 hold the changes that this version prescribes.
@@ -77,7 +82,7 @@ const PAST_RECORD: RecordFormat<Past> = {
   },
   read(key: string, input: RecordReader): Past {
     const { revision, bytes } = readSummary(input);
-    if (input.bytesLeft === 0) return { revision, key, before: null, appendedAt: -1, bytes };
+    if (input.bytesLeft === 0) return { revision, key, before: null, appendedAt: WHOLE_VALUE, bytes };
     const appendedAt = input.number() - 1;
     return { revision, key, before: ITEM_RECORD.read(key, input), appendedAt, bytes };
   },
@@ -156,13 +161,14 @@ export class ChangeLog {
   /** Sets a position that has no change yet. If that fills a segment and `packs` is true, the segment is packed. */
   set(position: number, past: Past, packs: boolean): void {
     this.last = Math.max(this.last, position);
-    const number = segmentOf(position);
-    if (this.#segments.at(number) === undefined) this.#segments.set(number, new Page());
+    const segmentNumber = segmentOf(position);
+    if (this.#segments.at(segmentNumber) === undefined) this.#segments.set(segmentNumber, new Page());
+
     const segment = this.#segmentAt(position);
     const slots: (Past | number | undefined)[] = segment.slots;
     slots[position % SEGMENT_CHANGES] = past;
     if (packs && slots.length === SEGMENT_CHANGES && !slots.includes(undefined)) {
-      this.#segments.set(number, packed(segment));
+      this.#segments.set(segmentNumber, packed(segment));
     }
   }
 
@@ -178,7 +184,8 @@ export class ChangeLog {
 
   /** Drops the oldest change. A packed change stays in its buffer until the whole segment is dropped. */
   dropFirst(): void {
-    const position = ++this.base;
+    this.base++;
+    const position = this.base;
     const index = position % SEGMENT_CHANGES;
     if (index === SEGMENT_CHANGES - 1) {
       this.#segments.drop(segmentOf(position));

@@ -26,7 +26,8 @@ export interface Removal {
 export function removalOf(items: RemovedItems): Removal {
   // `all` also has the items in the range that were deleted earlier but not freed.
   const { all } = items;
-  const first = (all.from().next().value ?? undefined)?.key ?? "";
+  const firstItem = all.from().next().value ?? undefined;
+  const first = firstItem?.key ?? "";
   const last = all.last?.key ?? "";
 
   // The keys are sorted, so they all share the common prefix of the first and the last.
@@ -62,7 +63,11 @@ export class Changeset {
 
   /** Adds the next record of the undo log. */
   add(entry: UndoEntry): void {
-    if (isRemoval(entry)) return void this.removals.push(entry);
+    if (isRemoval(entry)) {
+      this.removals.push(entry);
+      return;
+    }
+
     chargeBytes(entry.key.length);
     const first = this.undoRecords.get(entry.key);
     // Keep the key's first record, but move it to the end of the map's order.
@@ -82,7 +87,11 @@ export class Changeset {
 
   /** Yields the items that bulk deletes have removed, except for keys that the revision also changed individually. */
   *removed(removals: readonly Removal[] = this.removals): Generator<Item> {
-    for (const removal of removals) for (const item of removal.from()) if (!this.undoRecords.has(item.key)) yield item;
+    for (const removal of removals) {
+      for (const item of removal.from()) {
+        if (!this.undoRecords.has(item.key)) yield item;
+      }
+    }
   }
 
   /** Returns the number of items that `removed` yields, with one search per bulk delete and individual change. */
@@ -103,7 +112,8 @@ export class Changeset {
    * in the same revision removed it.
    */
   #stateBeforeRevision(past: Past): Past {
-    for (const removal of past.before === null ? this.removals : []) {
+    if (past.before !== null) return past;
+    for (const removal of this.removals) {
       const [item] = removal.from(past.key);
       if (item?.key === past.key) return pastOf(past.revision, past.key, item);
     }

@@ -85,6 +85,9 @@ interface Reserved {
   readonly last: number;
 }
 
+/** The result of a search that has found no change. Positions start at 1. */
+const NO_POSITION = 0;
+
 const isBulkDelete = ({ revision }: Reserved): boolean => revision !== undefined;
 
 /** A read of up to this many recent changes scans the undo log, which is faster than building the index by key. */
@@ -259,7 +262,10 @@ export class History {
   /** Removes a key's oldest change from the index. */
   #unindexFirst(key: string): void {
     const entry = this.#index.find(key) as KeyChanges;
-    if (++entry.first === entry.positions.length) return this.#index.delete(entry);
+    entry.first++;
+    if (entry.first === entry.positions.length) return this.#index.delete(entry);
+
+    // Shift the array only once half of it is compacted, so that a removal takes constant time on average.
     if (2 * entry.first >= entry.positions.length) {
       entry.positions.splice(0, entry.first);
       entry.first = 0;
@@ -326,9 +332,12 @@ export class History {
 
   /** Returns how many changes must be indexed before those from `revision` on can be read. */
   unindexedFor(revision: number): number {
+    // Undoing the changes from `oldest` on leads back to the state at `oldest - 1`. Nothing earlier can be read.
+    const isCompacted = revision < this.oldest - 1;
+    if (isCompacted || this.#isRecent(this.#positionOf(revision))) return 0;
+
     const { base, last } = this.#changes;
-    const unindexed = last - Math.max(base, this.#indexedTo);
-    return revision < this.oldest - 1 || this.#isRecent(this.#positionOf(revision)) ? 0 : unindexed;
+    return last - Math.max(base, this.#indexedTo);
   }
 
   /** Indexes up to `count` further changes. Returns whether more are left. */
@@ -354,23 +363,29 @@ export class History {
   /** Returns the position of the first change from `revision` on, which may be the one after the last. */
   #positionOf(revision: number): number {
     const { base, last } = this.#changes;
-    const revisionAt = (position: number): number =>
-      (this.#changes.has(position) ? this.#changes.summaryAt(position) : this.#reservationOf(position)).revision ??
-      this.#summaryAt(position).revision;
-    return bisect(base + 1, last + 1, (position) => revisionAt(position) >= revision);
+    return bisect(base + 1, last + 1, (position) => this.#revisionAt(position) >= revision);
   }
 
-  /** Returns the position of the key's first change from `position` on, or 0 if there is none. */
+  /** Returns the revision of a change. It avoids building the record if the position is reserved for a bulk delete. */
+  #revisionAt(position: number): number {
+    if (this.#changes.has(position)) return this.#changes.summaryAt(position).revision;
+    return this.#reservationOf(position).revision ?? this.#summaryAt(position).revision;
+  }
+
+  /** Returns the position of the key's first change from `position` on, or `NO_POSITION`. */
   #nextChange(key: string, position: number): number {
     if (this.#isRecent(position)) {
-      for (let at = position; at <= this.#changes.last; at++, this.steps++) if (this.#keyAt(at) === key) return at;
-      return 0;
+      for (let at = position; at <= this.#changes.last; at++, this.steps++) {
+        if (this.#keyAt(at) === key) return at;
+      }
+      return NO_POSITION;
     }
 
     this.index();
     this.steps++;
     const entry = this.#index.find(key);
-    return entry === undefined ? 0 : (entry.positions[firstFrom(entry, position)] ?? 0);
+    if (entry === undefined) return NO_POSITION;
+    return entry.positions[firstFrom(entry, position)] ?? NO_POSITION;
   }
 
   /**
@@ -378,19 +393,30 @@ export class History {
    * key's run of appends between calls.
    */
   #itemBefore(key: string, position: number, now: Lookup, texts?: KeyMap<WholeText>): Item | null {
-    let next = this.#nextChange(key, position);
-    if (next === 0) return now(key) ?? null;
+    const next = this.#nextChange(key, position);
+    if (next === NO_POSITION) return now(key) ?? null;
     const { before, appendedAt } = this.#at(next);
     if (before === null || appendedAt < 0) return before;
 
     // An append records only the old length, so the old text is a prefix of the key's next value that is stored whole.
     let text = texts?.get(key);
     if (text === undefined || text.position < next) {
-      while (next !== 0 && this.#at(next).appendedAt >= 0) next = this.#nextChange(key, next + 1);
-      text = { position: next || Infinity, value: ((next === 0 ? now(key) : this.#at(next).before) as Item).value };
+      text = this.#textAfterAppends(key, next, now);
       texts?.set(key, text);
     }
     return itemBeforeAppend(before, appendedAt, text.value);
+  }
+
+  /** Follows the run of appends to a key that begins at `first`, and returns the text at its end. */
+  #textAfterAppends(key: string, first: number, now: Lookup): WholeText {
+    let position = first;
+    while (position !== NO_POSITION && this.#at(position).appendedAt >= 0) {
+      position = this.#nextChange(key, position + 1);
+    }
+
+    // If no other change ends the run, the text is the key's present value.
+    if (position === NO_POSITION) return { position: Infinity, value: (now(key) as Item).value };
+    return { position, value: (this.#at(position).before as Item).value };
   }
 
   // ---- reads: only of uncompacted revisions -------------------------------------------------------------------------
@@ -455,13 +481,20 @@ export class History {
     if (!this.#isRecent(at)) {
       this.index();
       const keys = this.#index.countIn(prefix, prefixEnd(prefix));
-      // The caller may want only one page of changes, so the index is queried for ranges of the undo log that double in
-      // size.
-      for (let size = Math.max(keys, MIN_WINDOW); last - at > SCAN_PER_KEY * keys; at += size, size *= 2) {
-        yield* this.#indexedUnder(prefix, at, at + size);
+      // Use the index for as long as scanning the rest would cost more. The caller may want only one page of changes,
+      // so the index is queried for a window of the undo log at a time, and the windows double in size.
+      let windowSize = Math.max(keys, MIN_WINDOW);
+      while (last - at > SCAN_PER_KEY * keys) {
+        yield* this.#indexedUnder(prefix, at, at + windowSize);
+        at += windowSize;
+        windowSize *= 2;
       }
     }
-    for (; at <= last; at++, this.steps++) if (this.#keyAt(at).startsWith(prefix)) yield at;
+
+    // Scan the rest.
+    for (; at <= last; at++, this.steps++) {
+      if (this.#keyAt(at).startsWith(prefix)) yield at;
+    }
   }
 
   /** Uses the index by key to return the undo log positions in [first, end) of the changes under a prefix, in order. */

@@ -21,7 +21,10 @@ export function isShort(key: string, bytes: number): boolean {
 export const ITEM_RECORD: RecordFormat<Item> = {
   fits({ key, value, bytes }: Item): boolean {
     if (!isShort(key, bytes)) return false;
-    return typeof value === "string" ? value.length === bytes || isWellFormed(value) : !(value instanceof LongText);
+    if (typeof value !== "string") return !(value instanceof LongText);
+    // UTF-8 cannot encode a lone surrogate. ASCII has none, which saves the check.
+    const isAscii = value.length === bytes;
+    return isAscii || isWellFormed(value);
   },
 
   write({ value, version, base, created, modified, lease }: Item, output: RecordWriter): void {
@@ -49,7 +52,9 @@ export const ITEM_RECORD: RecordFormat<Item> = {
     const created = input.number();
     const base = input.number();
     const flags = input.number();
-    const lease = readLease(flags - (flags & BYTES_VALUE), input);
+    // `flags & ~BYTES_VALUE` would cut a damaged number down to 32 bits, and so could make it look valid.
+    const leaseForm = flags - (flags & BYTES_VALUE);
+    const lease = readLease(leaseForm, input);
     const bytes = input.bytesLeft;
     const value: StoredValue = flags & BYTES_VALUE ? input.bytes() : input.utf8();
     return { key, value, bytes, version, base, created, modified, lease };
@@ -58,7 +63,8 @@ export const ITEM_RECORD: RecordFormat<Item> = {
 
 function formOf(lease: Int64): number {
   if (typeof lease === "bigint") return LeaseForm.bigint;
-  return lease === 0 ? LeaseForm.none : lease > 0 ? LeaseForm.positive : LeaseForm.negative;
+  if (lease === 0) return LeaseForm.none;
+  return lease > 0 ? LeaseForm.positive : LeaseForm.negative;
 }
 
 function readLease(form: number, input: RecordReader): Int64 {

@@ -2,6 +2,7 @@
 // item counts against the memory limit, and evaluates a transaction's condition on an item.
 
 import { chargeBytes, InvariantError, utf8Length } from "../../../runtime/index.js";
+import { supports } from "../../../service/internal.js";
 import { Field, type Condition, type KeyValue, type Value } from "../../commands.js";
 import type { Int64 } from "../../etcd-commands.js";
 import { fromByteString } from "../../keys.js";
@@ -92,10 +93,20 @@ export function offHeapBytesOf(value: StoredValue, bytes: number): number {
  */
 export type UnknownRevision = 0 | 1;
 
+export function unknownRevisionIn(clusterVersion: number): UnknownRevision {
+  return supports(clusterVersion, "etcdApi") ? 1 : 0;
+}
+
 /** Returns an item as the Clerk sees it, with its key as text. */
-export function rowOf(item: Item, unknown: UnknownRevision, keysOnly = false): KeyValue {
+export function rowOf(item: Item, unknownRevision: UnknownRevision, keysOnly = false): KeyValue {
   const { key, value, version, created, modified } = item;
-  return [fromByteString(key), keysOnly ? null : fromStored(value), version, created || unknown, modified || unknown];
+  return [
+    fromByteString(key),
+    keysOnly ? null : fromStored(value),
+    version,
+    created || unknownRevision,
+    modified || unknownRevision,
+  ];
 }
 
 function isSameValue(stored: StoredValue, other: Value): boolean {
@@ -106,6 +117,26 @@ function isSameValue(stored: StoredValue, other: Value): boolean {
   return Buffer.compare(one, other) === 0;
 }
 
+/** Whether a key has this value. Null stands for an absent key. */
+function hasValue(item: Item | undefined, value: Value | null): boolean {
+  if (item === undefined) return value === null;
+  return value !== null && isSameValue(item.value, value);
+}
+
+/** Returns a key's version or one of its revisions. They are all 0 for an absent key. */
+function numberIn(item: Item | undefined, field: Field, unknownRevision: UnknownRevision): number {
+  switch (field) {
+    case Field.version:
+      return item === undefined ? 0 : item.version;
+    case Field.created:
+      return item === undefined ? 0 : item.created || unknownRevision;
+    case Field.modified:
+      return item === undefined ? 0 : item.modified || unknownRevision;
+    default:
+      throw unknownKind("comparison field", field);
+  }
+}
+
 /** Sees each comparison of a stored value that a command makes. It has no influence on the outcome. */
 export type ValueObserver = (item: Item, operand: Value) => void;
 
@@ -113,20 +144,19 @@ export type ValueObserver = (item: Item, operand: Value) => void;
 export function holds(
   condition: Condition,
   item: Item | undefined,
-  unknown: UnknownRevision,
+  unknownRevision: UnknownRevision,
   onValue: ValueObserver,
 ): boolean {
   const [, field, relation, operand] = condition;
   if (field === Field.value) {
     if (item !== undefined && operand !== null) onValue(item, operand as Value);
-    const isSame =
-      item === undefined ? operand === null : operand !== null && isSameValue(item.value, operand as Value);
-    return relation === "=" ? isSame : relation === "!=" && !isSame;
+    const isSame = hasValue(item, operand as Value | null);
+    if (relation === "=") return isSame;
+    // Values have no order, so "<" and ">" never hold.
+    return relation === "!=" && !isSame;
   }
-  const found = (item === undefined ? [0, 0, 0] : [item.version, item.created || unknown, item.modified || unknown])[
-    field
-  ];
-  if (found === undefined) throw unknownKind("comparison field", field);
+
+  const found = numberIn(item, field, unknownRevision);
   const wanted = operand as number;
   switch (relation) {
     case "=":
