@@ -15,25 +15,29 @@ export function fakeTimeGate(fake: FakeTime): Interceptor {
     const settled = gate.enter();
     if (settled === undefined) return dispatch(call);
     if (returns === undefined) {
+      // The caller may modify its byte arrays while the call is delayed.
       const args = call.facts.takesBytes ? (withCopiedBytes(call.args) as unknown[]) : call.args;
       return settled.then(() => dispatch({ ...call, args }));
     }
     // A watch or a job starts at once, and a scan waits before each step.
-    return waits ? dispatch(call) : after(settled, dispatch(call) as AsyncIterable<unknown>);
+    return waits ? dispatch(call) : delayedUntil(settled, dispatch(call) as AsyncIterable<unknown>);
   };
 }
 
-/** Copies the bytes among a call's arguments. The deepest are in a step, in one of the lists of `compare`. */
+/**
+ * Copies the byte arrays among a call's arguments, in up to `levels` nested arrays. `compare` needs three: its
+ * arguments, a list of operations, and an operation such as `["put", key, bytes]`.
+ */
 function withCopiedBytes(value: unknown, levels = 3): unknown {
   return Array.isArray(value) && levels > 0 ? value.map((each) => withCopiedBytes(each, levels - 1)) : ownOf(value);
 }
 
-/** The position of the job among the arguments of `every`. */
+/** The position of `job` in `Clerk.every(name, periodMs, job)`, which runs a function periodically. */
 const JOB_AT = 2;
 
 /**
- * Holds back a test's calls, in their order, while the store catches up with the fake time. Jobs pass, as part of
- * catching up.
+ * Holds back a test's calls, in their order, while the store catches up with the fake time. Running the jobs that
+ * have become due is part of catching up, so their calls do not queue behind the test's delayed calls.
  */
 class Gate {
   readonly #fake: FakeTime;
@@ -48,7 +52,10 @@ class Gate {
   /** Returns a promise if a new call has to wait. While a job runs, every call is assumed to come from that job. */
   enter(): Promise<void> | undefined {
     if (this.#runningJobs > 0) return this.#fake.settled();
+
+    // From a test's first call on, the store's clock may set alarms on that test's fake timers.
     this.#fake.onCall();
+
     const settled = this.#fake.settled();
     if (settled !== undefined && settled !== this.#held) {
       this.#held = settled;
@@ -72,7 +79,8 @@ class Gate {
   }
 }
 
-function after<T>(settled: Promise<void>, items: AsyncIterable<T>): AsyncIterable<T> {
+/** Returns an iterable like `items`. It patches each iterator of `items`, so that `next` waits for `settled`. */
+function delayedUntil<T>(settled: Promise<void>, items: AsyncIterable<T>): AsyncIterable<T> {
   return {
     [Symbol.asyncIterator](): AsyncIterator<T> {
       const iterator = items[Symbol.asyncIterator]();

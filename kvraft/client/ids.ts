@@ -2,8 +2,9 @@
 
 import { randomBytes, type Random, type Runtime } from "../../runtime/index.js";
 
-/** The random bytes in a lease id, which must fit into the 53 bits of a safe integer. */
+/** An ordinary lease id has 52 random bits: 4 from the first of these bytes, and 8 from each other one. */
 const LEASE_BYTES = 7;
+/** Ordinary ids range from 1 to this number. The safe integers above it are for local leases; see `newLocalLeaseId`. */
 const MAX_ORDINARY_ID = 2 ** 52;
 
 /** Generates an unguessable lease id, because a client that knows the id can attach keys to the lease. */
@@ -21,8 +22,11 @@ export function randomName(random: Random): string {
 }
 
 /**
- * Generates the id of a lease that cannot outlive the store's process. It lies above those of `newLeaseId`. The id is
- * the only mark of such a lease, so every cluster version can store it.
+ * Generates the id of a *local* lease: one whose holder runs in the same process as the store (`openStore`). After a
+ * restart, the store revokes such leases, because their holder is gone.
+ *
+ * The id lies above those of `newLeaseId`. Nothing else marks the lease as local, so every cluster version can store
+ * it.
  */
 export function newLocalLeaseId(runtime: Runtime): number {
   return Math.min(MAX_ORDINARY_ID + newLeaseId(runtime), Number.MAX_SAFE_INTEGER);

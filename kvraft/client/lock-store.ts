@@ -22,7 +22,9 @@ import type { Watches } from "./watches/watch.js";
 interface ClerkParts {
   readonly client: StoreClient;
   readonly runtime: Runtime;
-  /** The Clerk's methods, without the program's spies and its default timeout. */
+  /**
+   * The Clerk's methods for internal calls. They have no default timeout, and a test's spy on the Clerk misses them.
+   */
   readonly clerk: Clerk;
   readonly leases: RenewedLeases;
   readonly watches: Watches;
@@ -38,31 +40,40 @@ export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease 
     describeStall: (key, timeoutMs) => client[Internal.describeStall](key, timeoutMs),
     grant: async (lease, ttlMs, options, route) => {
       const result = await submit(client, [OpKind.grant, lease, ttlMs], leaseCall(options, route));
+      // This throws if the store has refused the grant.
       accepted("lease", undefined, result);
     },
     revoke: (lease, options, route) => client.submit([OpKind.revoke, lease], leaseCall(options, route)),
     join: async (queue, key, value, lease, ttlMs, options) => {
       checkValue(value);
       checkKey(key);
+      // `putFor` puts the waiter's key with a new lease. Given `queue`, it also counts the waiters ahead in that queue.
       const op = [OpKind.putFor, key, value, lease, ttlMs, queue] as const;
       const [created, ahead] = accepted("lock", key, await submit(client, op, callOf("lock", options, key)));
       return { created, ahead };
     },
+
+    // `isTracked` makes the client accept these two requests even while it is closing. `isUrgent` lets a keep-alive
+    // overtake the client's other calls.
     renew: (lease, options, route) =>
       query(client, [QueryKind.renewLease, lease], { ...leaseCall(options, route), isUrgent: true, isTracked: true }),
     deleteWhileClosing: (key, options) =>
       submit(client, [OpKind.delete, key], { ...callOf("delete", options, key), isTracked: true }),
+
     delete: (key, options) => clerk.delete(key, options),
     entries: (prefix, options) => listAll(clerk, prefix, options),
     watch: (prefix, options) => clerk.watch(prefix, options),
     awaitPermit: (...args) => watches.awaitPermit(...args),
     list: (prefix, options) => clerk.list(prefix, options),
+
+    // The name of a waiter's key: a random id, followed by a description of this process and the semaphore's size.
     unique: (permits) => randomName(runtime.random) + claimSuffix(runtime, permits),
   };
 }
 
+/** A request about a lease has no key. In a sharded store, `route` is a key that chooses the shard instead. */
 function leaseCall(options: CallOptions, route: string | undefined): InternalCallOptions {
-  return callOf("lease", options, undefined, undefined, route);
+  return callOf("lease", options, /* key: */ undefined, /* span: */ undefined, route);
 }
 
 /** Lists a wait queue. Unlike `list`, it never gives up on a queue that keeps changing. */

@@ -25,8 +25,10 @@ export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Va
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
 export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T | null;
 /**
- * TypeScript gives a callback the type of the last overload, so this one makes `entries.map(parseJSON<User>)` a
- * `User[]`. An absent entry still gives null, so if the entry may be absent, keep the null in the type.
+ * This overload is for passing `parseJSON` as a callback, for which TypeScript picks the last overload. It gives
+ * `entries.map(parseJSON<User>)` the type `User[]`.
+ *
+ * At run time, an absent entry still gives null. If the entry may be absent, add `| null` to `T`.
  *
  * @example
  * ```ts

@@ -1,7 +1,12 @@
-// The *shortcuts* of `countKeys` and the adapters, which get their Clerk from a program. A shortcut does what no public
-// method can, such as counting keys on the server. It would bypass a program's wrapper around the Clerk, so only a
-// Clerk that is not wrapped has shortcuts. To the interceptors and the tracer, each is a call of a public method, and
-// its result has that method's fields.
+// Faster paths for library code that is handed a Clerk by a program, such as `countKeys` and the session and cache
+// stores in adapters/.
+//
+// A *shortcut* does something that no public method of the Clerk can do, such as counting keys on the server. It calls
+// `facade.plain`, the object that implements the Clerk (clerk.ts). That would bypass a program's wrapper around the
+// Clerk, so a wrapped Clerk has no shortcuts.
+//
+// A shortcut must still be traced, and get the default timeout. So it passes through the tracer and the interceptors
+// under the name of a similar public method, and gives them a result with that method's fields.
 
 import { Internal, withDeadline, type CallOptions } from "../../runtime/index.js";
 import type { Entry } from "../entry.js";
@@ -19,12 +24,13 @@ export function unwrappedFacadeOf(clerk: object, ...methods: (keyof Clerk)[]): C
   return facade !== undefined && methods.every((name) => facade.isOriginal(name)) ? facade : undefined;
 }
 
-/** Counts a range on the server, as a `list` that finds an empty page. */
+/** Counts the keys of a range on the server. The interceptors see a call of `list`. */
 export async function countOnServer(
   facade: ClerkFacade,
   prefix: string,
   options: CallOptions & ReadBounds,
 ): Promise<number> {
+  // The interceptors expect a page as the result. They get an empty one, and the count is passed in this variable.
   let count = 0;
   const list = async (...args: [string, CallOptions & ReadBounds]): ReturnType<Clerk["list"]> => {
     count = await facade.plain.countKeys(...args);
@@ -34,7 +40,7 @@ export async function countOnServer(
   return count;
 }
 
-/** Reads only a key's value, as an `entry`. */
+/** Reads only a key's value. The interceptors see a call of `entry`. */
 export function readValue(
   facade: ClerkFacade,
   key: string,
@@ -43,7 +49,10 @@ export function readValue(
   return dispatchAs(facade, "entry", (...args) => facade.plain.entryForValue(...args), key, options);
 }
 
-/** Waits for another caller's `entry`, but only as long as an `entry` with these options may take. */
+/**
+ * Waits for `read`, a call of `Clerk.entry` that several callers share. The wait times out or is aborted as if this
+ * caller had made its own call with `options`.
+ */
 export function awaitEntry(
   facade: ClerkFacade,
   read: Promise<Entry | null>,
@@ -51,9 +60,13 @@ export function awaitEntry(
 ): Promise<Entry | null> {
   const { client, runtime } = facade.plain;
   const limits = { ...options, timeoutMs: options.timeoutMs ?? facade.defaultTimeoutMs };
-  return withDeadline(runtime.clock, "entry", limits, read, (limit) => limit(false, client[Internal.lastReplies]()));
+  // The error of a timeout includes the servers' last replies, to help with the diagnosis.
+  return withDeadline(runtime.clock, "entry", limits, read, (makeError) =>
+    makeError(/* maybeApplied: */ false, client[Internal.lastReplies]()),
+  );
 }
 
+/** Passes a call of the method `name` through the tracer and the interceptors, and then calls `run` in its place. */
 function dispatchAs<Args extends unknown[], T>(
   facade: ClerkFacade,
   name: keyof Clerk,

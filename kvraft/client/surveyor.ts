@@ -28,10 +28,11 @@ export class Surveyor {
   }
 
   /**
-   * Yields the caller's leases without keys, in pages. `readable` is a prefix that the caller may read. With "", the
-   * caller gets the empty leases of all users.
+   * Yields the caller's leases without keys, in pages. The query needs a prefix for its permission check, so pass as
+   * `readable` any prefix that the caller may read. With "", the caller gets the empty leases of all users.
    */
   emptyLeases(readable: string): AsyncIterable<readonly SharedLeaseRow[]> {
+    // The query is the same as in `leases`. A number as its cursor, instead of a key, selects the empty leases.
     return this.#pages("leases", FIRST_EMPTY_LEASE, (cursor) => [QueryKind.leases, readable, cursor]);
   }
 
@@ -40,7 +41,7 @@ export class Surveyor {
     // A Clerk's lease ids are positive safe integers. etcd's clients may choose others, which need etcd's command.
     const op: WriteOp = typeof id === "number" && id > 0 ? [OpKind.revoke, id] : [OpKind.etcdRevoke, id];
     for (const shard of this.#shards()) {
-      const call = callOf("leases revoke", this.#limits, undefined, undefined, shard);
+      const call = callOf("leases revoke", this.#limits, /* key: */ undefined, /* span: */ undefined, shard);
       if ((await this.#client.query([QueryKind.leaseTtl, id], call)) === null) continue;
       const result = await this.#client.submit(op, call);
       return typeof result === "number" && result > 0;
@@ -55,7 +56,7 @@ export class Surveyor {
   ): AsyncGenerator<readonly Row[]> {
     for (const shard of this.#shards()) {
       for (let cursor: string | number | null = first; cursor !== null;) {
-        const call = callOf(name, this.#limits, undefined, undefined, shard);
+        const call = callOf(name, this.#limits, /* key: */ undefined, /* span: */ undefined, shard);
         const [next, rows] = (await this.#client.query(queryOf(cursor), call)) as unknown as SurveyPage<Row>;
         yield rows;
         cursor = next;

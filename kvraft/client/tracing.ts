@@ -3,7 +3,10 @@
 import type { CallTracer, TracedCall } from "../../runtime/index.js";
 import type { MethodCall, Dispatch } from "./call-table.js";
 
-/** Each loop over an iterable counts as one call. A job has no result to wait for, so only its own calls are traced. */
+/**
+ * Runs a call and reports it to the tracer. For a method that returns an iterable, each loop counts as one call.
+ * `every` is not reported, because it has no result to wait for. The Clerk calls that its job makes later are reported.
+ */
 export function traceCall(tracer: CallTracer, call: MethodCall, next: Dispatch): unknown {
   const { name, facts, args } = call;
   if (typeof name !== "string" || facts.returns === "job") return next(call);
@@ -14,15 +17,15 @@ export function traceCall(tracer: CallTracer, call: MethodCall, next: Dispatch):
 }
 
 /**
- * Keeps the shape of `items`, so that a subscriber changes nothing for a program that calls a generator's `next`
- * itself.
+ * Wraps `items` so that each loop over it is traced. If `items` is itself an iterator, as a generator is, the wrapper
+ * is one too. A program that calls `next` directly then works the same with and without tracing.
  */
 function tracedLoop<T>(tracer: CallTracer, call: TracedCall, items: AsyncIterable<T>): AsyncIterable<T> {
   const iterator = (): AsyncIterableIterator<T> => tracedIterator(tracer, { ...call }, items[Symbol.asyncIterator]());
   return "next" in items ? iterator() : { [Symbol.asyncIterator]: iterator };
 }
 
-/** The call begins with the first step. */
+/** Wraps an iterator. The traced call begins with its first step, and ends when it is done or fails. */
 function tracedIterator<T>(tracer: CallTracer, call: TracedCall, inner: AsyncIterator<T>): AsyncIterableIterator<T> {
   let outcome: { end: () => void; fail: (error: unknown) => void } | undefined;
   const observed = (takeStep: () => Promise<IteratorResult<T>>): Promise<IteratorResult<T>> => {

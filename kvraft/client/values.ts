@@ -1,4 +1,5 @@
-// Encodes the value and the lifetime of a put, for every call that has one.
+// Prepares what a put stores: first the key's lifetime (a TTL or a lease) and the command itself, then the conversion
+// of values to and from JSON.
 
 import { InvalidArgumentError, isBytes, isCount, type Runtime } from "../../runtime/index.js";
 import { KEEP_LEASE, OpKind, type SimpleOp, type Value } from "../commands.js";
@@ -28,7 +29,12 @@ export interface Lifetime {
 }
 
 /**
- * Returns the last elements of a put or putIf: none, `KEEP_LEASE`, a lease's id, or the id and TTL of a new lease.
+ * Encodes a lifetime as the fields with which a command ends, as in `[OpKind.put, key, value, ...fields]`:
+ * - `[]` makes the key permanent.
+ * - `[KEEP_LEASE]` keeps the TTL or lease that the key has.
+ * - `[id]` attaches the key to an existing lease.
+ * - `[id, ttlMs]` gives the key a TTL, by means of a new lease of its own.
+ *
  * @throws InvalidArgumentError
  */
 export function lifetimeOf(
@@ -42,17 +48,20 @@ export function lifetimeOf(
     const other = ttlMs === undefined ? "a lease" : "ttlMs";
     throw new InvalidArgumentError(`${call} takes either keepTtl or ${other}, not both; leave one of them out`);
   }
+
   if (ttlMs !== undefined) {
     checkTtl(ttlMs);
     if (lease === undefined) return [newLease(), ttlMs];
     throw new InvalidArgumentError(`${call} takes either ttlMs or a lease, not both; a lease has its own TTL`);
   }
+
   if (lease === undefined) return [];
   const { id = 0 } = (lease as Partial<LeaseId> | null) ?? {};
   if (isCount(id) && id > 0) return [id];
   throw new InvalidArgumentError("`lease` must be a lease from clerk.lease(), or an object with its id");
 }
 
+/** Returns the command for a put. */
 export function putOf(
   key: string,
   value: Value,
@@ -63,13 +72,19 @@ export function putOf(
   return [OpKind.put, key, ownOf(value), ...lifetimeOf("put", lifetime, newLease)];
 }
 
-/** Makes a defensive copy of bytes, because the caller may modify them after the call. */
+/**
+ * Returns a value that the Clerk owns. A byte array is copied, because the caller may modify it after the call. Any
+ * other value is returned as it is.
+ */
 export function ownOf<T>(value: T): T | Uint8Array {
   return isBytes(value) ? new Uint8Array(value) : value;
 }
 
+// ---- JSON -----------------------------------------------------------------------------------------------------------
+
 /**
- * Warns of an object whose contents JSON leaves out. Releases have stored those, so they cannot be refused.
+ * Converts a value to JSON, and guards against objects whose contents JSON would silently drop. A Promise, Map or Set
+ * is refused. Others, such as an Error, only cause a warning, because existing programs may rely on storing them.
  * @throws InvalidArgumentError if JSON cannot represent the value.
  */
 export function toJson(call: string, value: unknown, runtime: Pick<Runtime, "warn">): string {
@@ -90,7 +105,10 @@ export function toJson(call: string, value: unknown, runtime: Pick<Runtime, "war
   throw new InvalidArgumentError(`${call} cannot convert the value to JSON (${why}); pass plain data`);
 }
 
-/** Whether a value or one of its fields is an Error. One with a `code` loses its message without becoming `{}`. */
+/**
+ * Whether a value or one of its fields is an Error. Searching the JSON for `{}` does not find every Error: one with a
+ * `code` becomes `{"code":...}`, and still loses its message.
+ */
 function hasError(value: unknown): boolean {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
   return value instanceof Error || Object.values(value).some((field) => field instanceof Error);
@@ -110,7 +128,7 @@ function lossOf(value: unknown): string | undefined {
   return `stores an object of type ${type} as {}; ${advice}`;
 }
 
-/** Refuses the objects that `JSON.stringify` would turn into `{}`, and that no release has accepted. */
+/** Refuses the objects that `JSON.stringify` would turn into `{}`, and that kvraft has never accepted. */
 function refuseOpaque(value: unknown): void {
   if (value instanceof Promise) throw new TypeError("a Promise would become {}, so await it");
   if (value instanceof Map) throw new TypeError("a Map would become {}, so use Object.fromEntries(map)");

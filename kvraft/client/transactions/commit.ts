@@ -20,18 +20,22 @@ export interface CommitHost {
   /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
   readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
   /**
-   * Tries to commit. Resolves to false if a key that the attempt read has changed. Without writes, it only finds that
-   * out.
+   * Tries to commit. Resolves to false if a key that the attempt read has changed. With no writes, it only checks the
+   * conditions.
    */
   readonly commit: (conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]) => Promise<boolean>;
   /** Whether a commit has found that the cluster version is too low for an increment. */
   lacksIncrements: boolean;
+  /** Called when `commit` in this file sets `lacksIncrements`. */
   readonly onLackingIncrements: () => void;
   /** Decides when the transaction may go on, among the other calls of its clerk. */
   readonly order: TransactionOrder;
 }
 
-/** Returns false if the attempt must run again. `readSet` and `ranges` say that what it has read is unchanged. */
+/**
+ * Commits `writes` if nothing that the attempt has read has changed. `readSet` has a condition for each key that it
+ * read, and `ranges` for each range that it listed. Returns false if the attempt must run again.
+ */
 export async function commit(
   host: CommitHost,
   readSet: KeyMap<Condition>,

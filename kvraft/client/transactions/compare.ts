@@ -116,6 +116,9 @@ function isOrdering(relation: Relation): boolean {
   return relation === "<" || relation === ">";
 }
 
+// `place` names an element in an error message, as in "then[2] of compare". `checkKey` checks that any text, and not
+// only a key, is a well-formed string.
+
 function checkComparison([key, field, relation, operand]: Comparison, place: string): void {
   checkKey(key, `key in ${place}`);
   checkChoice(`the field in ${place}`, field, ["version", "created", "modified", "value"]);

@@ -8,20 +8,26 @@ import type { Condition, RangeCondition } from "../../commands.js";
 /** After this many failed attempts, a transaction joins the wait queues of the keys that have changed. */
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
 /**
- * A transaction joins the wait queue one attempt earlier if a key has advanced by this many revisions between two
- * attempts.
+ * If a key has advanced by this many revisions between two attempts, it is clearly hot. The transaction then joins the
+ * wait queues without using up its optimistic attempts.
  */
 const FAR_BEHIND = 8;
 
+/** The record of one transaction's failed attempts. */
 export class Conflicts {
+  /** Counts all failed attempts, including those that the clerk gave up without sending their commit. */
   failedAttempts = 0;
-  /** Each of these commits has failed, or the transaction would have ended. */
+  /**
+   * Counts the commits that the store has answered. While the transaction is still running, all of them have failed.
+   */
   answeredCommits = 0;
   /** The condition of the last read that was found to be outdated. */
   latest: Condition | RangeCondition | undefined;
+  /** The conditions that were last passed to `compare`. */
   #conditions: readonly (Condition | RangeCondition)[] = [];
   /** The keys that the transaction read and that other writers changed between two of its attempts. */
   #changed: KeySet | undefined;
+  /** The most revisions by which one of those keys has advanced between two attempts. */
   #longestAdvance = 0;
 
   get hasConditions(): boolean {

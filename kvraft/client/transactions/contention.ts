@@ -5,10 +5,22 @@
 // too. The lock is advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused,
 // the transaction just retries.
 //
-// conflicts.ts finds the keys on which a transaction loses, locking.ts takes their locks, and wait-queues.ts knows
-// which queues are in use. A transaction's `claim` is its place among the other calls of its own clerk
-// (transaction-order.ts). Under overload, a transaction that cannot commit in time gives up both places
-// (load-shedding.ts).
+// A transaction can therefore wait in two places:
+// - In its own clerk, behind earlier calls on the same key. Its `claim` is its place in that order
+//   (transaction-order.ts). A read or commit that waits there, and has not been sent yet, is *held*.
+// - In a key's wait queue, behind the transactions of other clerks.
+// Its *turn* on a key lasts from the end of those waits to the reply to its commit. Under overload, a transaction that
+// cannot commit in time is *shed*: it gives up both places, and waits for its timeout (load-shedding.ts).
+//
+// Each transaction has a `Contender`, and the contenders of a clerk share one `Contention`. For each attempt, the
+// contender is called in this order:
+//
+//     onHeld, onRangeHeld     if a read is held
+//     prepareCommit           when the function has returned; may veto the commit
+//     onHeld                  if the commit is held
+//     onCommitSent
+//     onCommitAnswered
+//     beforeRetry or end
 
 import { KeySet, onAbort, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { Call } from "../../../service/internal.js";
@@ -23,15 +35,17 @@ import type { TransactionOrder } from "./transaction-order.js";
 import { WaitQueues, type ContentionStore } from "./wait-queues.js";
 
 /**
- * A transaction that conflicts this often at the head of the queue is losing to plain writes. It backs off to spare the
- * servers.
+ * A *loss* is an attempt that fails although the transaction holds its locks. After this many, the transaction must be
+ * losing to plain writes, which do not queue. It then backs off to spare the servers.
  */
 const HOPELESS_LOSSES = 8;
 const HOPELESS_BACKOFF_MS = 50;
 /** A transaction that has run this often causes a warning. A clerk gives one for each key, up to a maximum. */
 const WARN_AFTER_ATTEMPTS = 20;
 const MAX_WARNINGS = 10;
-/** An attempt that finds a wait queue, and joining that queue, take about as long as this many turns on the key. */
+/**
+ * Running an attempt that discovers a wait queue, and then joining that queue, takes about as long as this many turns.
+ */
 const TURNS_TO_LOCK = 2;
 
 /** The state that the transactions of one clerk share. */
@@ -67,21 +81,23 @@ export class Contender {
   readonly #order: TransactionOrder;
   readonly #beganAt: number;
   readonly #timeoutMs: number;
+  /** Finds out on which keys the transaction's attempts fail. */
   readonly #conflicts = new Conflicts();
+  /** Takes and releases the locks of those keys. */
   readonly #locking: Locking;
-  /** Undefined until the transaction has to wait for a key. */
+  /** Decides whether to shed the transaction. Undefined until the transaction has to wait for a key. */
   #waiter: KeyWaiter | undefined;
   /** The kind of the latest wait of the transaction. */
   #waitKind: WaitKind = "key";
-  /** The commit, if it was the last call that had to wait for an earlier one of this clerk. */
+  /** The commit that was last passed to `onHeld`. Undefined if there was none, or if a read of a key was held since. */
   #heldCommit: Call | undefined;
-  /** The keys that the last attempt wrote, as far as they are checked for wait queues. */
-  #written: readonly string[] = [];
+  /** The first `MAX_QUEUES` keys that the last attempt wrote. Only these are checked for wait queues. */
+  #writtenKeys: readonly string[] = [];
   #attemptBeganAt: number;
   /** How long the last attempt whose commit was answered took, without its wait for other transactions. */
   #answeredAttemptMs = 0;
   /** Whether the current attempt's commit has been answered. A retry then means that it failed. */
-  #isAnswered = false;
+  #isCommitAnswered = false;
   #hasWarned = false;
   #isOver = false;
 
@@ -95,9 +111,11 @@ export class Contender {
   }
 
   /**
-   * Notes that a read or the commit waits for an earlier call of this clerk. That call may be a transaction that needs
-   * this one's locks, or wait for such a transaction, so the locks are released. `keys` are those for which it may
-   * wait, with the likeliest cause last.
+   * Called when a read, or `commit` if that is given, has to wait for an earlier call of this clerk. `keys` are those
+   * on which it may be waiting, with the likeliest cause last.
+   *
+   * The locks are released to avoid a deadlock: the earlier call may be a transaction that needs them, or may itself
+   * wait for such a transaction.
    */
   onHeld(keys: readonly string[], commit?: Call): void {
     this.#locking.release();
@@ -116,18 +134,21 @@ export class Contender {
 
   onCommitAnswered(): void {
     this.#conflicts.answeredCommits++;
-    this.#isAnswered = true;
+    this.#isCommitAnswered = true;
     this.#answeredAttemptMs = Math.min(this.#attemptMs, this.#waiter?.turnSoFarMs ?? Infinity);
     this.#waiter?.onCommitAnswered();
   }
 
-  /** Returns an explanation of the timeout if the transaction has contended for a key. */
+  /**
+   * Called when the transaction times out. Returns an explanation for the error if the transaction has contended for a
+   * key.
+   */
   onTimeout(): string | undefined {
     const wait = this.#waiter?.onTimeout();
     return explainTimeout({
       wait,
       waitKind: this.#waitKind,
-      // Until the function has reached its commit, it may still read.
+      // Only a commit without conditions proves this. Until the function has reached its commit, it may still read.
       isWriteOnly: this.#heldCommit !== undefined && !this.#conflicts.hasConditions,
       conflicts: this.#conflicts.answeredCommits,
       outdated: this.#conflicts.suspect,
@@ -149,7 +170,7 @@ export class Contender {
     isStale: boolean,
   ): boolean {
     if (this.#isShed) return false;
-    this.#written = written.slice(0, MAX_QUEUES);
+    this.#writtenKeys = written.slice(0, MAX_QUEUES);
     this.#locking.conditions = conditions;
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
     // waits for it.
@@ -157,9 +178,9 @@ export class Contender {
     if (isStale || this.#conflicts.latest !== undefined) return false;
     this.#conflicts.compare(conditions);
     // A commit without conditions cannot conflict, but it queues too, or it would starve the transactions that read.
-    if (this.#want(this.#queued())) return false;
+    if (this.#wantLocks(this.#writtenKeysWithQueue())) return false;
     const isRetry = this.#conflicts.failedAttempts > 0;
-    for (const key of this.#written) {
+    for (const key of this.#writtenKeys) {
       this.#shared.queues.onCommit(key, isRetry, Number(this.#locking.holdsAsReader(key)));
     }
     return true;
@@ -167,7 +188,7 @@ export class Contender {
 
   /** Lets the next waiter of another clerk go on, unless a transaction of this clerk may take the locks over. */
   onCommitSent(): void {
-    if (this.#locking.state === "holding" && !this.#order.isBlocking && this.#queued().length > 0) {
+    if (this.#locking.state === "holding" && !this.#order.isBlocking && this.#writtenKeysWithQueue().length > 0) {
       this.#locking.releaseEarly();
     }
   }
@@ -175,8 +196,8 @@ export class Contender {
   /** Waits until the next attempt may begin. Rejects if the wait times out or is aborted. */
   async beforeRetry({ signal }: CallOptions): Promise<void> {
     this.#onFailedAttempt();
-    this.#want(this.#queued());
-    this.#want(this.#conflicts.keysToQueueFor());
+    this.#wantLocks(this.#writtenKeysWithQueue());
+    this.#wantLocks(this.#conflicts.keysToQueueFor());
     const mustLock = this.#locking.lacksLocks && this.#mayQueue;
     if (mustLock) {
       await this.#locking.acquire(this.#beganAt, signal, (key) => this.#waitFor(key, "lock"));
@@ -191,7 +212,7 @@ export class Contender {
 
   end(): void {
     this.#isOver = true;
-    if (this.#isAnswered) for (const key of this.#written) this.#shared.contendedKeys.onCommitted(key);
+    if (this.#isCommitAnswered) for (const key of this.#writtenKeys) this.#shared.contendedKeys.onCommitted(key);
     this.#waiter?.end();
     this.#passOnLocks();
   }
@@ -209,10 +230,10 @@ export class Contender {
   }
 
   #onFailedAttempt(): void {
-    if (this.#isAnswered) {
-      for (const key of this.#written) this.#shared.contendedKeys.onLost(key, this.#conflicts.suspect);
+    if (this.#isCommitAnswered) {
+      for (const key of this.#writtenKeys) this.#shared.contendedKeys.onLost(key, this.#conflicts.suspect);
     }
-    this.#isAnswered = false;
+    this.#isCommitAnswered = false;
     const conflict = this.#conflicts.latest;
     if (conflict !== undefined) {
       this.#waitFor(conflict[ConditionAt.key], conflict[ConditionAt.field] === RANGE ? "range" : "key");
@@ -228,8 +249,8 @@ export class Contender {
   }
 
   /**
-   * A clerk's transactions on a key run in order, and only the oldest queues for the lock, so it hands the lock to the
-   * next.
+   * Gives up the locks. A clerk's transactions on a key run in order, and only the oldest one queues for the lock. So
+   * if a later call of this clerk is waiting, the lock is kept for a while, for the next transaction to take over.
    */
   #passOnLocks(): void {
     if (this.#order.isBlocking) {
@@ -239,8 +260,9 @@ export class Contender {
     }
   }
 
+  /** Records that the transaction now waits for a key, which makes it subject to load shedding. */
   #waitFor(key: string, kind: WaitKind): void {
-    // A read that the function has left behind may be repeated after the transaction has ended.
+    // A read that the function did not await may be sent again after the transaction has ended.
     if (this.#isOver) return;
     if (!this.#isShed) this.#waitKind = kind;
     this.#waiter ??= new KeyWaiter(this.#clock, this.#shared.contendedKeys, key, {
@@ -266,19 +288,22 @@ export class Contender {
     return this.#shared.queues.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 
-  /** Returns the written keys for which their readers are known to queue. */
-  #queued(): string[] {
-    return this.#written.filter((key) => this.#shared.queues.hasQueue(key));
+  /** Returns the written keys whose wait queues are known to be in use. */
+  #writtenKeysWithQueue(): string[] {
+    return this.#writtenKeys.filter((key) => this.#shared.queues.hasQueue(key));
   }
 
   /** A transaction joins no wait queue while its commit would be held, because `onHeld` would release the lock. */
   get #mayQueue(): boolean {
     if (this.#locking.state === "refused" || this.#isShed) return false;
-    return this.#written.every((key) => this.#order.claim.isFirst(key));
+    return this.#writtenKeys.every((key) => this.#order.claim.isFirst(key));
   }
 
-  /** Returns whether the transaction now wants the lock of a further key. */
-  #want(keys: readonly string[]): boolean {
+  /**
+   * Adds keys to those that are locked before the next attempt, if the transaction may queue. Returns whether any is
+   * new.
+   */
+  #wantLocks(keys: readonly string[]): boolean {
     return keys.length > 0 && this.#mayQueue && this.#locking.want(keys);
   }
 }

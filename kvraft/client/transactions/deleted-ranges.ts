@@ -5,6 +5,7 @@ import { boundsOf } from "../../store/reads.js";
 
 interface Interval {
   readonly start: string;
+  /** The position, among the transaction's writes, of the last range delete that covers the interval. */
   readonly position: number;
 }
 
@@ -13,18 +14,22 @@ export const NOT_DELETED = -1;
 
 /**
  * An interval map of the range deletes that a transaction has buffered. For each key it tells the position of the last
- * one that covers it. Keys are compared as bytes, as the store does from cluster version 2 on.
+ * range delete that covers it. A *position* is an index into the transaction's list of writes. Keys are compared as
+ * bytes, as the store does from cluster version 2 on.
  */
 export class DeletedRanges {
   /** The intervals in the order of their keys. Each reaches up to the start of the next. */
   #intervals: Interval[] = [{ start: "", position: NOT_DELETED }];
 
   add(span: Span, position: number): void {
+    // `to` is exclusive, and "" means that the range has no upper bound.
     const [from, to] = boundsOf(span.map(toByteString) as unknown as Span);
     if (to !== "" && to <= from) return;
+
+    // The new interval replaces those from index `first` to index `last`.
     const first = bisect(0, this.#intervals.length, (at) => this.#at(at).start >= from);
     const added = [{ start: from, position }];
-    // The interval that holds `to` goes on from there.
+    // The old interval that contains `to` continues from there.
     const last = to === "" ? this.#intervals.length - 1 : this.#indexOf(to);
     if (to !== "") added.push({ start: to, position: this.#at(last).position });
     this.#intervals.splice(first, last + 1 - first, ...added);

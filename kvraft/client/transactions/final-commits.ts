@@ -1,13 +1,17 @@
-// Makes a commit that cannot run again an ordinary write.
+// Lets a Clerk's later writes go ahead without waiting for the reply to a commit, if that commit is *final*: certain
+// not to be retried.
 //
-// A transaction holds its keys until it ends, because it may have to run again before its Clerk's later writes
-// (transaction-order.ts). One that has read nothing cannot conflict. So it yields its keys to its commit as soon as
-// that is submitted, and the later writes share that commit's sync.
+// Normally, later writes to a transaction's keys wait until it has ended, because a retry must still come before them
+// (transaction-order.ts). But a transaction that has read nothing cannot conflict. As soon as its commit is submitted,
+// it *yields its keys*: later writes then follow the commit like any other write, and can share its disk sync.
 //
-// A commit with increments does run again below cluster version 5, to put the sums instead. So it yields its keys
-// only once the store has answered such a commit. In a sharded store that counts for each shard, because the groups may
-// differ in their versions. If a shard then moves to a group with a lower version, the router finds that out before it
-// sends the later writes, and the transaction gets its keys back (`KeyOrder.reclaim`).
+// Increments are the exception. Below cluster version 5 they are refused, and the transaction commits again with puts
+// of the sums. So a commit with increments counts as final only once the store has answered some commit with
+// increments, which shows that it supports them.
+//
+// In a sharded store that is tracked for each shard, because the groups may differ in their versions. A shard may later
+// move to a group with a lower version. The router notices that before it sends the later writes, and makes them wait
+// for the transaction again (`KeyOrder.reclaim` in service/client/key-order.ts).
 
 import { Internal } from "../../../runtime/index.js";
 import type { Claim, Span } from "../../../service/internal.js";
@@ -26,7 +30,9 @@ export class FinalCommits {
   }
 
   /**
-   * Takes the submitted commit of a transaction that has read nothing. `answer` resolves to null if it is cancelled.
+   * Called when a transaction that has read nothing has submitted its commit. Yields the transaction's keys as soon as
+   * the commit is known to be final. `claim` is the transaction's place in the Clerk's call order, and `span` has the
+   * keys that it writes. `answer` resolves to the commit's result, or to null if the commit is cancelled.
    */
   add(claim: Claim, span: Span, answer: Promise<unknown>): void {
     if (span[Internal.commuting] === undefined) return claim.yieldKeys();

@@ -1,4 +1,4 @@
-// Spares `Clerk.transaction` commits that are bound to fail. A commit is *held* while the Clerk has not sent it,
+// Cancels commits that are bound to fail, before they are sent. A commit is *held* while the Clerk has not sent it,
 // because it must wait for earlier calls on its keys (service/client/key-order.ts).
 
 import { getOrMake, KeyMap } from "../../../runtime/index.js";
@@ -32,12 +32,16 @@ export class HeldCommits {
     }
   }
 
+  /** Cancels the held commits that have read a key which another transaction has just written. */
   cancelReadersOf(committed: readonly SimpleOp[]): void {
     if (this.#byReadKey.size === 0) return;
     for (const [, key] of committed) for (const commit of this.#byReadKey.get(key) ?? []) this.cancel(commit);
   }
 
-  /** A commit that is no longer held stays, because it may be applied, and its transaction must not run again. */
+  /**
+   * Cancels a commit if it is still held. A commit that is on its way is left alone: the store may apply it, and its
+   * transaction must not run again then.
+   */
   cancel(commit: Call): void {
     if (commit.isHeld && !commit.isOver) endEarly(commit, () => CANCELLED);
   }

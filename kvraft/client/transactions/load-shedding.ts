@@ -1,9 +1,14 @@
 // Deadline-aware load shedding for the transactions of one clerk that wait for a key.
 //
-// Transactions take turns on a key, first in, first out. If they arrive faster than they commit, each one reaches the
-// head of the queue just before its timeout, and wastes its turn. So once a transaction has timed out in its turn, the
-// key counts as overloaded, and a waiter with too little time left for a turn is shed: it leaves the queue, sends no
-// further commit, and fails at its timeout. The transactions that do commit keep their order.
+// Transactions take turns on a key, first in, first out. A *turn* lasts from reaching the head of the key's queue to
+// the reply to the commit. If transactions arrive faster than they commit, each one reaches the head just before its
+// timeout and wastes its turn, so that almost none commits.
+//
+// Therefore a key counts as *overloaded* once a transaction has timed out in its turn. A waiter for such a key is
+// *shed* when it has too little time left for a turn: it leaves the queue, sends no further commit, and fails at its
+// timeout. The transactions that do commit keep their order.
+//
+// contention.ts creates a `KeyWaiter` for each transaction that has to wait. A key's waiters share a `ContendedKey`.
 
 import { KeyMap, type Clock, type TimerHandle } from "../../../runtime/index.js";
 import type { Condition, RangeCondition } from "../../commands.js";
@@ -14,7 +19,10 @@ import type { Condition, RangeCondition } from "../../commands.js";
 const MIN_OVERLOAD_MS = 1000;
 /** The weight of a new sample in the moving averages of a turn's duration. */
 const SAMPLE_WEIGHT = 1 / 4;
-/** A waiter is not shed while it has this share of its timeout left, so that new samples correct a high estimate. */
+/**
+ * A waiter's *reserve* is the time that it must have left in order not to be shed. The reserve is at most this share of
+ * its timeout. Otherwise too high an estimate would shed every waiter, and no new sample would correct it.
+ */
 const MAX_RESERVE_SHARE = 3 / 4;
 const TIMER_RESOLUTION_MS = 1;
 
@@ -25,7 +33,7 @@ export interface LosingStreak {
   readonly outdated: Condition | RangeCondition | undefined;
 }
 
-/** A key for which transactions wait. A turn lasts from reaching the head of its queue to the reply to the commit. */
+/** A key for which transactions wait, with an estimate of how long a turn on it takes. */
 class ContendedKey {
   readonly key: string;
   waiters = 0;
@@ -59,7 +67,11 @@ class ContendedKey {
 /** The keys for which the transactions of one clerk wait. */
 export class ContendedKeys {
   readonly #byKey = new KeyMap<ContendedKey>();
-  /** The overloaded key that last lost all its waiters. If many clerks share a load, each has waiters only at times. */
+  /**
+   * A key is forgotten when its last waiter leaves, except for the most recent overloaded one, which is kept here. If
+   * many clerks share the load on a hot key, each has waiters only now and then, and would keep forgetting the
+   * overload.
+   */
   #lastOverloaded: ContendedKey | undefined;
 
   join(key: string): ContendedKey {
@@ -97,7 +109,10 @@ export interface WaitingTransaction {
   readonly timeoutMs: number;
   /** Returns whether the transaction waits for an earlier write of its clerk. */
   isBehind(key: string): boolean;
-  /** Returns the time that the transaction needs once its wait is over, in turns, or 0 if it does not wait. */
+  /**
+   * Returns the time that the transaction will need once its wait is over, measured in turns. Returns 0 if it is not
+   * waiting, which means that it has the turn now.
+   */
   turnsNeeded(key: string): number;
   onShed(): void;
 }
@@ -125,8 +140,10 @@ export class KeyWaiter {
   readonly #transaction: WaitingTransaction;
   readonly #deadline: number;
   #contended: ContendedKey;
+  /** The key's counts of waiters and turns when this transaction began to wait for it. */
   #waitersAtJoin = 0;
   #turnsAtJoin = 0;
+  /** The turns that this transaction has had on the key since then. */
   #ownTurns = 0;
   /** The earliest time at which this transaction's turn can have begun. */
   #readyAt = 0;
@@ -147,7 +164,7 @@ export class KeyWaiter {
       this.#keys.leave(this.#contended, this.#clock.now());
       this.#contended = this.#join(key);
     }
-    if (this.#deadline !== Infinity) this.#checkIn(0);
+    if (this.#deadline !== Infinity) this.#scheduleCheck(0);
   }
 
   get turnSoFarMs(): number {
@@ -188,6 +205,7 @@ export class KeyWaiter {
   end(): void {
     const now = this.#clock.now();
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    // If this transaction was at the head of the queue, the next waiter's turn begins now.
     if (!this.isShed && !this.#transaction.isBehind(this.#contended.key)) this.#contended.turnBeganAt = now;
     this.#keys.leave(this.#contended, now);
   }
@@ -201,21 +219,26 @@ export class KeyWaiter {
     return contended;
   }
 
-  #checkIn(ms: number): void {
+  #scheduleCheck(ms: number): void {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
-    this.#timer = this.#clock.setTimeout(() => this.#check(), ms);
+    this.#timer = this.#clock.setTimeout(() => this.#shedIfTooLate(), ms);
   }
 
-  #check(): void {
+  /**
+   * Sheds the waiter if its time has shrunk to its reserve and the key is overloaded. If the key is not overloaded at
+   * that point, the waiter keeps its place, and is not checked again until it begins another wait.
+   */
+  #shedIfTooLate(): void {
     const contended = this.#contended;
     const now = this.#clock.now();
     const leftMs = this.#deadline - now;
     const turns = this.#transaction.turnsNeeded(contended.key);
     if (turns === 0) return;
+
     const reserveMs = Math.min(turns * contended.turnMs, MAX_RESERVE_SHARE * this.#transaction.timeoutMs);
     if (leftMs > reserveMs + TIMER_RESOLUTION_MS) {
       // The estimate changes during the wait, so a long wait is checked again halfway.
-      this.#checkIn(Math.max(TIMER_RESOLUTION_MS, Math.min(leftMs - reserveMs, leftMs / 2)));
+      this.#scheduleCheck(Math.max(TIMER_RESOLUTION_MS, Math.min(leftMs - reserveMs, leftMs / 2)));
     } else if (now < contended.overloadedUntil) {
       this.isShed = true;
       this.#transaction.onShed();
