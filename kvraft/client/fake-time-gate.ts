@@ -10,17 +10,24 @@ export function fakeTimeGate(fake: FakeTime): Interceptor {
   const gate = new Gate(fake);
   return (call, dispatch) => {
     if (call.isInternal) return dispatch(call);
-    const { returns, waits } = call.facts;
-    if (returns === "job") gate.admitJob(call.args);
+
+    const { returns, waits, takesBytes } = call.facts;
+    if (returns === "job") gate.countRunsOfJob(call.args);
     const settled = gate.enter();
     if (settled === undefined) return dispatch(call);
-    if (returns === undefined) {
+
+    const returnsPromise = returns === undefined;
+    if (returnsPromise) {
       // The caller may modify its byte arrays while the call is delayed.
-      const args = call.facts.takesBytes ? (withCopiedBytes(call.args) as unknown[]) : call.args;
+      const args = takesBytes ? (withCopiedBytes(call.args) as unknown[]) : call.args;
       return settled.then(() => dispatch({ ...call, args }));
     }
-    // A watch or a job starts at once, and a scan waits before each step.
-    return waits ? dispatch(call) : delayedUntil(settled, dispatch(call) as AsyncIterable<unknown>);
+
+    // The remaining methods must return at once. A watch or a job is open-ended, so it starts without a delay. A scan
+    // is delayed at each step of its iterator.
+    const isWatchOrJob = waits === true;
+    if (isWatchOrJob) return dispatch(call);
+    return delayedUntil(settled, dispatch(call) as AsyncIterable<unknown>);
   };
 }
 
@@ -59,13 +66,15 @@ class Gate {
     const settled = this.#fake.settled();
     if (settled !== undefined && settled !== this.#held) {
       this.#held = settled;
-      void settled.then(() => this.#held === settled && (this.#held = undefined));
+      void settled.then(() => {
+        if (this.#held === settled) this.#held = undefined;
+      });
     }
     return this.#held;
   }
 
   /** Replaces the job in the arguments of `every` with one whose runs are counted. */
-  admitJob(args: unknown[]): void {
+  countRunsOfJob(args: unknown[]): void {
     const job = args[JOB_AT];
     if (typeof job !== "function") return;
     args[JOB_AT] = async (run: unknown): Promise<unknown> => {

@@ -28,12 +28,17 @@ function tracedLoop<T>(tracer: CallTracer, call: TracedCall, items: AsyncIterabl
 /** Wraps an iterator. The traced call begins with its first step, and ends when it is done or fails. */
 function tracedIterator<T>(tracer: CallTracer, call: TracedCall, inner: AsyncIterator<T>): AsyncIterableIterator<T> {
   let outcome: { end: () => void; fail: (error: unknown) => void } | undefined;
+
   const observed = (takeStep: () => Promise<IteratorResult<T>>): Promise<IteratorResult<T>> => {
     if (outcome === undefined) {
-      const ended = new Promise<void>((end, fail) => (outcome = { end, fail }));
-      // The loop gets the same error from `next`.
+      // The tracer follows a promise, so it gets one that settles when the loop ends.
+      const ended = new Promise<void>((resolve, reject) => {
+        outcome = { end: resolve, fail: reject };
+      });
+      // The error is ignored here, because the loop gets it from `next`.
       tracer.tracePromise(() => ended, call).catch(() => {});
     }
+
     const step = takeStep();
     step.then(
       ({ done }) => {
@@ -43,6 +48,7 @@ function tracedIterator<T>(tracer: CallTracer, call: TracedCall, inner: AsyncIte
     );
     return step;
   };
+
   const raise = inner.throw?.bind(inner);
   const iterator: AsyncIterableIterator<T> = {
     next: () => observed(() => inner.next()),

@@ -56,8 +56,9 @@ export function lifetimeOf(
   }
 
   if (lease === undefined) return [];
-  const { id = 0 } = (lease as Partial<LeaseId> | null) ?? {};
-  if (isCount(id) && id > 0) return [id];
+  // A JavaScript program may pass anything as the lease, including null.
+  const id = (lease as Partial<LeaseId> | null)?.id;
+  if (id !== undefined && isCount(id) && id > 0) return [id];
   throw new InvalidArgumentError("`lease` must be a lease from clerk.lease(), or an object with its id");
 }
 
@@ -94,11 +95,15 @@ export function toJson(call: string, value: unknown, runtime: Pick<Runtime, "war
     if (loss !== undefined) warnOnce(runtime, loss, `${call} ${loss}`);
     return part;
   };
+
   let why = `it is ${value === undefined ? "undefined" : `a ${typeof value}`}`;
   try {
     const text = JSON.stringify(value) as string | undefined;
-    // A replacer is slow, so it runs only if something may have lost its contents.
-    if (text !== undefined) return text.includes("{}") || hasError(value) ? JSON.stringify(value, check) : text;
+    if (text !== undefined) {
+      // A replacer is slow, so it runs in a second pass, and only if something may have lost its contents.
+      const mayHaveLostContents = text.includes("{}") || hasError(value);
+      return mayHaveLostContents ? JSON.stringify(value, check) : text;
+    }
   } catch (error) {
     why = error instanceof Error ? error.message : String(error);
   }

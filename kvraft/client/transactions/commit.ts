@@ -44,17 +44,26 @@ export async function commit(
 ): Promise<boolean> {
   const reads = countReads(readSet, ranges, writes);
   checkSize(reads, ranges.length, writes.length);
+
   const isLarge = Math.max(reads, writes.length) > MAX_SMALL_TRANSACTION_OPS;
   const conditions = [...readSet.values(), ...ranges];
   const hasIncrements = writes.some(isIncrement);
-  try {
-    if (!hasIncrements || !host.lacksIncrements || isLarge) return await host.commit(conditions, writes);
-  } catch (error) {
-    if (isLarge) throw explainLargeTransaction(error, describeSize(reads, writes.length));
-    if (!hasIncrements || !(error instanceof VersionError) || error.maybeApplied) throw error;
-    host.lacksIncrements = true;
-    host.onLackingIncrements();
+  // Sums cannot help a large transaction, because any version that allows its size also has increments.
+  const needsSums = hasIncrements && host.lacksIncrements && !isLarge;
+
+  if (!needsSums) {
+    try {
+      return await host.commit(conditions, writes);
+    } catch (error) {
+      if (isLarge) throw explainLargeTransaction(error, describeSize(reads, writes.length));
+      const areIncrementsUnsupported = hasIncrements && error instanceof VersionError && !error.maybeApplied;
+      if (!areIncrementsUnsupported) throw error;
+      host.lacksIncrements = true;
+      host.onLackingIncrements();
+    }
   }
+
+  // The cluster version has no increments.
   return await commitSums(host, readSet, conditions, writes);
 }
 
@@ -93,26 +102,35 @@ async function commitSums(
   conditions: readonly (Condition | RangeCondition)[],
   writes: readonly Write[],
 ): Promise<boolean> {
-  const read = async (key: string): Promise<[string, EntryResult]> => [
-    key,
-    (await host.order.read(key, false, host.read(key, 0))) as EntryResult,
-  ];
-  const found = await Promise.all(incrementedKeys(writes).map(read));
+  const readLatest = async (key: string): Promise<[string, EntryResult]> => {
+    const read = host.read(key, /* at: */ 0);
+    // The latest revision is never compacted.
+    const entry = (await host.order.read(key, /* isPrefix: */ false, read)) as EntryResult;
+    return [key, entry];
+  };
+  const found = await Promise.all(incrementedKeys(writes).map(readLatest));
+
   const checked = [...conditions];
   for (const [key, [, row]] of found) {
     const condition = unchanged(key, row);
     const earlier = readSet.get(key);
     if (earlier === undefined) {
+      // It goes first, because conflicts.ts expects the conditions of ranges to come last.
       checked.unshift(condition);
     } else if (earlier.join() !== condition.join()) {
-      // The commit would not notice this change of a key that was absent, if the key is then deleted again.
+      // The key has changed since the function read it, and the commit might not notice. Suppose that the function saw
+      // no key, this read sees one, and it is deleted again. The condition "absent" then holds, but the sum is wrong.
       return false;
     }
   }
+
   const sums = withSums(writes, new KeyMap(found));
   if ("puts" in sums) return await host.commit(checked, sums.puts);
-  // As on the server, a stale read takes precedence over a refusal.
-  if (await host.commit(checked, [])) throw errorOfIncrement(writes, sums.refusal);
+
+  // An increment is refused. As on the server, that is an error only if the reads are still current, and otherwise the
+  // transaction runs again. A commit without writes finds out which it is.
+  const areReadsCurrent = await host.commit(checked, []);
+  if (areReadsCurrent) throw errorOfIncrement(writes, sums.refusal);
   return false;
 }
 

@@ -37,12 +37,6 @@ export type TxnOp =
   /** The `get` operations of one call may read 1 MiB in total. */
   | readonly [kind: "get", key: string];
 
-const TxnDeleteAt = { key: 1 } as const;
-const TxnGetAt = { key: 1 } as const;
-const TxnPutAt = { key: 1, value: 2, options: 3 } as const;
-const TxnAppendAt = { key: 1, text: 2 } as const;
-const TxnDeleteRangeAt = { prefix: 1, options: 2 } as const;
-
 /** The result of `Clerk.compare`. */
 export interface TxnResult {
   /** True if all comparisons held and `then` ran; false if `otherwise` ran. */
@@ -61,32 +55,17 @@ export async function compare(
 ): Promise<TxnResult> {
   const name = "compare";
   const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
+  if (!areLists) throw usageError();
+
   const encode = (step: TxnOp): TransactionOp => operationOf(step, runtime);
-  const op = areLists
-    ? ([OpKind.transaction, comparisons.map(conditionOf), then.map(encode), otherwise.map(encode)] as const)
-    : null;
-  if (op === null || !isWriteOp(op)) {
-    // Only a call that is refused anyway pays for finding the element at fault.
-    if (areLists) {
-      const longest = Math.max(comparisons.length, then.length, otherwise.length);
-      if (longest > MAX_TRANSACTION_OPS) {
-        throw new InvalidArgumentError(
-          `each list of compare may have at most ${MAX_TRANSACTION_OPS} elements; one has ${longest}, so split the call`,
-        );
-      }
-      comparisons.forEach((comparison, i) => checkComparison(comparison, `comparisons[${i}] of compare`));
-      then.forEach((step, i) => checkStep(step, `then[${i}] of compare`));
-      otherwise.forEach((step, i) => checkStep(step, `otherwise[${i}] of compare`));
-    }
-    throw new InvalidArgumentError(
-      'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]]',
-    );
-  }
+  const op = [OpKind.transaction, comparisons.map(conditionOf), then.map(encode), otherwise.map(encode)] as const;
+  if (!isWriteOp(op)) throwForInvalidLists(comparisons, then, otherwise);
   checkTransactionBytes(op);
   const [, conditions, thenOps, otherwiseOps] = op;
   warnOfOrderedValues(runtime, comparisons);
+
   const ops = [...thenOps, ...otherwiseOps];
-  const sent = submit(client, op, callOf(name, options, undefined, spanOf(conditions, ops)));
+  const sent = submit(client, op, callOf(name, options, /* key: */ undefined, spanOf(conditions, ops)));
   let result: Awaited<typeof sent>;
   try {
     result = await sent;
@@ -94,6 +73,7 @@ export async function compare(
     const found = `the lists of this compare have ${conditions.length}, ${thenOps.length} and ${otherwiseOps.length} elements`;
     throw isLargeTransaction(op) ? explainLargeTransaction(error, found) : error;
   }
+
   const [ok, revision, results] = accepted(name, onlyKeyOf(ops), result);
   options.onRevision?.(revision);
   return { ok, revision, results: results.map(resultOf) };
@@ -114,6 +94,31 @@ function warnOfOrderedValues(runtime: Runtime, comparisons: readonly Comparison[
 
 function isOrdering(relation: Relation): boolean {
   return relation === "<" || relation === ">";
+}
+
+function usageError(): InvalidArgumentError {
+  return new InvalidArgumentError(
+    'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]]',
+  );
+}
+
+/** Throws an error that names the element at fault. The search is slow, so it runs only for a call that is invalid. */
+function throwForInvalidLists(
+  comparisons: readonly Comparison[],
+  then: readonly TxnOp[],
+  otherwise: readonly TxnOp[],
+): never {
+  const longest = Math.max(comparisons.length, then.length, otherwise.length);
+  if (longest > MAX_TRANSACTION_OPS) {
+    throw new InvalidArgumentError(
+      `each list of compare may have at most ${MAX_TRANSACTION_OPS} elements; one has ${longest}, so split the call`,
+    );
+  }
+
+  comparisons.forEach((comparison, i) => checkComparison(comparison, `comparisons[${i}] of compare`));
+  then.forEach((step, i) => checkStep(step, `then[${i}] of compare`));
+  otherwise.forEach((step, i) => checkStep(step, `otherwise[${i}] of compare`));
+  throw usageError();
 }
 
 // `place` names an element in an error message, as in "then[2] of compare". `checkKey` checks that any text, and not
@@ -150,26 +155,37 @@ function conditionOf(comparison: Comparison): Condition {
   return [key, Field[field], relation, ownOf(operand)];
 }
 
+/** Encodes an operation for the store. Any elements beyond those of its kind are checked like surplus arguments. */
 function operationOf(op: TxnOp, runtime: Runtime): TransactionOp {
   const call = `the ${op[0]} step of compare`;
   switch (op[0]) {
-    case "put":
-      checkArguments(call, op[TxnPutAt.options] ?? undefined, Known.putStep, op.slice(4));
-      return putOf(op[TxnPutAt.key], op[TxnPutAt.value], op[TxnPutAt.options] ?? undefined, () => newLeaseId(runtime));
-    case "append":
-      checkSurplus(call, op.slice(3));
-      return [OpKind.append, op[TxnAppendAt.key], op[TxnAppendAt.text]];
-    case "delete":
-      checkSurplus(call, op.slice(2));
-      return [OpKind.delete, op[TxnDeleteAt.key]];
-    case "deleteRange": {
-      checkArguments(call, op[TxnDeleteRangeAt.options], Known.deleteRangeStep, op.slice(3));
-      const span = spanToDelete(runtime, call, op[TxnDeleteRangeAt.prefix], op[TxnDeleteRangeAt.options] ?? {});
-      return [OpKind.deleteRange, ...span];
+    case "put": {
+      const [, key, value, options, ...surplus] = op;
+      // A JavaScript program may pass null for no options.
+      const lifetime = options ?? undefined;
+      checkArguments(call, lifetime, Known.putStep, surplus);
+      return putOf(key, value, lifetime, () => newLeaseId(runtime));
     }
-    case "get":
-      checkSurplus(call, op.slice(2));
-      return [OpKind.get, op[TxnGetAt.key]];
+    case "append": {
+      const [, key, text, ...surplus] = op;
+      checkSurplus(call, surplus);
+      return [OpKind.append, key, text];
+    }
+    case "delete": {
+      const [, key, ...surplus] = op;
+      checkSurplus(call, surplus);
+      return [OpKind.delete, key];
+    }
+    case "deleteRange": {
+      const [, prefix, bounds, ...surplus] = op;
+      checkArguments(call, bounds, Known.deleteRangeStep, surplus);
+      return [OpKind.deleteRange, ...spanToDelete(runtime, call, prefix, bounds ?? {})];
+    }
+    case "get": {
+      const [, key, ...surplus] = op;
+      checkSurplus(call, surplus);
+      return [OpKind.get, key];
+    }
   }
 }
 
@@ -177,7 +193,13 @@ function operationOf(op: TxnOp, runtime: Runtime): TransactionOp {
 export function spanOf(conditions: readonly (Condition | RangeCondition)[], ops: readonly TransactionOp[]): Span {
   const keys = conditions.map(([key]) => key);
   const prefixes: string[] = [];
-  for (const [kind, key] of ops) (kind === OpKind.deleteRange ? prefixes : keys).push(key);
+  for (const [kind, key] of ops) {
+    if (kind === OpKind.deleteRange) {
+      prefixes.push(key);
+    } else {
+      keys.push(key);
+    }
+  }
   return { keys, prefixes };
 }
 

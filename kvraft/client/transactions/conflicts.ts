@@ -3,7 +3,7 @@
 // its `operand` is the revision that the read saw.
 
 import { KeyMap, KeySet } from "../../../runtime/index.js";
-import type { Condition, RangeCondition } from "../../commands.js";
+import { ConditionAt, type Condition, type RangeCondition } from "../../commands.js";
 
 /** After this many failed attempts, a transaction joins the wait queues of the keys that have changed. */
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
@@ -12,6 +12,11 @@ const MAX_OPTIMISTIC_ATTEMPTS = 3;
  * wait queues without using up its optimistic attempts.
  */
 const FAR_BEHIND = 8;
+
+/** Returns the revision that a read saw. The conditions of an attempt never compare values, so it is a number. */
+function revisionOf(condition: Condition | RangeCondition): number {
+  return condition[ConditionAt.operand] as number;
+}
 
 /** The record of one transaction's failed attempts. */
 export class Conflicts {
@@ -22,7 +27,7 @@ export class Conflicts {
    */
   answeredCommits = 0;
   /** The condition of the last read that was found to be outdated. */
-  latest: Condition | RangeCondition | undefined;
+  lastOutdated: Condition | RangeCondition | undefined;
   /** The conditions that were last passed to `compare`. */
   #conditions: readonly (Condition | RangeCondition)[] = [];
   /** The keys that the transaction read and that other writers changed between two of its attempts. */
@@ -34,25 +39,36 @@ export class Conflicts {
     return this.#conditions.length > 0;
   }
 
-  /** Like `latest`, but a transaction with a single read needs no second attempt to tell which one was outdated. */
+  /**
+   * Like `lastOutdated`, but a transaction with a single read needs no second attempt to tell which one was outdated.
+   */
   get suspect(): Condition | RangeCondition | undefined {
-    return this.#conditions.length === 1 ? this.#conditions[0] : this.latest;
+    return this.#conditions.length === 1 ? this.#conditions[0] : this.lastOutdated;
   }
 
   /** Notes the conditions of an attempt, and how they differ from those of the previous one. */
   compare(conditions: readonly (Condition | RangeCondition)[]): void {
-    if (this.hasConditions) {
-      const before = new KeyMap(this.#conditions.map(([key, , , operand]) => [key, operand]));
-      // A range can seem changed after any write. Ranges come last among the conditions, so the conflict is blamed on a
-      // range only if no single key has changed.
-      this.latest = conditions.find(([key, , , operand]) => operand !== before.get(key) && before.has(key));
-      for (const [key, , , operand] of conditions) {
-        const advance = Number(operand) - Number(before.get(key) ?? operand);
-        if (advance !== 0) (this.#changed ??= new KeySet()).add(key);
-        if (advance > this.#longestAdvance) this.#longestAdvance = advance;
-      }
-    }
+    if (this.hasConditions) this.#noteChanges(conditions);
     this.#conditions = conditions;
+  }
+
+  #noteChanges(conditions: readonly (Condition | RangeCondition)[]): void {
+    const previousRevisions = new KeyMap(this.#conditions.map((each) => [each[ConditionAt.key], revisionOf(each)]));
+
+    this.lastOutdated = undefined;
+    for (const condition of conditions) {
+      const key = condition[ConditionAt.key];
+      const previous = previousRevisions.get(key);
+      const revision = revisionOf(condition);
+      if (previous === undefined || revision === previous) continue;
+
+      // The first change is blamed. A range can seem changed after any write, but ranges come last among the
+      // conditions, so a range is blamed only if no single key has changed.
+      this.lastOutdated ??= condition;
+      this.#changed ??= new KeySet();
+      this.#changed.add(key);
+      this.#longestAdvance = Math.max(this.#longestAdvance, revision - previous);
+    }
   }
 
   /** Returns the keys that have changed, once another optimistic attempt is unlikely to succeed. */

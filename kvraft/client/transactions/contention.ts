@@ -120,10 +120,14 @@ export class Contender {
   onHeld(keys: readonly string[], commit?: Call): void {
     this.#locking.release();
     this.#heldCommit = commit;
+
+    // A read or commit waits on a key on which an earlier call comes first. A read also waits for the reply to an
+    // earlier write that has already been sent.
     const { claim } = this.#order;
-    // Only a read waits for a write that has been sent.
-    const key = keys.findLast((each) => !claim.isFirst(each) || (commit === undefined && claim.followsWrite(each)));
-    if (key !== undefined) this.#waitFor(key, "key");
+    const isRead = commit === undefined;
+    const isBlocked = (key: string): boolean => !claim.isFirst(key) || (isRead && claim.followsWrite(key));
+    const blockedKey = keys.findLast(isBlocked);
+    if (blockedKey !== undefined) this.#waitFor(blockedKey, "key");
   }
 
   /** Like `onHeld`, for a list. */
@@ -135,8 +139,12 @@ export class Contender {
   onCommitAnswered(): void {
     this.#conflicts.answeredCommits++;
     this.#isCommitAnswered = true;
-    this.#answeredAttemptMs = Math.min(this.#attemptMs, this.#waiter?.turnSoFarMs ?? Infinity);
-    this.#waiter?.onCommitAnswered();
+    this.#answeredAttemptMs = this.#attemptMs;
+    if (this.#waiter === undefined) return;
+
+    // If the attempt has waited, only the time since its turn began counts.
+    this.#answeredAttemptMs = Math.min(this.#answeredAttemptMs, this.#waiter.turnSoFarMs);
+    this.#waiter.onCommitAnswered();
   }
 
   /**
@@ -145,6 +153,8 @@ export class Contender {
    */
   onTimeout(): string | undefined {
     const wait = this.#waiter?.onTimeout();
+    const othersQueueForKey = wait !== undefined && this.#shared.queues.hasQueue(wait.key);
+    const hasLostWithLocks = this.#locking.losses > 0;
     return explainTimeout({
       wait,
       waitKind: this.#waitKind,
@@ -152,7 +162,7 @@ export class Contender {
       isWriteOnly: this.#heldCommit !== undefined && !this.#conflicts.hasConditions,
       conflicts: this.#conflicts.answeredCommits,
       outdated: this.#conflicts.suspect,
-      losesToTransactions: wait !== undefined && this.#shared.queues.hasQueue(wait.key) && this.#locking.losses === 0,
+      losesToTransactions: othersQueueForKey && !hasLostWithLocks,
       isStarved: this.#locking.losses >= HOPELESS_LOSSES,
       attemptMs: this.#attemptMs,
       failedAttemptMs: this.#answeredAttemptMs,
@@ -161,10 +171,11 @@ export class Contender {
   }
 
   /**
-   * Returns false if the attempt must not commit, because it has been shed, has read an outdated value (`isStale`), has
-   * read a key that an earlier call of this clerk is about to write, or has to join a wait queue first.
+   * Records what an attempt has read (`conditions`) and written, and returns whether it may send its commit. It may not
+   * if the transaction has been shed, if the commit is bound to fail, or if the transaction has to join a wait queue
+   * first. `isStale` says that the attempt is known to have read an outdated value (stale-reads.ts).
    */
-  mayCommit(
+  prepareCommit(
     conditions: readonly (Condition | RangeCondition)[],
     written: readonly string[],
     isStale: boolean,
@@ -172,30 +183,48 @@ export class Contender {
     if (this.#isShed) return false;
     this.#writtenKeys = written.slice(0, MAX_QUEUES);
     this.#locking.conditions = conditions;
-    // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read
-    // waits for it.
-    this.#conflicts.latest = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
-    if (isStale || this.#conflicts.latest !== undefined) return false;
+
+    // If an earlier call of this clerk is about to write a key that was read, the commit would fail. The retry's read
+    // waits for that write.
+    const doomedRead = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
+    this.#conflicts.lastOutdated = doomedRead;
+    if (isStale || doomedRead !== undefined) return false;
+
+    // The conflict of the previous attempt, if there was one, shows in how its reads differ from these.
     this.#conflicts.compare(conditions);
+
     // A commit without conditions cannot conflict, but it queues too, or it would starve the transactions that read.
-    if (this.#wantLocks(this.#writtenKeysWithQueue())) return false;
-    const isRetry = this.#conflicts.failedAttempts > 0;
-    for (const key of this.#writtenKeys) {
-      this.#shared.queues.onCommit(key, isRetry, Number(this.#locking.holdsAsReader(key)));
-    }
+    const mustQueueFirst = this.#wantLocks(this.#writtenKeysWithQueue());
+    if (mustQueueFirst) return false;
+
+    this.#lookForQueues();
     return true;
   }
 
-  /** Lets the next waiter of another clerk go on, unless a transaction of this clerk may take the locks over. */
-  onCommitSent(): void {
-    if (this.#locking.state === "holding" && !this.#order.isBlocking && this.#writtenKeysWithQueue().length > 0) {
-      this.#locking.releaseEarly();
+  /** Reports the commit to `WaitQueues`, which now and then checks whether other readers queue for the written keys. */
+  #lookForQueues(): void {
+    const isRetry = this.#conflicts.failedAttempts > 0;
+    for (const key of this.#writtenKeys) {
+      // This transaction's own place in the queue must not count as another reader.
+      const ownReaders = this.#locking.holdsAsReader(key) ? 1 : 0;
+      this.#shared.queues.onCommit(key, isRetry, ownReaders);
     }
+  }
+
+  /** Releases the locks before the commit's reply, so that the next waiter of another clerk can go on. */
+  onCommitSent(): void {
+    if (this.#locking.state !== "holding") return;
+    // If a later call of this clerk waits for this transaction, it may be a transaction that takes the locks over.
+    if (this.#order.isBlocking) return;
+
+    const othersAreQueuing = this.#writtenKeysWithQueue().length > 0;
+    if (othersAreQueuing) this.#locking.releaseEarly();
   }
 
   /** Waits until the next attempt may begin. Rejects if the wait times out or is aborted. */
   async beforeRetry({ signal }: CallOptions): Promise<void> {
     this.#onFailedAttempt();
+
     this.#wantLocks(this.#writtenKeysWithQueue());
     this.#wantLocks(this.#conflicts.keysToQueueFor());
     const mustLock = this.#locking.lacksLocks && this.#mayQueue;
@@ -203,16 +232,24 @@ export class Contender {
       await this.#locking.acquire(this.#beganAt, signal, (key) => this.#waitFor(key, "lock"));
       if (this.#locking.state === "holding") this.#waiter?.onLocked();
     }
+
+    // Only a transaction with a timeout is ever shed, and that timeout aborts `signal`. The sleep below then rejects.
     if (this.#isShed) await untilAborted(signal as AbortSignal);
+
     // A backoff that grew with each loss would favour the transactions that have waited least.
     const maxBackoffMs = this.#locking.losses < HOPELESS_LOSSES ? 1 : HOPELESS_BACKOFF_MS;
-    await this.#clock.sleep(mustLock ? 0 : this.#shared.store.runtime.random.next() * maxBackoffMs, signal);
+    const backoffMs = mustLock ? 0 : this.#shared.store.runtime.random.next() * maxBackoffMs;
+    await this.#clock.sleep(backoffMs, signal);
     this.#attemptBeganAt = this.#clock.now();
   }
 
+  /** Called once, when the transaction has committed or failed for good. */
   end(): void {
     this.#isOver = true;
-    if (this.#isCommitAnswered) for (const key of this.#writtenKeys) this.#shared.contendedKeys.onCommitted(key);
+    // A commit that was answered and not retried has met no conflict.
+    if (this.#isCommitAnswered) {
+      for (const key of this.#writtenKeys) this.#shared.contendedKeys.onCommitted(key);
+    }
     this.#waiter?.end();
     this.#passOnLocks();
   }
@@ -234,15 +271,21 @@ export class Contender {
       for (const key of this.#writtenKeys) this.#shared.contendedKeys.onLost(key, this.#conflicts.suspect);
     }
     this.#isCommitAnswered = false;
-    const conflict = this.#conflicts.latest;
+
+    const conflict = this.#conflicts.lastOutdated;
     if (conflict !== undefined) {
       this.#waitFor(conflict[ConditionAt.key], conflict[ConditionAt.field] === RANGE ? "range" : "key");
     }
+
     this.#locking.onFailedAttempt();
     // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
     // locks.
-    if (this.#order.onFailedAttempt()) this.#locking.release();
-    if (++this.#conflicts.failedAttempts >= WARN_AFTER_ATTEMPTS && conflict !== undefined && !this.#hasWarned) {
+    const hasGivenUpPlace = this.#order.onFailedAttempt();
+    if (hasGivenUpPlace) this.#locking.release();
+
+    this.#conflicts.failedAttempts++;
+    const isWarningDue = this.#conflicts.failedAttempts >= WARN_AFTER_ATTEMPTS && !this.#hasWarned;
+    if (isWarningDue && conflict !== undefined) {
       this.#hasWarned = true;
       this.#shared.warnOfConflicts(conflict);
     }
@@ -254,7 +297,10 @@ export class Contender {
    */
   #passOnLocks(): void {
     if (this.#order.isBlocking) {
-      this.#locking.handOver(2 * this.#attemptMs + 1);
+      // The next transaction runs an attempt before it asks for the lock. It gets twice the time that this one's took,
+      // and at least a millisecond.
+      const keepMs = 2 * this.#attemptMs + 1;
+      this.#locking.handOver(keepMs);
     } else {
       this.#locking.release();
     }
@@ -280,11 +326,18 @@ export class Contender {
     this.#waiter.waitFor(key);
   }
 
+  /** Estimates how many turns the transaction needs once its wait for `key` is over. Returns 0 if it is not waiting. */
   #turnsNeeded(key: string): number {
+    // A transaction that is already in the wait queue needs only its own turn.
     if (this.#locking.state === "queuing") return 1;
-    // A commit also waits for earlier calls that only read the key.
+
+    // Within its clerk, a transaction waits for earlier writes. Its commit is also held by earlier calls that only
+    // read.
     const isCommitHeld = this.#heldCommit?.isHeld === true && !this.#heldCommit.isOver;
-    if (!isCommitHeld && !this.#order.claim.followsWrite(key, this.#waitKind === "range")) return 0;
+    const waitsInClerk = isCommitHeld || this.#order.claim.followsWrite(key, this.#waitKind === "range");
+    if (!waitsInClerk) return 0;
+
+    // If other clerks queue for the key, the transaction still has to join them afterwards.
     return this.#shared.queues.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
   }
 

@@ -35,9 +35,12 @@ export class FinalCommits {
    * keys that it writes. `answer` resolves to the commit's result, or to null if the commit is cancelled.
    */
   add(claim: Claim, span: Span, answer: Promise<unknown>): void {
-    if (span[Internal.commuting] === undefined) return claim.yieldKeys();
+    const hasIncrements = span[Internal.commuting] !== undefined;
+    if (!hasIncrements) return claim.yieldKeys();
+
     const key = span.keys[0] as string;
     if (this.#shardsWithIncrements.has(this.#shardOf(key))) return claim.yieldKeys();
+
     this.#undecided.set(claim, key);
     answer.then(
       (result) => {

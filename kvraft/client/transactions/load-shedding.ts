@@ -75,14 +75,22 @@ export class ContendedKeys {
   #lastOverloaded: ContendedKey | undefined;
 
   join(key: string): ContendedKey {
-    const contended =
-      this.#byKey.get(key) ?? (this.#lastOverloaded?.key === key ? this.#lastOverloaded : new ContendedKey(key));
-    if (contended.waiters++ === 0) this.#byKey.set(key, contended);
+    const contended = this.#find(key) ?? new ContendedKey(key);
+    if (contended.waiters === 0) this.#byKey.set(key, contended);
+    contended.waiters++;
     return contended;
   }
 
+  #find(key: string): ContendedKey | undefined {
+    const contended = this.#byKey.get(key);
+    if (contended !== undefined) return contended;
+    return this.#lastOverloaded?.key === key ? this.#lastOverloaded : undefined;
+  }
+
   leave(contended: ContendedKey, now: number): void {
-    if (--contended.waiters > 0) return;
+    contended.waiters--;
+    if (contended.waiters > 0) return;
+
     this.#byKey.delete(contended.key);
     contended.losingStreak = undefined;
     if (now < contended.overloadedUntil) this.#lastOverloaded = contended;
@@ -128,7 +136,7 @@ export interface WaitReport {
    * Whether other transactions have had turns on the key while this one waited. If none has, the cause may be a single
    * slow call ahead of all waiters, and not the length of the queue.
    */
-  readonly hasQueued: boolean;
+  readonly othersHadTurns: boolean;
   readonly losingStreak: LosingStreak | undefined;
 }
 
@@ -183,23 +191,47 @@ export class KeyWaiter {
   }
 
   /**
-   * Notes what the timeout says about the key's load. Returns undefined if the wait is not to blame, because the
-   * transaction's own turn took most of its time.
+   * Called when the transaction times out. Returns a report of its wait, or undefined if the wait is not to blame,
+   * because the transaction's own turn took most of its time.
    */
   onTimeout(): WaitReport | undefined {
+    const isInTurn = !this.isShed && this.#transaction.turnsNeeded(this.#contended.key) === 0;
+
+    // A timeout in a turn has wasted that turn, and a shed waiter shows that the overload lasts. A waiter that times
+    // out in the queue has cost the others nothing.
+    if (isInTurn || this.isShed) this.#markOverloaded();
+
+    if (isInTurn) {
+      this.#raiseEstimate();
+      if (this.turnSoFarMs > this.#transaction.timeoutMs / 2) return undefined;
+    }
+    return this.#report(isInTurn);
+  }
+
+  #markOverloaded(): void {
+    this.#contended.overloadedUntil = this.#clock.now() + Math.max(this.#transaction.timeoutMs, MIN_OVERLOAD_MS);
+  }
+
+  /**
+   * A turn that ends in a timeout cannot be measured. If all turns ended so, too low an estimate would never be
+   * corrected. So such a turn counts as a sample of twice the estimate.
+   *
+   * A turn that was shorter than the estimate does not count. When many waiters time out together, each has the turn
+   * for an instant, which says nothing about how long a turn takes.
+   */
+  #raiseEstimate(): void {
     const contended = this.#contended;
-    const { timeoutMs } = this.#transaction;
-    const hasTurn = !this.isShed && this.#transaction.turnsNeeded(contended.key) === 0;
-    // A waiter that gives up in the queue has cost the others nothing. One that was shed shows that the overload lasts.
-    if (hasTurn || this.isShed) contended.overloadedUntil = this.#clock.now() + Math.max(timeoutMs, MIN_OVERLOAD_MS);
-    // A turn that is cut short has no duration. If the estimate did not back off, it could stay too low for any turn.
-    // But if a batch times out, each member has the turn for an instant, which says nothing against the estimate.
-    if (hasTurn && this.turnSoFarMs > contended.turnMs) contended.addSample(Math.min(2 * contended.turnMs, timeoutMs));
-    if (hasTurn && this.turnSoFarMs > timeoutMs / 2) return undefined;
+    if (this.turnSoFarMs > contended.turnMs) {
+      contended.addSample(Math.min(2 * contended.turnMs, this.#transaction.timeoutMs));
+    }
+  }
+
+  #report(isInTurn: boolean): WaitReport {
+    const contended = this.#contended;
     const waiters = Math.max(contended.waiters, this.#waitersAtJoin);
     const turnsOfOthers = contended.turns - this.#turnsAtJoin - this.#ownTurns;
-    const hasQueued = waiters > 1 && turnsOfOthers > 0;
-    return { key: contended.key, waiters, isWaiting: !hasTurn, hasQueued, losingStreak: contended.losingStreak };
+    const othersHadTurns = waiters > 1 && turnsOfOthers > 0;
+    return { key: contended.key, waiters, isWaiting: !isInTurn, othersHadTurns, losingStreak: contended.losingStreak };
   }
 
   end(): void {

@@ -53,13 +53,13 @@ export function explainTimeout(setbacks: Setbacks): string | undefined {
     return `It queued for ${place} behind the transactions of other Clerks. ${INCREMENT_ADVICE}`;
   }
   // One conflict does not outweigh a wait among the clerk's own calls, because a first attempt often reads too early.
-  const toleratedConflicts = wait.isWaiting || wait.hasQueued ? 1 : 0;
+  const toleratedConflicts = wait.isWaiting || wait.othersHadTurns ? 1 : 0;
   if (conflicts > toleratedConflicts) return blameConflicts(setbacks);
   if (wait.losingStreak !== undefined && wait.losingStreak.commits >= MIN_LOSING_STREAK) {
     const changed = placeOfRead(wait.losingStreak.outdated);
     return `It waited for ${place} behind transactions that keep losing to other writers of ${changed}. ${WRITES_ADVICE}`;
   }
-  if (!wait.hasQueued) return `It waited for earlier calls of this Clerk on ${place}. ${LOAD_ADVICE}`;
+  if (!wait.othersHadTurns) return `It waited for earlier calls of this Clerk on ${place}. ${LOAD_ADVICE}`;
   const advice = setbacks.isWriteOnly ? LOAD_ADVICE : INCREMENT_ADVICE;
   return `It contended for ${place}, for which ${wait.waiters} of this Clerk's transactions were waiting. ${advice}`;
 }

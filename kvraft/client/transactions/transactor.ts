@@ -118,7 +118,7 @@ export function runTransaction<T>(
         const span = spanOfCommit(conditions, writes);
         const commuting = span[Internal.commuting];
         const ordered = commuting === undefined ? span.keys : span.keys.filter((key) => !commuting.has(key));
-        if (!contender.mayCommit(conditions, ordered, reads.isStale)) return false;
+        if (!contender.prepareCommit(conditions, ordered, reads.isStale)) return false;
         const sent = submit(client, op, trackedCall(undefined, span));
         const call = lastCall;
         if (call?.isHeld === true) contender.onHeld(span.keys, call);
