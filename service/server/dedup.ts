@@ -15,7 +15,10 @@ export function dedup({ last, results }: Session, seq: number): Result | undefin
   return results[results.length - 1 - (last - seq)] ?? null;
 }
 
-/** One client's deduplication record in the replicated state (dissertation §6.3). */
+/**
+ * One client's deduplication record in the replicated state (dissertation §6.3). It extends `Linked`, because it is
+ * also a node in the LRU list of all sessions.
+ */
 export class Session extends Linked {
   readonly id: number;
   /** A random secret chosen by the client, so that no other client can write in its session. */
@@ -26,8 +29,8 @@ export class Session extends Linked {
   usedAtMs: number;
   /**
    * The cached results of the last request that applied a command, ending at sequence number `last`. A client never
-   * needs an older result. Either it has one request in flight, or it pipelines them, and then each of its log entries
-   * repeats the sequence numbers of all commands that still await a reply (sequencer.ts).
+   * needs an older result, because it normally has only one request in flight. If it pipelines its requests, the leader
+   * extends each request back to the oldest command that has no reply, so that result stays cached too (sequencer.ts).
    */
   results: readonly Result[] = [];
 

@@ -6,8 +6,9 @@
 // checked before the log, because every replica must apply whatever is in it. If a step waits, leadership and rights
 // are checked again.
 //
-// An Append arrives as "Request", and goes on to proposal-batcher.ts. A Get arrives as "Ask", passes the steps of
-// `read`, and goes on to queries.ts.
+// For example, a key/value client's Append arrives as the method "Request", and passes the chain `write`. Its Get
+// arrives as "Ask", and passes the chain `read`. In both chains, `calls` are the request's commands or queries. A
+// command that the client has cancelled is null.
 
 import { decode, encode, Internal, isCount, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -33,8 +34,9 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
   /**
-   * The hooks through which the particular service takes part in handling requests (host.ts). A key/value server
-   * replaces this default before it serves its first request.
+   * The hooks through which the particular service takes part in handling requests (host.ts). The default only
+   * passes queries to the state machine. A key/value server needs more, for watches and leases, so its constructor
+   * assigns its own host to this field.
    */
   host: Host<C, Q, A>;
   readonly #options: HandlerOptions<C, R, Q, A>;
@@ -45,36 +47,46 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #registrar: Registrar<C, R>;
   readonly #batcher: ProposalBatcher<C, R>;
   readonly #sequencer: Sequencer<C, R>;
+  /** Notices when several sessions write at the same time, which their clients are told. */
   readonly #writers: WriterTracker;
   readonly #queries: QueryHandler<Q, A>;
   /** The request in flight for each session id. */
   readonly #inFlight = new RingMap<InFlightRequest>();
 
-  constructor(options: HandlerOptions<C, R, Q, A>, parts: ProposerOptions<C, R>, isBatching: boolean) {
+  /**
+   * `options` are the user's settings, and `server` has the running parts of this server, such as its log and state.
+   * `isBatching` says whether commands may share a log entry.
+   */
+  constructor(options: HandlerOptions<C, R, Q, A>, server: ProposerOptions<C, R>, isBatching: boolean) {
     const { stateMachine, runtime, maxSessions } = options;
-    const proposer = new Proposer(parts);
-    this.id = parts.rsm.log.id;
+    const proposer = new Proposer(server);
+    this.id = server.rsm.log.id;
     this.runtime = runtime;
     this.host = {
       // The machine gets a copy, because the bytes of a request are pooled, or belong to a client in this process.
       answer: (query) => stateMachine.query(typeof query === "object" ? (decode(encode(query)) as Q) : query),
+      // `isTimeless` is the deprecated name of `isHistorical`.
       isHistorical: (query) => (stateMachine.isHistorical?.(query) ?? stateMachine.isTimeless?.(query)) === true,
     };
     this.#options = options;
-    this.#state = parts.state;
-    this.#rsm = parts.rsm;
-    this.#upgrader = parts.upgrader;
+    this.#state = server.state;
+    this.#rsm = server.rsm;
+    this.#upgrader = server.upgrader;
     this.proposer = proposer;
-    this.#registrar = new Registrar({ ...parts, proposer, maxSessions, mayPipeline: isBatching });
-    parts.rsm.log.onStateChange(() => this.#registrar.queue.wakeAll());
+
+    this.#registrar = new Registrar({ ...server, proposer, maxSessions, mayPipeline: isBatching });
+    server.rsm.log.onStateChange(() => this.#registrar.queue.wakeAll());
     this.#batcher = new ProposalBatcher(proposer, isBatching ? runtime.atTurnEnd : undefined);
     const hasSmallResult = (command: C): boolean => this.host.hasSmallResult?.(command) === true;
-    this.#sequencer = new Sequencer({ ...parts, log: parts.rsm.log, proposer, hasSmallResult });
+    this.#sequencer = new Sequencer({ ...server, log: server.rsm.log, proposer, hasSmallResult });
     this.#writers = new WriterTracker(runtime.clock);
     this.#queries = new QueryHandler<Q, A>(this);
   }
 
-  /** Returns an RPC service whose requests pass these steps in order. */
+  /**
+   * Returns an RPC service whose requests pass these steps in order. `node` has the optional steps of the process that
+   * hosts the service: audit logging, metrics and a check for disk space (steps.ts).
+   */
   serve(node: NodeSteps<C, Q> = {}): Service {
     const write = chain<Write<C>>(
       [
@@ -95,6 +107,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     const read = chain<Read<Q>>([node.auditShards, node.measure, this.#answerEarly, this.#checkAccess], (request) =>
       this.#queries.handle(request),
     );
+
     return makeService(this.#options.name, {
       [Method.register]: (args, caller) => this.#register(args, caller),
       [Method.request]: (args, caller) => write(parseWrite(args, caller)),
@@ -128,19 +141,22 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
    * the first.
    */
   readonly #joinRetry: Step<Write<C>> = (write, proceed) => {
-    const { session, token, firstSeq, calls: slots } = write;
-    // Only the oldest request of a pipeline is retried.
+    const { session, token, firstSeq, calls } = write;
+    // Of several pipelined requests, the client retries only the oldest, so the others need no record.
     if ((write.oldestSeq ?? firstSeq) !== firstSeq) return proceed(write);
-    const count = slots.length;
-    // A gap is a null slot, which stands for a command that its caller has cancelled.
+
+    const count = calls.length;
+    // A gap is a command that its caller has cancelled.
     let gaps = 0;
-    for (const slot of slots) if (slot === null) gaps++;
+    for (const command of calls) if (command === null) gaps++;
     const known = this.#inFlight.get(session);
     const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
     // Share the pending reply only if the retry is identical. One that cancels more commands needs its own log entry.
     if (isRepeated && known.gaps === gaps) return known.reply;
+
     const reply = proceed(write);
     if (!(reply instanceof Promise)) return reply;
+
     const pending: InFlightRequest = { token, firstSeq, count, gaps, reply };
     const forget = (): void => {
       if (this.#inFlight.get(session) === pending) this.#inFlight.delete(session);
@@ -185,7 +201,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #checkVersion: Step<Write<C>> = (write, proceed) => {
     const tooNew = (): Reply | null =>
       refuseTooNew(this.id, this.#options.stateMachine, this.#state.rules, write.calls);
-    return tooNew() === null ? proceed(write) : this.#withVersions(() => tooNew() ?? proceed(write));
+    return tooNew() === null ? proceed(write) : this.#afterVersionsApplied(() => tooNew() ?? proceed(write));
   };
 
   /**
@@ -198,22 +214,24 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return early.then((reply) => reply ?? proceed(read));
   };
 
+  /** The end of the chain of a write. A request has an `oldestSeq` only if it is pipelined. */
   #propose(write: Write<C>): Promise<Reply> {
-    const { session, token, firstSeq, calls: slots } = write;
+    const { session, token, firstSeq, calls } = write;
     this.#writers.onWrite(session);
     const proposed =
       write.oldestSeq === undefined
-        ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots])
+        ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, calls])
         : this.#sequencer.add(write);
+
     const lost = this.#state[Internal.lostResults];
     return proposed.then((reply) => {
-      // Run `#screen` again. A new leader may have let the request pass before it had applied the entry that makes the
-      // service refuse such calls.
-      const refusal = this.#screen(slots);
+      // `#checkAccess` has made this check before the proposal. But a new leader may not yet have applied the entry
+      // that makes the service refuse such calls, so check again.
+      const refusal = this.#refuseUnserved(calls);
       if (refusal !== null) return refusal;
 
       // A reply has room for one mark, and the request to release the session matters more.
-      const marked = this.#registrar.withReleaseRequest(this.#writers.mark(reply, session, slots));
+      const marked = this.#registrar.withReleaseRequest(this.#writers.mark(reply, session, calls));
       return lost.explain(marked, session, firstSeq);
     });
   }
@@ -245,12 +263,17 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return reply;
   }
 
-  /** A client asks the leader, and may name the cluster version that its calls need. A peer's poll has no arguments. */
+  /**
+   * Replies with this server's versions (../versions.ts). Another server's poll has no arguments, and is answered at
+   * once. A client asks for the leader's answer, and may name the cluster version that its calls need. The leader then
+   * tries to raise the cluster version to that one before it replies.
+   */
   #reportVersions(args: unknown): Reply | Promise<Reply> {
     const report = (): Reply => [Status.ok, this.id, this.#upgrader.report()];
     const [isForLeader, needed] = Array.isArray(args) ? (args as unknown[]) : [];
     if (isForLeader !== true) return report();
-    return this.#withVersions(() =>
+
+    return this.#afterVersionsApplied(() =>
       isCount(needed) ? this.#upgrader.riseTo(needed).then(report, this.#onError) : report(),
     );
   }
@@ -259,7 +282,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
    * Calls `answer` after a read barrier, so that all version entries are applied. If the log has none, writes the first
    * one.
    */
-  async #withVersions(answer: () => Reply | Promise<Reply>): Promise<Reply> {
+  async #afterVersionsApplied(answer: () => Reply | Promise<Reply>): Promise<Reply> {
     try {
       await this.#rsm.read(() => null);
       if (this.#state.rules < FIRST_RULES) await this.#upgrader.begin();
@@ -269,15 +292,22 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return answer();
   }
 
-  /** Tries to write the log's first version entry, and resolves even if that fails. Returns null if there is one. */
+  /**
+   * Tries to write the log's first version entry, and resolves even if that fails. Returns null if the log already has
+   * one. Normally the first write causes that entry. The key/value host calls this when a watch begins before any
+   * write, because the watch depends on the cluster version.
+   */
   beginLog(): Promise<void> | null {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
   }
 
-  // ---- the leader, as queries.ts needs it ---------------------------------------------------------------------------
+  // ---- the interface `Leader` of queries.ts, which the steps above use too ------------------------------------------
 
+  /** Whether the state is whole: no entry is half applied, and no restore or rebuild is in progress. */
   readonly isReadable = (): boolean => this.#rsm[Internal.access].isReadable;
+  /** Whether the state machine works: it has not failed, and its state is not being replaced. */
   readonly isReady = (): boolean => !this.#rsm.isRestoring && this.#rsm.failure === null;
+  /** Half of a read barrier: a majority confirms the leader, but the state need not catch up with the log. */
   readonly confirmLeadership = (): Promise<void> | undefined => this.#rsm.log[Internal.confirmLeadership]?.();
   readonly #onError = (error: unknown): Reply => replyToError(this.#rsm.log, error);
 
@@ -287,17 +317,22 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.#rsm[Internal.access].whenReadable<Reply>(reply, { refuse, onError: this.#onError });
   }
 
+  /**
+   * The full read barrier, by a no-op entry or by ReadIndex. Resolves to null, or to the reply that refuses the read.
+   */
   confirm(): Promise<Reply | null> {
     const proposer = this.proposer;
     return this.#options.readMode === "log" ? proposer.propose([EntryKind.pass], () => null) : proposer.passBarrier();
   }
 
   authorize(request: Write<C> | Read<Q>): Reply | null {
-    return this.#screen(request.calls) ?? authorize(this.id, this.#options.guard, request);
+    return this.#refuseUnserved(request.calls) ?? authorize(this.id, this.#options.guard, request);
   }
 
-  /** Refuses the calls that the service takes from no caller. Returns null if there are none. */
-  #screen(calls: readonly (Slot<C> | Q)[]): Reply | null {
+  /**
+   * Refuses the calls that this service does not serve, whatever the caller's rights. Returns null if there are none.
+   */
+  #refuseUnserved(calls: readonly (Slot<C> | Q)[]): Reply | null {
     const denials = this.host.screen?.(calls) ?? null;
     return denials && [Status.denied, this.id, denials];
   }

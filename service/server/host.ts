@@ -6,8 +6,8 @@ import type { Slot } from "../entries.js";
 import type { Denial } from "../messages.js";
 
 /**
- * A function that `Host.throttle` may give to a request that it lets through. The request calls it once it has its
- * reply.
+ * A release callback. `Host.throttle` may hand one to a write that it lets through, and the server calls it once that
+ * write has its reply.
  */
 export type Permit = () => void;
 
@@ -18,32 +18,48 @@ export const ASK_AGAIN = Symbol("ask again");
  * The part of a service that runs on the leader and is not replicated. The default host only queries the state machine.
  */
 export interface Host<C, Q, A> {
-  /** Returns the commands or queries of a request that the service takes from no caller, or null if there are none. */
+  /**
+   * Returns a denial for each command or query that this service does not serve, whatever the caller's rights. Returns
+   * null if there is none.
+   */
   screen?(calls: readonly (Slot<C> | Q)[]): readonly Denial[] | null;
-  /** Backpressure: if it returns a promise, the request goes on only after that. */
+  /**
+   * Backpressure. It is called once for each write. If it returns a promise, the write waits for it and then goes on.
+   */
   throttle?(commands: readonly Slot<C>[]): Promise<Permit | null> | null;
-  /** If it returns a promise, the commands are retried after that. The promise may reject as `Rsm.read` does. */
+  /**
+   * A precondition of a write, checked after `throttle`. If it returns a promise, the write waits, and `admit` is then
+   * called again, until it returns null. The promise may reject as `Rsm.read` does.
+   */
   admit?(commands: readonly Slot<C>[]): Promise<unknown> | null;
   /** Rewrites a caller's authorized commands before they go into the log. */
   annotate?(commands: readonly Slot<C>[], caller: Caller | undefined): readonly Slot<C>[];
-  /** Returns whether a command's result is only a few numbers, in any state. See sequencer.ts. */
+  /**
+   * Returns whether a command's result is only a few numbers, in any state. If so, the leader can propose the client's
+   * next pipelined request before this command is applied (sequencer.ts).
+   */
   hasSmallResult?(command: C): boolean;
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
   /**
-   * Answers a query. `mayHold` says whether a query that is not a long poll may wait for its result. It is false for an
-   * older client, whose later writes would overtake the query. Default: true.
+   * Answers a query. A long poll may always get a promise. Another query may get one only if `mayHold` is true, which
+   * is the default. It is false for a client of release 0.6.0 or older, which would not keep its next writes behind the
+   * waiting query.
    */
   answer(query: Q, caller: Caller | undefined, mayHold?: boolean): A | Promise<A>;
   /**
-   * Returns whether a long poll's result only cancels its watches, because this replica has diverged. Such a result
-   * shows no data, so it need not wait for a readable state.
+   * Returns whether a long poll's result is a *recall*. A replica that finds its state to differ from the others' sends
+   * a recall to cancel the client's watches. A recall shows no data, so it is sent even while the state is being
+   * repaired.
    */
   isRecall?(result: A): boolean;
-  /** See `StateMachine.isHistorical`. */
+  /** Returns whether a query reads only the past, which no later command changes. It may skip the read barrier. */
   isHistorical(query: Q): boolean;
   /** Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */
   isUrgent?(query: Q): boolean;
-  /** Answers an urgent query from a state that may be behind the log and half changed, or returns undefined. */
+  /**
+   * Answers an urgent query ahead of the backlog, or returns undefined if it cannot. The state may lack committed
+   * entries, and a large entry may be only half applied.
+   */
   answerEarly?(query: Q): A | undefined;
 }

@@ -27,7 +27,8 @@ export class LruMap<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();
   readonly #end = new Linked();
   /**
-   * The last value that `sweep` returned, or at first the sentinel. All less recently used values have been swept too.
+   * The cursor: the last value that `sweep` returned, or at first the sentinel. All less recently used values have been
+   * swept too.
    */
   #swept = this.#end;
 
@@ -50,9 +51,12 @@ export class LruMap<V extends Linked> implements Iterable<V> {
   }
 
   /**
-   * Returns the least recently used value that has not been swept since its last use, and leaves it in the map. So
-   * sessions.ts can drop the results of idle sessions without visiting a session twice. The most recently used value is
-   * spared: after uses of A, B and C, three calls return A, B and undefined.
+   * Advances a cursor through the values in LRU order, and returns the value that it reaches. It removes nothing. A
+   * value that is used again moves ahead of the cursor. So session-table.ts can drop the cached results of idle
+   * sessions without visiting a session twice.
+   *
+   * The cursor stops before the most recently used value, whose session has just cached results that its client still
+   * needs. After uses of A, B and C, three calls return A, B and undefined.
    */
   sweep(): V | undefined {
     const next = this.#swept.newer;

@@ -3,8 +3,8 @@ import type { MemberOptions, ReplicatedLog } from "../../consensus/index.js";
 import type { ServerOptions } from "./rsm.js";
 
 /**
- * Returns an endpoint for each other member of `log`, or undefined for one that cannot be reached. Learners count by
- * default.
+ * Returns an RPC endpoint (`ClientEnd`) for each member of `log` other than this server, or undefined for a member that
+ * cannot be reached. Learners are included unless `votersOnly` is set.
  */
 export function otherEnds(
   options: ServerOptions & MemberOptions,
@@ -12,8 +12,10 @@ export function otherEnds(
   { votersOnly = false } = {},
 ): readonly (ClientEnd | undefined)[] {
   const { servers, me, ids = servers.map((_, i) => i), endOf = ({ id }) => servers[ids.indexOf(id)] } = options;
-  // An engine that a program has written itself may have fixed members.
+
+  // A user's own consensus engine may not support membership changes. Its members are then the configured servers.
   if (log.members === undefined) return servers.filter((_, i) => i !== me);
+
   const others = log.members().latest.members.filter(({ id, isVoter }) => id !== log.id && (isVoter || !votersOnly));
   return others.map((member) => endOf(member));
 }

@@ -14,8 +14,8 @@ import { CLUSTER_VERSION, FIRST_RULES, type ClusterView, type Versions } from ".
 export type ReadMode = "barrier" | "log";
 
 /**
- * Authorizes requests on the leader. `command` and `question` return the reason for a denial, or null to allow the
- * call.
+ * Authorizes requests on the leader. `command` judges a command, and `question` judges a query. Both return the reason
+ * for a denial, or null to allow the call.
  */
 export interface Guard<C, Q> {
   /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
@@ -25,8 +25,10 @@ export interface Guard<C, Q> {
 }
 
 /**
- * The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`. A subclass may add
- * its own, but `clusterView` and `onBadSnapshot` are reserved.
+ * The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`.
+ *
+ * A subclass of `ReplicatedService` may add options of its own. It must not name them `clusterView` or `onBadSnapshot`,
+ * which kvraft uses internally.
  */
 export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions {
   /** The name of the RPC service. Its clients must give the same one. */
@@ -51,37 +53,45 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions
   /** Authorizes each command and query. Default: every caller may send everything. */
   readonly guard?: Guard<C, Q> | undefined;
   /**
-   * The newest state machine version that this server supports. Raise it with every change to what `apply` does, and
+   * A version number for the rules by which `apply` works: the newest state machine version that this server supports.
+   * Raise it with every change to what `apply` does, and
    * let `apply` follow `context.rules`. It takes effect once all servers support it. Default 1.
    */
   readonly rules?: number;
   /** Holds the state machine version at this value or below, so that a server can go back to older code. */
   readonly maxRules?: number | undefined;
-  /** Holds the cluster version at this value or below, so that a server can go back to an older release. */
+  /**
+   * Holds the cluster version, which is the version of kvraft's own log and snapshot formats, at this value or below. A
+   * server can then go back to an older release.
+   */
   readonly maxClusterVersion?: number | undefined;
-  /** @internal Set by a node whose groups share one cluster version. */
+  /** @internal Set by a process that hosts several consensus groups, so that all of them use one cluster version. */
   readonly clusterView?: ClusterView;
-  /** Converts the entries and snapshots that release 0.1 wrote. */
+  /** A converter for the old format: the entries and snapshots that release 0.1 wrote. */
   readonly old?: OldFormat<C>;
-  /** Wraps the replicated state in order to observe it. The wrapper must forward every call unchanged. */
+  /**
+   * Returns a wrapper of the replicated state that observes its calls, for example to time them. The wrapper must
+   * forward every call unchanged. This option is unrelated to watches of keys.
+   */
   readonly watch?: (state: Replicated<Entry<C>, Results>) => Replicated<Entry<C>, Results>;
 }
 
+/** The options that concern versions. They do not depend on the service's type parameters. */
+type VersionOptions = Pick<ServiceOptions<never, never, never, never>, "rules" | "maxRules" | "maxClusterVersion">;
+
 /** Returns the highest versions that a server supports and is allowed to use. @throws InvalidArgumentError */
-export function maxVersionsOf(options: Pick<ServiceOptions<never, never, never, never>, VersionOption>): Versions {
+export function maxVersionsOf(options: VersionOptions): Versions {
   const { rules = FIRST_RULES, maxRules = rules, maxClusterVersion = CLUSTER_VERSION } = options;
   for (const [name, value] of Object.entries({ rules, maxRules, maxClusterVersion })) integer(1)(value, name);
   return { cluster: Math.min(maxClusterVersion, CLUSTER_VERSION), rules: Math.min(maxRules, rules) };
 }
 
-type VersionOption = "rules" | "maxRules" | "maxClusterVersion";
-
 /** The options that describe the state machine. A key/value server sets them itself. */
 const MACHINE_OPTIONS = ["name", "stateMachine", "isCommand", "isQuery", "isQuestion", "rules", "maxRules", "old"];
 
 /**
- * The options that do not describe the state machine. They are an object's keys, so that a server with further options
- * can spread them into its own list, and let the compiler check that the list is complete.
+ * The names of all other options, as the keys of an object whose values mean nothing. Unlike an array, an object lets
+ * the compiler check that no name is missing. A server with further options spreads it into such an object of its own.
  */
 export const REPLICA_OPTIONS = {
   servers: 0,
@@ -117,16 +127,31 @@ const SERVICE_OPTIONS = [...Object.keys(REPLICA_OPTIONS), ...MACHINE_OPTIONS];
 export const DEFAULT_MAX_SESSIONS = 10_000;
 const ANYTHING: Check = () => true;
 
-export type HandlerOptions<C, R, Q, A> = ReturnType<typeof handlerOptionsOf<C, R, Q, A>>;
+/** The options that the RPC handlers need, validated and with their defaults. */
+export interface HandlerOptions<C, R, Q, A> {
+  readonly name: string;
+  readonly stateMachine: StateMachine<C, R, Q, A>;
+  readonly runtime: ServerOptions["runtime"];
+  readonly guard: Guard<C, Q> | undefined;
+  readonly readMode: ReadMode;
+  readonly maxSessions: number;
+  readonly isCommand: Check;
+  readonly isQuery: Check;
+}
 
 /**
- * Validates a service's options, and fills in defaults. Those of a subclass may have further names.
+ * Validates a service's options, and fills in defaults. It refuses unknown options, unless they are for a subclass of
+ * `ReplicatedService`.
  * @throws InvalidArgumentError
  */
-export function handlerOptionsOf<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>, isSubclass: boolean) {
+export function handlerOptionsOf<C, R, Q, A>(
+  options: ServiceOptions<C, R, Q, A>,
+  isSubclass: boolean,
+): HandlerOptions<C, R, Q, A> {
   if (!isSubclass) checkOptions("startService", options, SERVICE_OPTIONS);
   const { name, stateMachine, runtime, guard, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
   const { isCommand = ANYTHING, isQuery = options.isQuestion ?? ANYTHING } = options;
+
   if (readMode !== "barrier" && readMode !== "log") {
     throw new InvalidArgumentError(`readMode must be "barrier" or "log", not ${String(readMode)}`);
   }

@@ -1,5 +1,7 @@
 // Group commit on the leader: write requests of different client sessions share one log entry. Each request keeps its
 // own sequence numbers and gets its own reply, so sharing an entry changes no result. The entry goes to proposer.ts.
+//
+// A *batch* holds the commands of one request. A *bundle* is an entry with several batches.
 
 import type { Runtime } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";
@@ -8,39 +10,40 @@ import { Status, type Reply } from "../messages.js";
 import type { Proposer } from "./proposer.js";
 import type { Results } from "./sessions.js";
 
-/** Approximate maximum bytes of a proposal batch. Larger batches would save little more. */
-const MAX_BATCH_BYTES = 16 << 10;
+/** Approximate maximum bytes of a bundle. Larger bundles would save little more. */
+const MAX_BUNDLE_BYTES = 16 << 10;
 
 interface Waiter<C> {
-  /** The commands of one request. A `bundle` entry holds several such batches. */
   readonly batch: Batch<C>;
   readonly resolve: (reply: Reply) => void;
   readonly reject: (error: unknown) => void;
 }
 
 /**
- * Combines the small requests that arrive in one event-loop tick, on any connection, into one log entry. Each entry has
- * a fixed cost on every server, about that of a small command. Batching adds no latency, because the log also waits for
- * the end of the tick.
+ * Combines the small requests that arrive in one turn of the event loop, on any connection, into one log entry. Each
+ * entry has a fixed cost on every server, about that of a small command. Batching adds no latency, because the log also
+ * waits for the end of the turn.
  */
 export class ProposalBatcher<C, R> {
-  readonly #atTickEnd: Runtime["atTurnEnd"];
+  readonly #atTurnEnd: Runtime["atTurnEnd"];
   readonly #proposer: Proposer<C, R>;
   #waiters: Waiter<C>[] = [];
   #bytes = 0;
 
-  constructor(proposer: Proposer<C, R>, atTickEnd: Runtime["atTurnEnd"]) {
-    this.#atTickEnd = atTickEnd;
+  constructor(proposer: Proposer<C, R>, atTurnEnd: Runtime["atTurnEnd"]) {
+    this.#atTurnEnd = atTurnEnd;
     this.#proposer = proposer;
   }
 
   add(batch: Batch<C>): Promise<Reply> {
-    // Without a way to wait for the end of the tick, batching is off.
-    if (this.#atTickEnd === undefined) return this.#proposeAlone(batch);
+    // Without a way to wait for the end of the turn, batching is off.
+    if (this.#atTurnEnd === undefined) return this.#proposeAlone(batch);
+
     const bytes = sizeOf(batch);
-    if (this.#bytes + bytes > MAX_BATCH_BYTES) this.#flush();
-    if (bytes > MAX_BATCH_BYTES) return this.#proposeAlone(batch);
-    if (this.#waiters.length === 0) this.#atTickEnd(this.#flush);
+    if (this.#bytes + bytes > MAX_BUNDLE_BYTES) this.#flush();
+    if (bytes > MAX_BUNDLE_BYTES) return this.#proposeAlone(batch);
+
+    if (this.#waiters.length === 0) this.#atTurnEnd(this.#flush);
     this.#bytes += bytes;
     return new Promise((resolve, reject) => this.#waiters.push({ batch, resolve, reject }));
   }
@@ -66,8 +69,8 @@ export class ProposalBatcher<C, R> {
 
   async #proposeTogether(waiters: readonly Waiter<C>[]): Promise<void> {
     const batches = waiters.map(({ batch }) => batch);
-    // On success, the callback replies to each request and `refusal` is null. Otherwise it is the reply for all of
-    // them.
+    // If the bundle is applied, `proposeCommands` calls the callback, which replies to each request, and resolves to
+    // the callback's null. If not, it resolves to a refusal, which holds for all the requests.
     const refusal = await this.#proposer.proposeCommands([EntryKind.bundle, batches], (results) => {
       waiters.forEach((waiter, i) => {
         const own = results?.[i] as Results;
@@ -81,6 +84,7 @@ export class ProposalBatcher<C, R> {
       });
       return null;
     });
+
     // If the log refuses the combined entry, it may still accept most of the requests one by one.
     if (refusal?.[0] === Status.refused) {
       this.#proposeEach(waiters);

@@ -1,8 +1,15 @@
-// The service's access to the log on the leader: it proposes entries, turns their outcomes into replies, and keeps the
-// log's time and size limits up to date.
+// The service's access to the log on the leader: it proposes entries through `Rsm.submit` (rsm.ts), and turns their
+// outcomes into replies. An entry whose outcome is unknown gives the reply "retry", never a failure, because the next
+// leader may still commit it.
 //
-// An entry whose outcome is unknown gives the reply "retry", never a failure, because the next leader may still commit
-// it. Read `submit` in rsm.ts next.
+// Before a client's entry, the leader may have to propose two entries of its own:
+// - A *version entry*, if the log has none yet (../versions.ts).
+// - A *settings entry*, which records the size limits of the state, and the *log time*. The log time is a clock that
+//   all replicas read from the log, so that they agree on which sessions are idle.
+//
+// A proposal can meet two kinds of backpressure:
+// - Too many proposed bytes are not applied yet. `Rsm.submit` then rejects, and the proposal waits for `Rsm.drained`.
+// - The log has reached its size bound (compaction.ts). The commands of clients then wait at a queue, the *gate*.
 
 import { Internal, type Clock } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
@@ -17,10 +24,10 @@ import { writtenLimits, type StateLimits } from "../state-machine.js";
 import { FIRST_RULES, limitsUnder, type Upgrader } from "../versions.js";
 
 /**
- * The leader refreshes the time in the log before a write if it is older than this fraction of the session idle
- * timeout.
+ * The leader renews the log time before a write if its last settings entry is older than this fraction of the session
+ * idle timeout.
  */
-const TIME_FRACTION = 1 / 6;
+const LOG_TIME_REFRESH_FRACTION = 1 / 6;
 
 export interface ProposerOptions<C, R> {
   readonly rsm: Rsm<Entry<C>, Results>;
@@ -34,17 +41,15 @@ export interface ProposerOptions<C, R> {
 
 export class Proposer<C, R> {
   /**
-   * If set, it computes the state's size limits, in place of the fixed ones in the options. It may build on the limits
-   * in force, so a new leader applies its log before it proposes anything.
+   * If set, it computes the state's size limits, in place of the fixed ones in the options. It may read the limits
+   * that the log has put into force. Those must be up to date, so with a policy, a new leader first applies the entries
+   * of earlier leaders (`#catchUp`), and only then proposes.
    */
   limitPolicy: (() => StateLimits) | undefined;
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #log: ReplicatedLog;
   readonly #options: ProposerOptions<C, R>;
-  /**
-   * The term, cluster version and time of this server's last settings entry, which puts the leader's clock and size
-   * limits into the log.
-   */
+  /** The term, the cluster version and the local time at which this server proposed its last settings entry. */
   #settingsTerm = 0;
   #settingsVersion = 0;
   #settingsAtMs = 0;
@@ -79,8 +84,8 @@ export class Proposer<C, R> {
   }
 
   /**
-   * Like `propose`, for the commands of clients, which also wait at the `gate` while the log has reached its size bound
-   * (compaction.ts). Other entries overtake them.
+   * Like `propose`, for the commands of clients, which also wait at the gate while the log is full. Other entries
+   * overtake them.
    */
   proposeCommands<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> {
     const gate = this.#rsm[Internal.gate];
@@ -106,9 +111,13 @@ export class Proposer<C, R> {
     return null;
   }
 
+  /**
+   * Converts the results of an entry to a reply. Null results mean that the session does not exist or cannot be opened.
+   */
   readonly replyTo = (results: Results): Reply => {
     if (results === null) return [Status.expired, this.#log.id];
-    return [Status.ok, this.#log.id, firstResults(results, (answer) => answer)];
+    // `firstResults` keeps as many results as fit into one reply. They are already encoded, so they need no conversion.
+    return [Status.ok, this.#log.id, firstResults(results, (result) => result)];
   };
 
   /**
@@ -135,10 +144,14 @@ export class Proposer<C, R> {
   #refreshSettings(isFirst: boolean): void {
     const { clock, idleMs, limits, state } = this.#options;
     const { term } = this.#log.getState();
-    const isLate = isFirst && clock.now() - this.#settingsAtMs >= idleMs * TIME_FRACTION;
+    const isLate = isFirst && clock.now() - this.#settingsAtMs >= idleMs * LOG_TIME_REFRESH_FRACTION;
+    // A limit on the heap is recorded differently from some cluster version on (`limitsUnder`). So a change of the
+    // cluster version can change the limits, if there is such a limit.
     const hasNewLimits = state.clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
     if (term !== this.#settingsTerm || hasNewLimits || isLate) this.#submitSettings().catch(() => {});
   }
+
+  // ---- the settings entry: size limits and log time -----------------------------------------------------------------
 
   /** The limits that this server puts into force if it leads. */
   get limits(): StateLimits {
@@ -188,7 +201,9 @@ export class Proposer<C, R> {
   }
 
   /**
-   * Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions.
+   * Estimates the current log time: the latest time in the log, plus the local time since this server first saw it
+   * here. A new leader thus continues from its predecessor's last settings entry. The time without a leader is not
+   * counted, so an outage does not age the sessions.
    */
   logTime(): number {
     const { clock, state } = this.#options;
@@ -199,6 +214,8 @@ export class Proposer<C, R> {
     }
     return this.#logTimeMs + now - this.#logTimeSeenMs;
   }
+
+  // ---- checks of leadership -----------------------------------------------------------------------------------------
 
   /** Resolves to null after a read barrier, or to the reply that says why it failed. */
   passBarrier(): Promise<Reply | null> {

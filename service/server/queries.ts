@@ -1,9 +1,13 @@
-// Answers reads (queries) on the leader, without a log entry unless `readMode` is "log". handlers.ts passes each read
-// request to `handle`. A deposed leader may not know it yet, and would return stale data. So the queries first wait for
-// a read barrier (ReadIndex): a majority confirms the leader, and the state catches up with the commit index. The
-// queries of one event-loop tick share a barrier. They are then answered in time slices (query-slices.ts). A Get waits
-// for its barrier in consensus/read-calls.ts. `#answerAll` then passes its key, a bare string, through `answer` in
-// kvraft/server/store-host.ts to `query` in kvraft/store/kv-store.ts.
+// Answers reads (queries) on the leader. handlers.ts passes each read request to `handle`, which has two stages:
+//
+// 1. The read barrier (ReadIndex). A deposed leader may not know it yet, and would return stale data. So a majority
+//    must confirm the leader, and the state must catch up with the commit index. The queries of one event-loop tick
+//    share a barrier. It needs no log entry unless `readMode` is "log".
+// 2. The answer, which the service's `Host` (host.ts) computes. One barrier can release thousands of queries, so they
+//    are answered in time slices (query-slices.ts).
+//
+// A slice is measured in units of *work*, not in time. The state machine adds its work to a global counter, so the cost
+// of a call into it is the difference of `workDone()` before and after.
 
 import { MICROTASK, SLICE_WORK, workDone, type Runtime } from "../../runtime/index.js";
 import type { Field } from "../../storage/index.js";
@@ -23,8 +27,9 @@ export interface Leader<Q, A> {
    * replaced.
    */
   isReady(): boolean;
+  /** Returns whether the state can be read at this moment. That is also false while a large entry is half applied. */
   isReadable(): boolean;
-  /** See `StateAccess.whenReadable`. */
+  /** Calls `reply` as soon as `isReadable` is true. */
   whenReadable(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply>;
   /**
    * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the
@@ -56,28 +61,32 @@ export class QueryHandler<Q, A> {
    * The queries of one tick share a read barrier. A query must not join a barrier that has begun, or it could miss a
    * write.
    */
-  readonly #confirmed: () => Promise<Reply | null>;
+  readonly #sharedBarrier: () => Promise<Reply | null>;
   /**
    * The read barrier for historical reads, skipped if a majority confirmed the leader recently. It still waits for the
-   * end of the event-loop tick, because the transport's fair queue cannot throttle requests that are answered at once.
+   * end of the event-loop tick. The transport shares the server fairly by limiting each caller's requests in progress,
+   * and a request that is answered at once would escape that limit.
    */
-  readonly #trusted: () => Promise<Reply | null>;
-  readonly #tickEnded: () => Promise<void>;
+  readonly #historicalBarrier: () => Promise<Reply | null>;
+  readonly #waitForTickEnd: () => Promise<void>;
 
   constructor(leader: Leader<Q, A>) {
     this.#leader = leader;
     const { runtime } = leader;
     this.#slices = new QuerySlices(runtime.clock);
-    this.#confirmed = oncePerTick(runtime, () => this.#confirm());
-    this.#tickEnded = oncePerTick(runtime, () => MICROTASK);
-    this.#trusted = oncePerTick(runtime, () =>
-      leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#confirm(),
+    this.#sharedBarrier = oncePerTick(runtime, () => this.#runBarrier());
+    // There is no work to share here, only the wait. `MICROTASK` is a promise that is already resolved.
+    this.#waitForTickEnd = oncePerTick(runtime, () => MICROTASK);
+    this.#historicalBarrier = oncePerTick(runtime, () =>
+      leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#runBarrier(),
     );
   }
 
   handle(read: Read<Q>): Promise<Reply> {
     const isHistorical = this.#leader.isReady() && read.calls.every(this.#isHistorical);
-    return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => refusal ?? this.#answerInTurn(read));
+    return (isHistorical ? this.#historicalBarrier() : this.#sharedBarrier()).then(
+      (refusal) => refusal ?? this.#answerInTurn(read),
+    );
   }
 
   /**
@@ -88,13 +97,16 @@ export class QueryHandler<Q, A> {
     const leader = this.#leader;
     const answer = (): Reply | null => {
       if (!leader.isReady() || leader.authorize(read) !== null) return null;
+
       const results = read.calls.map((query) => leader.host.answerEarly?.(query));
-      // `open` has the positions of the queries that get no result here.
-      const open = results.flatMap((result, i) => (result === undefined ? i : []));
-      // The client resends each unanswered query as a long poll, where it holds up no other.
-      if (read.isLongPoll && open.length > 0) return null;
-      return [Status.ok, leader.id, results.map((result) => copyResult(result ?? null)), open];
+      // The reply lists the positions of the queries that get no result here, and the client resends each as a long
+      // poll.
+      const unanswered = results.flatMap((result, i) => (result === undefined ? i : []));
+      // If this request already is a long poll, resending it would not help, so it must take the ordinary path.
+      if (read.isLongPoll && unanswered.length > 0) return null;
+      return [Status.ok, leader.id, results.map((result) => copyResult(result ?? null)), unanswered];
     };
+
     const confirmed = read.calls.every(this.#isUrgent) ? leader.confirmLeadership() : undefined;
     return confirmed?.then(answer, () => null) ?? null;
   }
@@ -126,7 +138,7 @@ export class QueryHandler<Q, A> {
     return prepared ?? (read.isLongPoll ? this.#answerLongPoll(read) : this.#answerAll(read));
   }
 
-  async #confirm(): Promise<Reply | null> {
+  async #runBarrier(): Promise<Reply | null> {
     const refusal = await this.#leader.confirm();
     if (refusal === null) this.#trustedUntil = this.#leader.runtime.clock.now() + TRUSTED_MS;
     return refusal;
@@ -140,10 +152,11 @@ export class QueryHandler<Q, A> {
     const { caller, calls } = read;
     // Check the connection's limit on long polls first: a waiting query cannot be withdrawn from the state machine.
     if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
+
     const before = workDone();
     const result = this.#leader.host.answer(calls[0] as Q, caller);
     this.#slices.charge(workDone() - before);
-    if (!(result instanceof Promise)) return this.#send(this.#replyOne(result), workOf(result));
+    if (!(result instanceof Promise)) return this.#chargeForReply(this.#replyOne(result), workOf(result));
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     return result.then((late): Reply | Promise<Reply> => {
       if (late === ASK_AGAIN) return [Status.retry, this.#leader.id];
@@ -162,11 +175,12 @@ export class QueryHandler<Q, A> {
   readonly #replyAfterWriters = (result: A): Promise<Reply> => {
     const reply = this.#replyOne(result);
     const work = REPLY_WORK + workOf(result);
-    const send = (): Reply => this.#send(reply, work);
-    return this.#tickEnded().then(() => (this.#slices.isOpen ? send() : this.#slices.defer(send)));
+    const send = (): Reply => this.#chargeForReply(reply, work);
+    return this.#waitForTickEnd().then(() => (this.#slices.isOpen ? send() : this.#slices.defer(send)));
   };
 
-  #send(reply: Reply, work: number): Reply {
+  /** Charges the work of sending a reply to the time slice, and returns the reply. */
+  #chargeForReply(reply: Reply, work: number): Reply {
     this.#slices.charge(work);
     return reply;
   }
@@ -176,32 +190,36 @@ export class QueryHandler<Q, A> {
   /** Answers a batch of queries, but stops after one time slice of work. The client resends the unanswered ones. */
   #answerAll({ calls: queries, caller, mayHold }: Read<Q>): Reply {
     // The positions of the queries that get no result here. The client resends each of them as a long poll.
-    const open: number[] = [];
+    const unanswered: number[] = [];
+
+    // The state machine counts its own work in `workDone()`. `replyWork` counts the building of the reply.
     const before = workDone();
-    let work = 0;
-    // The work is what the state machine charges, plus the size of its results.
-    const spent = (): number => workDone() - before + work;
+    let replyWork = 0;
+    const spent = (): number => workDone() - before + replyWork;
+
     const resultOf = (query: Q, i: number): Field => {
-      work += QUERY_WORK;
+      replyWork += QUERY_WORK;
       try {
         const result = this.#leader.host.answer(query, caller, mayHold);
         if (result instanceof Promise) {
+          // This query has to wait, and must not hold up the others. Drop its promise, and leave it unanswered.
           result.catch(() => {});
         } else {
           const copy = copyResult(result ?? null);
-          work += workOf(result);
+          replyWork += workOf(result);
           return copy;
         }
       } catch {
         // Leave a query that throws unanswered. The client resends it in its own request, and gets the error then.
       }
-      open.push(i);
+      unanswered.push(i);
       return null;
     };
+
     const results = firstResults(queries, resultOf, () => spent() >= SLICE_WORK);
     this.#slices.charge(spent());
     const { id } = this.#leader;
-    return open.length === 0 ? [Status.ok, id, results] : [Status.ok, id, results, open];
+    return unanswered.length === 0 ? [Status.ok, id, results] : [Status.ok, id, results, unanswered];
   }
 }
 

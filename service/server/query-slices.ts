@@ -21,7 +21,7 @@ export function workOf(value: unknown): number {
 /**
  * Cooperative scheduling of a leader's replies to queries. One read barrier or one write can release thousands of them.
  * Once a slice of work is done, the rest waits for a later tick of the event loop, so that heartbeats and writes go in
- * between. Users take turns.
+ * between. The waiting work is queued by the name of the authenticated user, and those queues are served round robin.
  */
 export class QuerySlices {
   readonly #slicer: TimeSlicer;
@@ -29,6 +29,7 @@ export class QuerySlices {
   readonly #ordinary = new RoundRobinQueue<() => void>();
 
   constructor(clock: Clock) {
+    // `turnsOf` starts each later slice with a timer of 0 ms.
     this.#slicer = new TimeSlicer(SLICE_WORK, turnsOf(clock));
   }
 
@@ -45,7 +46,8 @@ export class QuerySlices {
   }
 
   /**
-   * Runs `job` in a later time slice. Call it only if the current slice is used up. Urgent jobs go first, but get only
+   * Runs `job` in a later time slice. Call it only if the current slice is used up, because it relies on `charge`
+   * having scheduled the next one. Urgent jobs go first, but get only
    * half of a slice while other jobs wait.
    */
   defer<T>(job: () => T | Promise<T>, isUrgent = false, user = ""): Promise<T> {

@@ -12,7 +12,10 @@ export interface StateCopy {
 /** Stands for the index of a copy that will never be installed. The apply loop then skips all further entries. */
 export const NO_COPY = Infinity;
 
-/** Keeps the bytes of a copy of the state after the entry `index`, in memory or in a file. */
+/**
+ * Stores the bytes of the state after the entry `index`, in memory or in a file, and resolves to a blob that reads
+ * them.
+ */
 export type CopyStore = (index: number, bytes: AsyncIterable<Uint8Array>) => Promise<SnapshotBlob>;
 
 /** Resolves to a copy from beyond the entry `after`, however long that takes, or to null if the server is stopping. */
@@ -25,20 +28,20 @@ export type RebuildSource = (after: number) => Promise<StateCopy | null>;
 export class Rebuild {
   /** Resolves once the state is replaced, and the log has reached it. */
   readonly done: Promise<void>;
-  readonly #index: Promise<number>;
+  readonly #copyIndex: Promise<number>;
   readonly #onDone: () => void;
   #resolve = (): void => {};
 
-  /** `restored` resolves to the index of the copy once it is in place, or to Infinity if there will be none. */
-  constructor(restored: Promise<number>, onDone: () => void) {
-    this.#index = restored;
+  /** `copyIndex` resolves to the index of the copy once it is installed, or to `NO_COPY` if there will be none. */
+  constructor(copyIndex: Promise<number>, onDone: () => void) {
+    this.#copyIndex = copyIndex;
     this.#onDone = onDone;
     this.done = new Promise((resolve) => (this.#resolve = resolve));
   }
 
   /** Resolves to whether the copy contains the log's next message, which has this index. */
   async covers(index: number): Promise<boolean> {
-    const last = await this.#index;
+    const last = await this.#copyIndex;
     if (index >= last) {
       this.#onDone();
       this.#resolve();

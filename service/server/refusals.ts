@@ -17,7 +17,7 @@ const INVALID =
   "malformed request: the service's isCommand has refused this command. Correct the command, or upgrade the nodes " +
   "if it is of a new kind";
 
-/** Denies a call because a function of the program has thrown for it. */
+/** Denies a call because the user's callback with this `name`, such as `isCommand`, has thrown for it. */
 function denialOfThrow(index: number, name: string, cause: unknown): Denial {
   const what = cause instanceof Error ? `${cause.name}: ${cause.message}` : `a ${typeof cause}`;
   // The codec refuses a lone surrogate, which the cut may leave.
@@ -42,8 +42,11 @@ export function refuseInvalid(id: number, isCommand: Check, slots: readonly unkn
 export function authorize<C, Q>(id: number, guard: Guard<C, Q> | undefined, request: Write<C> | Read<Q>): Reply | null {
   const { kind, calls, caller } = request;
   if (!guard || !caller) return null;
+
+  // `canJudge` takes the caller, the commands and the queries. A request has only one of the two lists.
   const canJudge = kind === "write" ? guard.canJudge?.(caller, calls) : guard.canJudge?.(caller, [], calls);
   if (canJudge === false) return [Status.retry, id];
+
   const denials: Denial[] = [];
   for (let index = 0; index < calls.length; index++) {
     const what = calls[index];
@@ -69,13 +72,16 @@ export function refuseTooNew<C>(
 ): Reply | null {
   // `rules` is the state machine version in force, and `minRules` returns the version that a command needs.
   const rules = Math.max(inForce, FIRST_RULES);
+  // The version of a machine that `followsClusterVersion` is the cluster version. If that is the newest one of this
+  // release, no command can need more.
   if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= CLUSTER_VERSION)) return null;
+
   const denials: Denial[] = [];
   for (const [index, slot] of slots.entries()) {
     try {
       const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
       if (needed <= rules) continue;
-      // The final `true` makes the client throw a VersionError.
+      // A denial's third field selects the client's error: `true` means a VersionError, and a string is an error code.
       denials.push([index, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
     } catch (cause) {
       denials.push(denialOfThrow(index, "minRules", cause));

@@ -51,15 +51,17 @@ export class Registrar<C, R> {
   async #openSession(token: string, user: string): Promise<Reply> {
     const { idleMs, maxSessions, proposer, state } = this.#options;
     // True once this client has been woken from the queue, so that it goes before those that still wait.
-    let isNext = false;
+    let hasQueued = false;
     for (;;) {
       const refusal = proposer.refuseUnlessLeader();
       if (refusal !== null) return refusal;
-      const hasRoom = (isNext || this.queue.isEmpty) && state.hasRoom(maxSessions, proposer.logTime());
+
+      const hasRoom = (hasQueued || this.queue.isEmpty) && state.hasRoom(maxSessions, proposer.logTime());
       if (hasRoom || this.shares.mayUseReserve(user)) {
         const open = (max: number): Promise<Reply> => proposer.propose([EntryKind.open, token, max], proposer.replyTo);
         // The leader has checked the reserve, so the entry's own limit only has to be high enough.
         const reply = await (hasRoom ? open(maxSessions) : this.shares.whileOpening(user, open(2 * maxSessions)));
+
         // Wake the next waiting client too, because many sessions may have become idle together.
         if (state.hasRoom(maxSessions, proposer.logTime())) this.queue.wakeNext();
         if (reply[0] === Status.ok) {
@@ -67,11 +69,13 @@ export class Registrar<C, R> {
           this.shares.note(session as number, token, user);
           return [status, server, [session, idleMs, this.#options.mayPipeline]];
         }
-        // "expired" means that another client took the free session first, so queue again.
+        // If the entry found no room, its null result became the status "expired". Another client took the free session
+        // first, so queue again.
         if (reply[0] !== Status.expired) return reply;
       }
-      await this.queue.wait(isNext);
-      isNext = true;
+
+      await this.queue.wait(hasQueued);
+      hasQueued = true;
     }
   }
 

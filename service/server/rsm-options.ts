@@ -1,3 +1,6 @@
+// The options of `Rsm` (rsm.ts), the replicated state machine at the core of each server. The options of a whole
+// service (options.ts) extend them.
+
 import type { BasicLog, LogOptions, ReplicaConfig, Storage } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
@@ -13,13 +16,14 @@ export interface ServerOptions {
   readonly me: number;
   /** ids[i] is the id of the server behind `servers[i]`. Default: i. */
   readonly ids?: readonly number[];
-  /** The storage of this server: the labs' `Persister`, or a durable one. */
+  /** The storage of this server: an in-memory `Persister`, or a durable storage. */
   readonly persister: Storage;
   /** The target size of the persisted log, in bytes. Nearing it triggers a snapshot. -1 disables snapshots. */
   readonly maxRaftState: number;
   /**
-   * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the
-   * whole state. It also bounds the log: writes are slowed down if they would outrun a snapshot.
+   * Makes the size of the log follow the size of the state. Each snapshot writes the whole state, so the next one is
+   * not taken until the log has grown by the size of the last one, even beyond `maxRaftState`. In return, the log
+   * cannot grow freely while a snapshot is written: writes are slowed down if they would outrun it.
    */
   readonly growsWithState?: boolean;
   /**
@@ -44,7 +48,7 @@ export interface ServerOptions {
   readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
   /** @deprecated Use `onFollowerDataLoss`. */
   readonly onAmnesia?: NonNullable<LogOptions["onFollowerDataLoss"]>;
-  /** @internal */
+  /** @internal Called when a snapshot from another server has arrived with a wrong checksum. */
   readonly onBadSnapshot?: NonNullable<LogOptions["onBadSnapshot"]>;
   /** Makes the replicated log. Default: `makeRaft`. */
   readonly engine?: MakeLog;
