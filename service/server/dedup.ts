@@ -12,7 +12,10 @@ import { Linked } from "./lru-map.js";
  */
 export function dedup({ last, results }: Session, seq: number): Result | undefined {
   if (seq > last) return undefined;
-  return results[results.length - 1 - (last - seq)] ?? null;
+
+  const firstCachedSeq = last - results.length + 1;
+  if (seq < firstCachedSeq) return null;
+  return results[seq - firstCachedSeq] ?? null;
 }
 
 /**

@@ -30,6 +30,8 @@ import { chain, parseRead, parseWrite } from "./steps.js";
 import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
 import { WriterTracker } from "./write-sharing.js";
 
+const [PROBE_SESSION_ID] = NO_SESSION;
+
 export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
@@ -113,7 +115,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       [Method.request]: (args, caller) => write(parseWrite(args, caller)),
       [Method.endSession]: (args) => this.#endSession(args),
       [Method.ask]: (args, caller) => read(parseRead(args, caller, this.#options.isQuery)),
-      [Method.clock]: (): Reply => [Status.ok, this.id, [this.runtime.timeOfDay ? timeOfDay(this.runtime) : null]],
+      [Method.clock]: () => this.#reportClock(),
       [Method.rules]: (args) => this.#reportVersions(args),
     });
   }
@@ -143,7 +145,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #joinRetry: Step<Write<C>> = (write, proceed) => {
     const { session, token, firstSeq, calls } = write;
     // Of several pipelined requests, the client retries only the oldest, so the others need no record.
-    if ((write.oldestSeq ?? firstSeq) !== firstSeq) return proceed(write);
+    const followsOtherRequests = write.oldestSeq !== undefined && write.oldestSeq !== firstSeq;
+    if (followsOtherRequests) return proceed(write);
 
     const count = calls.length;
     // A gap is a command that its caller has cancelled.
@@ -170,15 +173,19 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
    * Applies the host's backpressure. This step comes before `#annotate`, so that a TTL does not run while its write
    * waits.
    */
-  readonly #throttle: Step<Write<C>> = (write, proceed) =>
-    this.host.throttle?.(write.calls)?.then(async (permit) => {
+  readonly #throttle: Step<Write<C>> = (write, proceed) => {
+    const held = this.host.throttle?.(write.calls);
+    if (!held) return proceed(write);
+
+    return held.then(async (release) => {
       try {
         return await this.#checkAccess(write, proceed);
       } finally {
         // Tell the host that the write which it let through has its reply.
-        permit?.();
+        release?.();
       }
-    }) ?? proceed(write);
+    });
+  };
 
   /**
    * Lets the host delay a write. Access is checked again afterwards, because the leader or the caller's permissions may
@@ -187,7 +194,9 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #admit: Step<Write<C>> = (write, proceed) => {
     const held = this.host.admit?.(write.calls);
     if (!held) return proceed(write);
-    return held.then(() => this.#checkAccess(write, () => this.#admit(write, proceed)), this.#onError);
+
+    const askHostAgain = (): Reply | Promise<Reply> => this.#admit(write, proceed);
+    return held.then(() => this.#checkAccess(write, askHostAgain), this.#onError);
   };
 
   /** Notes which user the session belongs to, and lets the host amend the commands before they enter the log. */
@@ -199,9 +208,12 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   /** Refuses commands that need a higher state machine version (`rules`) than is in force. */
   readonly #checkVersion: Step<Write<C>> = (write, proceed) => {
-    const tooNew = (): Reply | null =>
+    const refusalNow = (): Reply | null =>
       refuseTooNew(this.id, this.#options.stateMachine, this.#state.rules, write.calls);
-    return tooNew() === null ? proceed(write) : this.#afterVersionsApplied(() => tooNew() ?? proceed(write));
+    if (refusalNow() === null) return proceed(write);
+
+    // The log may have a version entry that this leader has not applied yet. Refuse only if that does not help either.
+    return this.#afterVersionsApplied(() => refusalNow() ?? proceed(write));
   };
 
   /**
@@ -223,16 +235,20 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
         ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, calls])
         : this.#sequencer.add(write);
 
-    const lost = this.#state[Internal.lostResults];
+    const lostResults = this.#state[Internal.lostResults];
     return proposed.then((reply) => {
       // `#checkAccess` has made this check before the proposal. But a new leader may not yet have applied the entry
       // that makes the service refuse such calls, so check again.
       const refusal = this.#refuseUnserved(calls);
       if (refusal !== null) return refusal;
 
-      // A reply has room for one mark, and the request to release the session matters more.
-      const marked = this.#registrar.withReleaseRequest(this.#writers.mark(reply, session, calls));
-      return lost.explain(marked, session, firstSeq);
+      // A reply can carry one hint for the client: "others are writing too", or "release your session". The second
+      // matters more, so it replaces the first.
+      let hinted = this.#writers.mark(reply, session, calls);
+      hinted = this.#registrar.withReleaseRequest(hinted);
+
+      // If a result could not be encoded, add the reason.
+      return lostResults.explain(hinted, session, firstSeq);
     });
   }
 
@@ -244,7 +260,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return this.#state.isOwner(session, token) ? null : token;
   }
 
-  // ---- sessions and versions ----------------------------------------------------------------------------------------
+  // ---- sessions, clock and versions ---------------------------------------------------------------------------------
 
   #register(args: unknown, caller: Caller | undefined): Reply | Promise<Reply> {
     const [token] = parseFields(args, REGISTER) as [string];
@@ -254,13 +270,22 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   async #endSession(args: unknown): Promise<Reply> {
     const proposer = this.proposer;
     const [session, token] = parseFields(args, END_SESSION) as [number, string];
-    // A client's probe for the leader needs no log entry: see service/client/failover.ts.
-    if (session === NO_SESSION[0]) {
+
+    // A client probes for the leader by ending a session that cannot exist (service/client/failover.ts). That needs no
+    // log entry.
+    if (session === PROBE_SESSION_ID) {
       return proposer.refuseUnlessLeader() ?? (await proposer.passBarrier()) ?? proposer.replyTo(null);
     }
+
     const reply = await proposer.propose([EntryKind.end, session, this.#proofOf(session, token)], proposer.replyTo);
     this.#registrar.queue.wakeNext();
     return reply;
+  }
+
+  /** Replies with this server's wall-clock time, or null if it has none. The leader polls it to expire keys safely. */
+  #reportClock(): Reply {
+    const timeMs = this.runtime.timeOfDay ? timeOfDay(this.runtime) : null;
+    return [Status.ok, this.id, [timeMs]];
   }
 
   /**

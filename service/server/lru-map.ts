@@ -8,14 +8,16 @@ export class Linked {
     this.unlink();
     this.older = end.older;
     this.newer = end;
-    this.older.newer = end.older = this;
+    this.older.newer = this;
+    end.older = this;
   }
 
   /** Takes this node out of its list, if it is in one. */
   unlink(): void {
     this.older.newer = this.newer;
     this.newer.older = this.older;
-    this.older = this.newer = this;
+    this.older = this;
+    this.newer = this;
   }
 }
 
@@ -61,7 +63,8 @@ export class LruMap<V extends Linked> implements Iterable<V> {
   sweep(): V | undefined {
     const next = this.#swept.newer;
     if (next === this.#end || next.newer === this.#end) return undefined;
-    return (this.#swept = next) as V;
+    this.#swept = next;
+    return next as V;
   }
 
   add(key: number, value: V): void {
@@ -80,7 +83,10 @@ export class LruMap<V extends Linked> implements Iterable<V> {
 
   clear(): void {
     this.#values.clear();
-    this.#swept = this.#end.older = this.#end.newer = this.#end;
+    // In an empty list, the sentinel links to itself.
+    this.#end.newer = this.#end;
+    this.#end.older = this.#end;
+    this.#swept = this.#end;
   }
 
   /** Iterates from the least recently used value to the most recent. */

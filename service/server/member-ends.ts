@@ -11,7 +11,10 @@ export function otherEnds(
   log: ReplicatedLog,
   { votersOnly = false } = {},
 ): readonly (ClientEnd | undefined)[] {
-  const { servers, me, ids = servers.map((_, i) => i), endOf = ({ id }) => servers[ids.indexOf(id)] } = options;
+  const { servers, me } = options;
+  // By default, a server's id is its position in `servers`, and a member's endpoint is looked up there by its id.
+  const { ids = servers.map((_, i) => i) } = options;
+  const { endOf = (member) => servers[ids.indexOf(member.id)] } = options;
 
   // A user's own consensus engine may not support membership changes. Its members are then the configured servers.
   if (log.members === undefined) return servers.filter((_, i) => i !== me);

@@ -82,7 +82,9 @@ type VersionOptions = Pick<ServiceOptions<never, never, never, never>, "rules" |
 /** Returns the highest versions that a server supports and is allowed to use. @throws InvalidArgumentError */
 export function maxVersionsOf(options: VersionOptions): Versions {
   const { rules = FIRST_RULES, maxRules = rules, maxClusterVersion = CLUSTER_VERSION } = options;
-  for (const [name, value] of Object.entries({ rules, maxRules, maxClusterVersion })) integer(1)(value, name);
+  const checkPositive = integer(/* min */ 1);
+  for (const [name, value] of Object.entries({ rules, maxRules, maxClusterVersion })) checkPositive(value, name);
+
   return { cluster: Math.min(maxClusterVersion, CLUSTER_VERSION), rules: Math.min(maxRules, rules) };
 }
 

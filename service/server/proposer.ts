@@ -71,15 +71,15 @@ export class Proposer<C, R> {
    * log again and finds its cached results. Looking them up here would be a read of the replicated state, which needs a
    * read barrier.
    *
-   * Under backpressure the entry waits here, because no other server could take it. `isFirst` is false once it has
-   * waited. This uses callbacks instead of async functions, because every write passes here.
+   * Under backpressure the entry waits here, because no other server could take it. `hasWaited` is then true for
+   * its next try. This uses callbacks instead of async functions, because every write passes here.
    */
-  propose<T>(entry: Entry<C>, onResults: (results: Results) => T, isFirst = true): Promise<T | Reply> {
+  propose<T>(entry: Entry<C>, onResults: (results: Results) => T, hasWaited = false): Promise<T | Reply> {
     const refusal = this.refuseUnlessLeader();
     if (refusal !== null) return Promise.resolve(refusal);
-    return this.#submit(entry, isFirst).then(onResults, (error: unknown) => {
+    return this.#submit(entry, hasWaited).then(onResults, (error: unknown) => {
       if (!(error instanceof OverloadedError)) return replyToError(this.#log, error);
-      return this.#rsm.drained().then(() => this.propose(entry, onResults, false));
+      return this.#rsm.drained().then(() => this.propose(entry, onResults, /* hasWaited */ true));
     });
   }
 
@@ -100,13 +100,16 @@ export class Proposer<C, R> {
     const rsm = this.#rsm;
     if (this.refuseUnlessLeader() !== null || !rsm[Internal.gate].isOpen) return null;
     if (this.#options.state.rules < FIRST_RULES || this.#mustCatchUp) return null;
-    this.#refreshSettings(true);
-    const before = rsm.pending.entries;
+    this.#refreshSettings(/* hasWaited */ false);
+
+    // `submit` reports a refusal only through its promise, which is too late here. But it appends synchronously, so it
+    // has appended the entry exactly if one more entry is pending now.
+    const pendingBefore = rsm.pending.entries;
     const applied = rsm.submit(entry);
-    // `submit` has appended the entry only if one more entry is pending now.
-    if (rsm.pending.entries > before) {
-      return applied.then(onResults, (error: unknown) => replyToError(this.#log, error));
-    }
+    const isAppended = rsm.pending.entries > pendingBefore;
+    if (isAppended) return applied.then(onResults, (error: unknown) => replyToError(this.#log, error));
+
+    // The null tells the caller of the refusal, so the rejection is not needed.
     applied.catch(() => {});
     return null;
   }
@@ -122,18 +125,18 @@ export class Proposer<C, R> {
 
   /**
    * Submits an entry, preceded by a version entry if the log has none, and by a settings entry (time and limits) if one
-   * is due. `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not
-   * crowd it out again.
+   * is due. If the entry `hasWaited` under backpressure, the log time is not renewed now, because that
+   * settings entry could take the room that the entry has waited for.
    */
-  #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
+  #submit(entry: Entry<C>, hasWaited: boolean): Promise<Results> {
     const { state, upgrader } = this.#options;
     // `rules` is the state machine version. It is below `FIRST_RULES` until the log has a version entry.
     if (state.rules < FIRST_RULES) {
       // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
-      return upgrader.begin().then(() => this.#submit(entry, isFirst));
+      return upgrader.begin().then(() => this.#submit(entry, hasWaited));
     }
-    if (this.#mustCatchUp) return this.#catchUp().then(() => this.#submit(entry, isFirst));
-    this.#refreshSettings(isFirst);
+    if (this.#mustCatchUp) return this.#catchUp().then(() => this.#submit(entry, hasWaited));
+    this.#refreshSettings(hasWaited);
     return this.#rsm.submit(entry);
   }
 
@@ -141,14 +144,14 @@ export class Proposer<C, R> {
     return this.limitPolicy !== undefined && this.#log.getState().term !== this.#caughtUpTerm;
   }
 
-  #refreshSettings(isFirst: boolean): void {
+  #refreshSettings(hasWaited: boolean): void {
     const { clock, idleMs, limits, state } = this.#options;
     const { term } = this.#log.getState();
-    const isLate = isFirst && clock.now() - this.#settingsAtMs >= idleMs * LOG_TIME_REFRESH_FRACTION;
+    const isLogTimeStale = !hasWaited && clock.now() - this.#settingsAtMs >= idleMs * LOG_TIME_REFRESH_FRACTION;
     // A limit on the heap is recorded differently from some cluster version on (`limitsUnder`). So a change of the
     // cluster version can change the limits, if there is such a limit.
     const hasNewLimits = state.clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
-    if (term !== this.#settingsTerm || hasNewLimits || isLate) this.#submitSettings().catch(() => {});
+    if (term !== this.#settingsTerm || hasNewLimits || isLogTimeStale) this.#submitSettings().catch(() => {});
   }
 
   // ---- the settings entry: size limits and log time -----------------------------------------------------------------
@@ -164,18 +167,20 @@ export class Proposer<C, R> {
    */
   async updateLimits(): Promise<void> {
     const textOf = (limits: StateLimits): string => JSON.stringify(writtenLimits(limits));
-    for (let isWoken = false; ;) {
+    // Proposers that backpressure holds are woken one at a time, each by the proposal of the one before it. So after a
+    // wait for `drained`, this method must submit an entry even if the limits are already in force.
+    let mustWakeNext = false;
+    for (;;) {
       if (this.#log.getState().term !== this.#caughtUpTerm) await this.#catchUp();
-      // A caller of `drained` must submit an entry, because that wakes the next caller. So after such a wait
-      // (`isWoken`), submit even if the limits are already in force.
-      if (!isWoken && textOf(this.limits) === textOf(this.#options.state.limits)) return;
+      if (!mustWakeNext && textOf(this.limits) === textOf(this.#options.state.limits)) return;
+
       try {
         await this.#submitSettings();
-        isWoken = false;
+        mustWakeNext = false;
       } catch (error) {
         if (!(error instanceof OverloadedError)) throw error;
         await this.#rsm.drained();
-        isWoken = true;
+        mustWakeNext = true;
       }
     }
   }
@@ -186,9 +191,13 @@ export class Proposer<C, R> {
    */
   #catchUp(): Promise<unknown> {
     const { term } = this.#log.getState();
-    this.#catchingUp ??= this.#rsm
-      .read(() => (this.#caughtUpTerm = term))
-      .finally(() => (this.#catchingUp = undefined));
+    const onCaughtUp = (): void => {
+      this.#caughtUpTerm = term;
+    };
+    const onSettled = (): void => {
+      this.#catchingUp = undefined;
+    };
+    this.#catchingUp ??= this.#rsm.read(onCaughtUp).finally(onSettled);
     return this.#catchingUp;
   }
 

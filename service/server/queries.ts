@@ -84,9 +84,8 @@ export class QueryHandler<Q, A> {
 
   handle(read: Read<Q>): Promise<Reply> {
     const isHistorical = this.#leader.isReady() && read.calls.every(this.#isHistorical);
-    return (isHistorical ? this.#historicalBarrier() : this.#sharedBarrier()).then(
-      (refusal) => refusal ?? this.#answerInTurn(read),
-    );
+    const barrier = isHistorical ? this.#historicalBarrier() : this.#sharedBarrier();
+    return barrier.then((refusal) => refusal ?? this.#answerInTurn(read));
   }
 
   /**
@@ -101,7 +100,8 @@ export class QueryHandler<Q, A> {
       const results = read.calls.map((query) => leader.host.answerEarly?.(query));
       // The reply lists the positions of the queries that get no result here, and the client resends each as a long
       // poll.
-      const unanswered = results.flatMap((result, i) => (result === undefined ? i : []));
+      const unanswered: number[] = [];
+      for (let i = 0; i < results.length; i++) if (results[i] === undefined) unanswered.push(i);
       // If this request already is a long poll, resending it would not help, so it must take the ordinary path.
       if (read.isLongPoll && unanswered.length > 0) return null;
       return [Status.ok, leader.id, results.map((result) => copyResult(result ?? null)), unanswered];
@@ -117,15 +117,28 @@ export class QueryHandler<Q, A> {
   #answerInTurn(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
     if (this.#slices.isOpen && leader.isReadable()) return this.#answer(read);
-    // Deferring the queries keeps them linearizable, but meanwhile permissions may change or the state machine may
-    // fail.
-    const later = (): Reply | Promise<Reply> =>
-      leader.authorize(read) ?? (leader.isReady() ? this.#answer(read) : this.handle(read));
-    const isUrgent = read.calls.every(this.#isUrgent);
-    const inTurn = (): Reply | Promise<Reply> =>
-      this.#slices.isOpen ? later() : this.#slices.defer(resume, isUrgent, read.caller?.name);
-    const resume = (): Reply | Promise<Reply> => (leader.isReadable() ? later() : leader.whenReadable(inTurn));
-    return leader.whenReadable(inTurn);
+    return this.#waitForTurn(read, read.calls.every(this.#isUrgent));
+  }
+
+  /**
+   * Waits for a readable state, and then for a time slice. If the state is unreadable again by then, it starts over.
+   */
+  #waitForTurn(read: Read<Q>, isUrgent: boolean): Reply | Promise<Reply> {
+    const leader = this.#leader;
+    const inLaterSlice = (): Reply | Promise<Reply> =>
+      leader.isReadable() ? this.#answerAfterWait(read) : this.#waitForTurn(read, isUrgent);
+
+    return leader.whenReadable(() => {
+      if (this.#slices.isOpen) return this.#answerAfterWait(read);
+      return this.#slices.defer(inLaterSlice, isUrgent, read.caller?.name);
+    });
+  }
+
+  /** A wait keeps the queries linearizable, but meanwhile permissions may change or the state machine may fail. */
+  #answerAfterWait(read: Read<Q>): Reply | Promise<Reply> {
+    const refusal = this.#leader.authorize(read);
+    if (refusal !== null) return refusal;
+    return this.#leader.isReady() ? this.#answer(read) : this.handle(read);
   }
 
   #answer(read: Read<Q>): Reply | Promise<Reply> {
@@ -157,7 +170,10 @@ export class QueryHandler<Q, A> {
     const result = this.#leader.host.answer(calls[0] as Q, caller);
     this.#slices.charge(workDone() - before);
     if (!(result instanceof Promise)) return this.#chargeForReply(this.#replyOne(result), workOf(result));
-    (caller?.onParked ?? caller?.onRest)?.call(caller);
+
+    // Tell the transport that this request may wait indefinitely. `onRest` is the deprecated name of `onParked`.
+    const onParked = caller?.onParked ?? caller?.onRest;
+    onParked?.call(caller);
     return result.then((late): Reply | Promise<Reply> => {
       if (late === ASK_AGAIN) return [Status.retry, this.#leader.id];
       // A recall is a result that cancels the client's watches, because this replica has diverged. It shows no data, so
@@ -227,11 +243,13 @@ export class QueryHandler<Q, A> {
 function oncePerTick<T>({ atTurnEnd }: Runtime, work: () => Promise<T>): () => Promise<T> {
   if (atTurnEnd === undefined) return work;
   let next: Promise<T> | null = null;
-  return () =>
-    (next ??= new Promise((resolve, reject) => {
+  return () => {
+    next ??= new Promise((resolve, reject) => {
       atTurnEnd(() => {
         next = null;
         work().then(resolve, reject);
       });
-    }));
+    });
+    return next;
+  };
 }

@@ -39,13 +39,18 @@ export class Rebuild {
     this.done = new Promise((resolve) => (this.#resolve = resolve));
   }
 
-  /** Resolves to whether the copy contains the log's next message, which has this index. */
-  async covers(index: number): Promise<boolean> {
-    const last = await this.#copyIndex;
-    if (index >= last) {
+  /**
+   * The apply loop calls this for each entry or snapshot that the log delivers. It waits until the copy is installed,
+   * and ends the rebuild once the log has reached the copy. Resolves to whether the copy already contains `index`,
+   * which the loop must then skip. Both happen at the copy's own index.
+   */
+  async advanceTo(index: number): Promise<boolean> {
+    const copyIndex = await this.#copyIndex;
+    const hasReachedCopy = index >= copyIndex;
+    if (hasReachedCopy) {
       this.#onDone();
       this.#resolve();
     }
-    return index <= last;
+    return index <= copyIndex;
   }
 }

@@ -10,6 +10,12 @@ import { SessionQueue } from "./session-queue.js";
 import { SessionShares } from "./session-shares.js";
 import type { Sessions } from "./sessions.js";
 
+/**
+ * An entry that opens a session from the reserve carries a limit of this many times `maxSessions`. The leader has
+ * already checked the reserve, which is much smaller, so this limit only has to be high enough.
+ */
+const RESERVE_FACTOR = 2;
+
 interface RegistrarOptions<C, R> {
   readonly proposer: Proposer<C, R>;
   readonly state: Sessions<C, R>;
@@ -59,8 +65,10 @@ export class Registrar<C, R> {
       const hasRoom = (hasQueued || this.queue.isEmpty) && state.hasRoom(maxSessions, proposer.logTime());
       if (hasRoom || this.shares.mayUseReserve(user)) {
         const open = (max: number): Promise<Reply> => proposer.propose([EntryKind.open, token, max], proposer.replyTo);
-        // The leader has checked the reserve, so the entry's own limit only has to be high enough.
-        const reply = await (hasRoom ? open(maxSessions) : this.shares.whileOpening(user, open(2 * maxSessions)));
+        const opening = hasRoom
+          ? open(maxSessions)
+          : this.shares.whileOpening(user, open(RESERVE_FACTOR * maxSessions));
+        const reply = await opening;
 
         // Wake the next waiting client too, because many sessions may have become idle together.
         if (state.hasRoom(maxSessions, proposer.logTime())) this.queue.wakeNext();
@@ -82,6 +90,7 @@ export class Registrar<C, R> {
   /** Marks a successful reply to ask the client to end its session, if other clients are waiting for one. */
   withReleaseRequest(reply: Reply): Reply {
     if (reply[0] !== Status.ok || !this.queue.takeReleaseRequest()) return reply;
-    return [reply[0], reply[OkReplyAt.server], reply[OkReplyAt.answers], LEAVE];
+    // `LEAVE` is the hint that asks for this.
+    return [Status.ok, reply[OkReplyAt.server], reply[OkReplyAt.answers], LEAVE];
   }
 }

@@ -336,7 +336,10 @@ export class Rsm<E, R> {
 
           const { index } = message;
           // During a rebuild, wait for the copy of the state, and skip the entries that the copy already contains.
-          if (this.#rebuild !== null && (await this.#rebuild.covers(index))) continue;
+          if (this.#rebuild !== null) {
+            const isInCopy = await this.#rebuild.advanceTo(index);
+            if (isInCopy) continue;
+          }
           assert(
             index > this.#lastApplied,
             () => `entry ${index} was delivered out of order, after entry ${this.#lastApplied}`,
