@@ -1,8 +1,11 @@
 // The format of a replicated service's log entries, and the checks that a client's request must pass before it becomes
 // one. The leader proposes these entries, and server/sessions.ts applies them.
-// An entry is an array that begins with its kind, and each `...At` constant names the positions of its fields. For
-// example, `[EntryKind.batch, 7, null, 4, [a, b]]` holds the commands number 4 and 5 of session 7. "Rules" means the
-// state machine version.
+//
+// An entry is an array that begins with its kind. For example, `[EntryKind.batch, 7, null, 4, [a, b]]` holds the
+// commands number 4 and 5 of session 7.
+//
+// A version entry puts a new cluster version or state machine version into force (versions.ts). The stored format and
+// the public API call the state machine version `rules`, because it selects the rules by which commands are applied.
 
 import { InvalidArgumentError, isCount, randomBytes, type Runtime } from "../runtime/index.js";
 
@@ -30,6 +33,7 @@ export type Batch<C> = readonly [
   firstSeq: number,
   slots: readonly Slot<C>[],
 ];
+/** The positions of the fields of a `Batch`. */
 export const BatchAt = { session: 1, token: 2, firstSeq: 3, slots: 4 } as const;
 
 /**
@@ -37,8 +41,8 @@ export const BatchAt = { session: 1, token: 2, firstSeq: 3, slots: 4 } as const;
  */
 export type Entry<C> =
   /**
-   * Opens a session, whose id is the index of this entry. The entry includes the limit, so that all replicas decide
-   * alike.
+   * Opens a session, whose id is the index of this entry. The entry includes the leader's `maxSessions`, so that every
+   * replica enforces the same limit.
    */
   | readonly [kind: typeof EntryKind.open, token: string, maxSessions: number]
   | readonly [kind: typeof EntryKind.end, session: number, token: Proof]
@@ -59,13 +63,14 @@ export type Entry<C> =
   /** Advances the log time to the leader's value, and sets the size limits for later entries. */
   | readonly [kind: typeof EntryKind.settings, timeMs: number, ...limits: WrittenLimits]
   /**
-   * Sets the state machine version. This entry's kind is a string, not a number, because before the first such entry a
-   * log may hold any value.
+   * A version entry, which sets the state machine version. Its kind is a distinctive string, not a number: a log of
+   * release 0.1 may hold a program's bare commands, and none of them must be mistaken for the first version entry.
    */
   | readonly [kind: typeof EntryKind.rules, rules: number]
-  /** Sets the cluster version and the state machine version. This form is used from cluster version 2 on. */
+  /** A version entry that sets the cluster version too. This form is used from cluster version 2 on. */
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
 
+// The positions of the fields in each kind of entry above. Position 0 is the kind.
 export const TaggedRulesEntryAt = { label: 1, clusterVersion: 2, rules: 3 } as const;
 export const SettingsEntryAt = { timeMs: 1, valueBytes: 2, stateBytes: 3, keys: 4, historyBytes: 5 } as const;
 export const RulesEntryAt = { rules: 1 } as const;
@@ -76,11 +81,15 @@ export const CompareEntryAt = { isUrgent: 1 } as const;
 export const PlainEntryAt = { command: 1 } as const;
 
 /**
- * Precedes the state machine version in version entries and snapshots, from cluster version 2 on. A server of version 1
- * reads `label` as an unknown state machine version, so it stops and quotes the label.
+ * The two fields that record the cluster version in a version entry or a snapshot's header, for example
+ * `"of cluster version 3", 3`. They come just before the state machine version.
+ *
+ * The label is meant for a server that supports only cluster version 1, and so knows no tag. That server finds the
+ * label where it expects the state machine version. It stops, with an error that quotes the label.
  */
 export type ClusterTag = readonly [label: string, clusterVersion: number];
 
+/** Returns the fields to write for a cluster version. There are none for version 1, whose format has no tag. */
 export function clusterTag(version: number): ClusterTag | readonly [] {
   return version === FIRST_CLUSTER_VERSION ? [] : [`of cluster version ${version}`, version];
 }
@@ -97,23 +106,33 @@ export function batchesIn<C>(entry: Entry<C>): readonly Batch<C>[] {
   return entry[0] === EntryKind.batch ? [entry] : [];
 }
 
-/** The session token that a client sent, or null if the leader knew the session and has verified the token itself. */
+/**
+ * Proves that an entry comes from the session's owner. It is the session token that the client sent, or null if the
+ * leader knew the session and has verified the token itself.
+ */
 export type Proof = string | null;
 
 /** A command, or null if its caller has cancelled it. The null still uses up its sequence number. */
 export type Slot<C> = C | null;
 
+// ---- the requests of clients, and their checks ----------------------------------------------------------------------
+
 /** Maximum commands in one request. */
 export const MAX_COMMANDS = 1024;
 
-/** Maximum commands without a reply that a pipelined request may follow. */
+/** A pipelined request is sent before earlier ones are answered. Those may hold at most this many commands. */
 export const MAX_PIPELINED_COMMANDS = 4 * MAX_COMMANDS;
 
 /** Arguments of the method "Request". */
 export type RequestArgs<C> = readonly [session: number, token: string, firstSeq: number, slots: readonly Slot<C>[]];
+/**
+ * The positions in `RequestArgs`. Only a pipelined request has the fifth argument, `oldestSeq`: the sequence number of
+ * the oldest command whose reply the client still awaits.
+ */
 export const RequestArgsAt = { session: 0, token: 1, firstSeq: 2, slots: 3, oldestSeq: 4 } as const;
 
 const TOKEN_BYTES = 16;
+/** The characters that a token takes in base64, without padding. */
 const TOKEN_LENGTH = Math.ceil((TOKEN_BYTES * 4) / 3);
 
 /**
@@ -130,22 +149,23 @@ export type Check = (value: unknown) => boolean;
 
 // Client input is untrusted. Only valid requests may reach the log, because every replica has to apply them.
 
-const isNumber: Check = (value) => isCount(value) && value > 0;
+const isPositiveInteger: Check = (value) => isCount(value) && value > 0;
 const isToken: Check = (value) => typeof value === "string" && value.length === TOKEN_LENGTH;
-/** Arguments of the method "Request". */
-export const REQUEST: readonly Check[] = [isNumber, isToken, isNumber, Array.isArray];
-/** Arguments of the method "Register". */
+
+// The checks for the arguments of the methods "Request", "Register" and "EndSession", one for each argument.
+export const REQUEST: readonly Check[] = [isPositiveInteger, isToken, isPositiveInteger, Array.isArray];
 export const REGISTER: readonly Check[] = [isToken];
-/** Arguments of the method "EndSession". */
-export const END_SESSION: readonly Check[] = [isNumber, isToken];
+export const END_SESSION: readonly Check[] = [isPositiveInteger, isToken];
+
 /**
- * Dummy "EndSession" arguments with which a client probes for the leader. No real session id (a log index) is this
- * high.
+ * Dummy "EndSession" arguments with which a client probes for the leader. The leader recognizes them, and replies
+ * without writing a log entry. No real session id (a log index) is this high.
  */
 export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
 /**
- * Like `NO_SESSION`, the id and token of a session that never exists. But a leader of any release writes a log entry to
- * end this one. That entry has no effect.
+ * Dummy "EndSession" arguments with which a server makes the leader append an entry that changes nothing. Unlike
+ * `NO_SESSION` they get no special treatment, so a leader of any release logs the end of this session, which never
+ * existed.
  */
 export const NEVER_OPENED = [Number.MAX_SAFE_INTEGER - 1, "-".repeat(TOKEN_LENGTH)] as const;
 

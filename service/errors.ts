@@ -64,6 +64,8 @@ export class StateMachineError extends KvraftError {
   }
 }
 
+// The next two errors take only a message and have no fields of their own, so `errorOf` supplies their constructor.
+
 /** The user lacks permission for the call, and nothing was done. Code `NOT_PERMITTED`. */
 export class NotPermittedError extends errorOf("NOT_PERMITTED") {
   static kvraftName = "NotPermittedError";
@@ -93,14 +95,17 @@ export class SessionExpiredError extends KvraftError {
   }
 }
 
-/** The state machine applied the command, but its result is not plain data and cannot be encoded. Code `BAD_REPLY`. */
+/**
+ * The state machine applied the command, but its result (the "answer") is lost: it is not plain data, so it cannot be
+ * encoded into a reply. Code `BAD_REPLY`.
+ */
 export class LostAnswerError extends KvraftError {
   static override kvraftName = "LostAnswerError";
 
   override maybeApplied = true;
 
   constructor();
-  /** @internal `why` ends with the remedy. */
+  /** @internal `why` is the server's explanation. It already says how to fix the problem, so no advice is added. */
   constructor(why: string | undefined);
   constructor(why?: string) {
     const ending = typeof why === "string" ? `: ${why}` : "; return plain data from apply()";

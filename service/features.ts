@@ -1,6 +1,7 @@
 /**
  * Feature gates for rolling upgrades: the cluster version with which each feature takes effect. The cluster version
  * rises only once all nodes support it (versions.ts). Code asks for a feature by name, and never compares a number.
+ * To see the details of a feature, search for its name.
  */
 export const SINCE = {
   /** The log records the cluster version. */
@@ -9,22 +10,25 @@ export const SINCE = {
   shards: 2,
   /** etcd's commands, and the fields that they need in items, results and snapshots. */
   etcdApi: 2,
-  /** Keys are ordered by their UTF-8 bytes, and snapshots have the longer header. */
+  /** Keys are ordered by their UTF-8 bytes, and a snapshot's header also records the leases' clock. */
   byteKeys: 2,
-  /** The log records the time and the renewals of leases, and one entry expires many. */
+  /** The log records the leases' clock and their renewals, and one entry can expire many leases. */
   leaseClock: 2,
+  /** A lease records the user who created it. */
   leaseOwners: 2,
   /** Large deletes, transactions and the history are applied in bounded steps. */
   boundedWork: 2,
   /** Leases and the overhead of values count against the size limit. */
   surcharges: 2,
-  /** Watches are streams, and lists say their order and count. */
+  /** Watches are streams, and the result of listing keys states its key order and a count. */
   streams: 2,
+  /** A transaction can require that a range of keys is unchanged. */
   rangeConditions: 2,
   /** TTLs above 24 days, and TTLs on conditional puts and in transactions. */
   generalTtls: 2,
   increment: 2,
 
+  /** The cluster has a random identity, which tells it from another cluster of the same name. */
   clusterIdentity: 3,
   addressAnnouncements: 3,
   /** A shard is copied while it serves, and its move can be cancelled. */
@@ -32,22 +36,32 @@ export const SINCE = {
   /** Snapshots and shards are verified where they arrive. */
   transferChecksums: 3,
   replicaComparison: 3,
-  /** Long values and the history count against the machine's memory instead of the heap. */
+  /** Long values and the history count against the host's memory instead of V8's heap. */
   memoryBudget: 3,
+  /** A replica stops applying a request's commands once their results fill a reply. */
   boundedResults: 3,
-  /** Users' secrets overlap and outlive the nodes' secret, and removed users are remembered. */
+  /**
+   * A user's old secret can stay valid for a while beside the new one. Users' secrets survive a change of the nodes'
+   * shared secret, and removed users are remembered.
+   */
   userDetails: 3,
+  /** The time during which the cluster was down counts against the TTLs of keys. */
   ttlDowntime: 3,
   /** `touch`, `keepTtl`, `increment` with a TTL, and `remainingMs`. */
   ttlCalls: 3,
+  /** Keys can be listed in reverse order, and with their TTLs. */
   listFlags: 3,
+  /** An entry can expire a lease on the condition that no key is attached to it. */
   expireIfEmpty: 3,
-  /** A restore derives its revisions from the clock on a scale that depends on the store's own. */
+  /**
+   * A store that is restored from a backup starts at a revision that is derived from the time of day. With this
+   * feature, that revision stays within 14 digits if the backup's revisions did.
+   */
   scaledRestoreFloor: 3,
 
   /**
-   * When replicas are compared, one that was copied from another does not count separately from its source. An operator
-   * can settle a conflict between replicas.
+   * When replicas are compared, a replica that was copied from another counts as one vote together with its source. An
+   * operator can settle a conflict between replicas.
    */
   independentWitnesses: 4,
   /** The source's replicas confirm a shard's digest before its move is published. */
@@ -56,17 +70,22 @@ export const SINCE = {
   diskClaims: 4,
   /** A log entry cancels ("recalls") the watches and paged reads that a leader served while its state had diverged. */
   recalls: 4,
-  /** A key with a TTL has a wall-clock deadline, and a suspend counts as downtime. */
+  /** A key with a TTL has a wall-clock deadline, and the time that a host was suspended counts as downtime. */
   ttlDeadlines: 4,
-  /** The default limits follow the memory of a majority, and the log records each member's. */
+  /**
+   * The log records how much memory each member has, and the default size limits are those that a majority can hold.
+   */
   sharedLimits: 4,
-  /** Snapshots hold pages of records, and short items count against the memory instead of the heap. */
+  /** Snapshots hold pages of records, and short items count against the host's memory instead of V8's heap. */
   packedPages: 4,
 
   /** A step of a transaction adds to an integer, within bounds. */
   incrementSteps: 5,
 
-  /** Each result in a callback's batch (`submitAll`) is copied before the next item is applied. */
+  /**
+   * If a program submits several items as one command (`submitAll`), each item's result is copied before the next item
+   * is applied.
+   */
   copiedBatchResults: 6,
   /** A transaction's lists may have 10,000 elements instead of 1,024. */
   largeTransactions: 6,

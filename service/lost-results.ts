@@ -1,6 +1,7 @@
-// Tells a client why the result of its command could not be encoded. A session caches such a result as null, and the
-// size of cached results is replicated state. So each server keeps the reasons beside its sessions, and the leader
-// appends them to its reply, where older clients ignore them.
+// Tells a client why the result of its command could not be encoded. A session caches such a result as null. The reason
+// cannot go into that cache, because the cache's size is replicated state, on which servers of all releases must agree.
+// So each server keeps the reasons outside the replicated state. The leader appends them to its reply, where older
+// clients ignore them.
 
 import { EncodeError, isWellFormed } from "../runtime/index.js";
 import { Status, type Reply } from "./messages.js";
@@ -8,14 +9,20 @@ import { encodeForCache, type Result } from "./results.js";
 
 /** A server keeps this many of the latest reasons. Without one, the client's error is less exact. */
 const MAX_REASONS = 1024;
-/** A reason quotes the keys of a result, which may have any length. */
+/**
+ * A reason quotes the property names of a result, which may have any length. A longer reason is not kept, and the
+ * client then reports a general one.
+ */
 const MAX_REASON_LENGTH = 500;
 /** The position of the reasons in a successful reply to commands. They have one element per result. */
 const REASONS_AT = 4;
 
-const IS_ASYNC = "apply() returned a promise; make it synchronous, without async or await";
+const ASYNC_APPLY_REASON = "apply() returned a promise; make it synchronous, without async or await";
 
-/** Most errors of the codec have their own remedy, after a semicolon. */
+/**
+ * Adds general advice to the message of an EncodeError, unless it has some. By convention, a message has the form "what
+ * went wrong; what to do", so a semicolon shows that it does.
+ */
 const withRemedy = (problem: string): string =>
   problem.includes("; ") ? problem : `${problem}; return plain data from apply()`;
 
@@ -31,7 +38,7 @@ export class LostResults {
       if (!(error instanceof EncodeError)) throw error;
       // Nothing awaits the promise of an async `apply`, and its rejection must not end the process.
       if (result instanceof Promise) result.catch(() => {});
-      this.#note(`${session} ${seq}`, result instanceof Promise ? IS_ASYNC : withRemedy(error.message));
+      this.#note(`${session} ${seq}`, result instanceof Promise ? ASYNC_APPLY_REASON : withRemedy(error.message));
       return null;
     }
   }
@@ -39,10 +46,11 @@ export class LostResults {
   /** Adds the known reasons to the reply to a request whose first command has the number `firstSeq`. */
   explain(reply: Reply, session: number, firstSeq: number): Reply {
     if (this.#reasons.size === 0 || reply[0] !== Status.ok) return reply;
-    const [status, server, results, open = []] = reply;
+    const [status, server, results, hint = []] = reply;
     if (!results.includes(null)) return reply;
     const reasons = results.map((_, i) => this.#reasons.get(`${session} ${firstSeq + i}`) ?? null);
-    return [status, server, results, open, reasons] as unknown as Reply;
+    // The optional fourth field of the reply must be present, so that the reasons are at `REASONS_AT`.
+    return [status, server, results, hint, reasons] as unknown as Reply;
   }
 
   #note(key: string, reason: string): void {

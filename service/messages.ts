@@ -15,13 +15,19 @@ export const Method = {
    */
   request: "Request",
   /**
-   * Takes `[queries, isLongPoll]`, and returns one result per query. In place of false, clients after release 0.6.0
-   * send null, which lets the server turn a plain read into a long poll.
+   * Takes `[queries, isLongPoll]`, and returns one result per query. `isLongPoll` has three values:
+   * - true: a long poll, which may wait for later commands.
+   * - false: a plain read, as clients up to release 0.6.0 send it.
+   * - null: a plain read that the server may turn into a long poll. Later clients send this instead of false.
    */
   ask: "Ask",
   /** Takes `[session, token]`, and returns no results. The status is `expired` if the session does not exist. */
   endSession: "EndSession",
-  /** Returns a `VersionReport`. Takes `[]`, which any server answers, or `[true]`, which only the leader answers. */
+  /**
+   * Asks for a server's versions, and returns a `VersionReport`. "Rules" is the protocol's name for the state machine
+   * version. Any server answers the arguments `[]`. If the first argument, `isForLeader`, is true, only the leader
+   * does.
+   */
   rules: "Rules",
   /**
    * Takes `[]`, and returns the server's wall-clock time, or null if it has none. Leaders send it from cluster version
@@ -48,11 +54,17 @@ export const Status = {
 } as const;
 
 /**
- * The index of a denied command or query in its request, and the reason. If `isVersion` is true, the call needs a
- * higher version. If it is a string, that is the error code of a temporary condition, and an earlier copy of the
- * request may have been applied. `code` is the error code of a call that the service takes from no caller. `hasMap`
- * means that the service holds a shard map, by which the client can route. A temporary condition does not use `code`,
- * because a client of release 0.2.0 would then claim that nothing was applied; it reports the string as NOT_PERMITTED.
+ * Says why one command or query of a request was denied.
+ *
+ * - `index`: the position of the call in its request.
+ * - `why`: the error message.
+ * - `isVersion`: despite its name, this field has two uses. True means that the call needs a higher version. A string
+ *   is the error code of a temporary condition, and means that an earlier copy of the request may have been applied.
+ * - `code`: the error code of a call that the service accepts from no caller.
+ * - `hasMap`: whether the service holds a shard map, by which the client can route.
+ *
+ * A temporary condition cannot use `code`, because a client of release 0.2.0 would conclude that nothing was applied.
+ * Such a client reports a string in `isVersion` as NOT_PERMITTED.
  */
 export type Denial = readonly [
   index: number,
@@ -61,9 +73,11 @@ export type Denial = readonly [
   code?: string,
   hasMap?: boolean,
 ];
+
 /**
- * The code of a call that the program's `isCommand`, `minRules` or guard has refused or thrown for. It travels in
- * `isVersion` and not in `code`, because a leader with other code may have applied an earlier copy of the call.
+ * The error code of a call for which the program's `isCommand`, `minRules` or guard has refused or thrown. It is sent
+ * as a temporary condition (see `Denial`), because a previous leader may have run another version of the program, and
+ * applied an earlier copy of the call.
  */
 export const HANDLER_FAILED = "HANDLER_FAILED";
 export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
@@ -74,15 +88,17 @@ export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } a
  */
 export type Reply =
   /**
-   * A successful reply. `answers` is shorter than the request if the remaining results did not fit. For queries, `open`
-   * lists the indexes that the client must resend one by one. For commands, it is LEAVE, OTHERS_WRITE or
-   * absent.
+   * A successful reply. `answers` is shorter than the request if the remaining results did not fit.
+   *
+   * The meaning of `open` depends on the request. For queries, it lists the indexes of those that are still unanswered,
+   * which the client must resend one by one. For commands, it is a hint to the client: `LEAVE` or `OTHERS_WRITE`.
    */
   | readonly [status: typeof Status.ok, server: number, answers: readonly unknown[], open?: readonly number[]]
   | readonly [status: typeof Status.notLeader, server: number, leader: number | null, why?: string]
   | readonly [status: typeof Status.expired | typeof Status.retry, server: number]
   | readonly [status: typeof Status.refused, server: number, why: string]
   | readonly [status: typeof Status.denied, server: number, denials: readonly Denial[]]
+  /** `servers` holds the ids of all voters, so that the client can tell when a majority of them has stopped. */
   | readonly [status: typeof Status.stopped, server: number, why: string, servers: readonly number[]];
 
 export const ReplyAt = { server: 1 } as const;
@@ -98,12 +114,16 @@ export const StoppedReplyAt = { server: 1, why: 2, servers: 3 } as const;
  */
 export const LEAVE: readonly number[] = [-1];
 /**
- * Sent as `open` in a reply to commands: other sessions write too, so the client should not let its next request grow.
+ * Sent as `open` in a reply to commands: other sessions write too. A client that writes alone sends ever larger
+ * requests. It should now return to the normal size, because the other sessions' writes wait behind its requests.
  * Clients before 0.12.0 ignore it.
  */
 export const OTHERS_WRITE: readonly number[] = [-2];
 
-/** A client request that has been proposed and has no reply yet. */
+/**
+ * The leader's record of a request that it has proposed and not answered yet, by which it recognizes a retry. The
+ * record is never sent.
+ */
 export interface InFlightRequest {
   readonly token: string;
   readonly firstSeq: number;

@@ -1,8 +1,8 @@
-import { chargeBytes, decode, encodeBriefly, isWellFormed, utf8Length } from "../runtime/index.js";
-import type { Field } from "../storage/index.js";
-
 // Copies and encodes the results of commands and queries, for replies and for a session's cache, and limits how many go
 // into one reply. A state machine's result may alias its state and change with it, so every result is copied at once.
+
+import { chargeBytes, decode, encodeBriefly, isWellFormed, utf8Length } from "../runtime/index.js";
+import type { Field } from "../storage/index.js";
 
 /**
  * A command's result as its session caches it: a number is stored as it is, and anything else is encoded. Null means
@@ -15,10 +15,12 @@ const MAX_COPIED_DEPTH = 5;
 
 /**
  * Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much
- * larger. Replicas stop applying a request's commands once its results have this size, so all must have the same value.
+ * larger. Replicas stop applying a request's commands once its results have this size. So this constant must be the
+ * same on every replica, or their states would diverge.
  */
 export const MAX_REPLY_BYTES = 4 << 20;
 
+/** From this length on, a string's size in UTF-8 is measured. For a shorter string, a cheap upper bound is enough. */
 const LONG_STRING = 1024;
 
 /**
@@ -31,6 +33,7 @@ export function firstResults<T>(
   isEnough?: () => boolean,
 ): Field[] {
   if (items.length === 1) return [resultOf(items[0] as T, 0)];
+
   const results: Field[] = [];
   for (let i = 0, bytes = 0; i < items.length; i++) {
     const result = resultOf(items[i] as T, i);
@@ -78,6 +81,7 @@ function copyPlain(value: unknown, depth: number): Field | undefined {
 }
 
 function encodeResult(result: unknown): number | Uint8Array {
+  // `encodeBriefly` returns a view of a buffer that its next call overwrites, so the bytes are copied.
   return typeof result === "number" ? result : new Uint8Array(encodeBriefly(result, "the result"));
 }
 
@@ -88,6 +92,7 @@ export function decodeResult(result: unknown): unknown {
 /** Copies a command's result for the session's cache. @throws EncodeError */
 export function encodeForCache(result: unknown): Result {
   const encoded = encodeResult(result);
+  // Count the copying on the process's work meter, which measures how much a step of applying has done.
   if (typeof encoded !== "number") chargeBytes(encoded.length);
   return encoded;
 }

@@ -1,6 +1,10 @@
 // The framing of a service's snapshots. A state machine returns its state as chunks of bytes. `joinChunks` and
 // `streamChunks` turn them into one stream, and `SnapshotChunks` reads them back for a restore. The stream is a magic
 // number, each chunk after its 4-byte length, and an end marker.
+//
+// Writing or restoring a large snapshot must not block the event loop, so both pause now and then. They wait with the
+// runtime's `atTurnEnd`, which calls back after the pending I/O callbacks. A runtime without it, such as a simulated
+// one, never pauses.
 
 import {
   concatBytes,
@@ -28,8 +32,8 @@ const END = 0xffff_ffff;
  */
 const WRITE_BYTES = 256 << 10;
 /**
- * A snapshot that the log's growth is outrunning makes its writes this many times as large, because each one waits for
- * a tick of a busy event loop.
+ * If the log grows faster than the snapshot is written, the snapshot is "behind". Its writes are then this many times
+ * as large, because each write must wait for a turn of a busy event loop.
  */
 const CATCH_UP_FACTOR = 8;
 /** The snapshot's write buffer is flushed early if filling it has taken this long. */
@@ -47,12 +51,13 @@ const SLICE_MS = 5;
 const SMALL_SNAPSHOT_BYTES = 1 << 20;
 
 /**
- * Serializes a snapshot's chunks as a length-prefixed stream. Each chunk is copied once, into a buffer of its own size.
+ * Serializes a snapshot's chunks as a length-prefixed stream. Each chunk is copied once, by `concatBytes`, because the
+ * state machine may reuse its buffer.
  */
 export function joinChunks(chunks: Iterable<Uint8Array>): Uint8Array[] {
   const stream: Uint8Array[] = [MAGIC];
-  for (const chunk of checkChunks(chunks)) stream.push(uint32(chunk.length), concatBytes([chunk]));
-  stream.push(uint32(END));
+  for (const chunk of checkChunks(chunks)) stream.push(encodeLength(chunk.length), concatBytes([chunk]));
+  stream.push(encodeLength(END));
   return stream;
 }
 
@@ -69,24 +74,25 @@ export async function* streamChunks(
 ): AsyncGenerator<Uint8Array> {
   const buffer = new WriteBuffer();
   buffer.add(MAGIC);
+
   const iterator = checkChunks(chunks)[Symbol.iterator]();
-  let begun = clock.now();
+  let writeBeganAt = clock.now();
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
-    buffer.add(uint32(next.value.length));
+    buffer.add(encodeLength(next.value.length));
     buffer.add(next.value);
     // Check the time as well as the size, because small chunks may still be slow to produce.
     const wanted = isBehind() ? writeBytes * CATCH_UP_FACTOR : writeBytes;
-    if (buffer.length < wanted && (atTurnEnd === undefined || clock.now() - begun < MAX_FILL_MS)) continue;
+    if (buffer.length < wanted && (atTurnEnd === undefined || clock.now() - writeBeganAt < MAX_FILL_MS)) continue;
     yield buffer.take();
-    const workedMs = clock.now() - begun;
+    const workedMs = clock.now() - writeBeganAt;
     if (atTurnEnd !== undefined && isBehind()) {
       await new Promise<void>((resolve) => atTurnEnd(resolve));
     } else if (atTurnEnd !== undefined && workedMs > 0) {
       await clock.sleep(Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS));
     }
-    begun = clock.now();
+    writeBeganAt = clock.now();
   }
-  buffer.add(uint32(END));
+  buffer.add(encodeLength(END));
   yield buffer.take();
 }
 
@@ -107,6 +113,7 @@ class WriteBuffer {
     this.length = length;
   }
 
+  /** Empties the buffer, and returns a view of what it held. The next `add` overwrites those bytes. */
   take(): Uint8Array {
     const taken = this.#bytes.subarray(0, this.length);
     this.length = 0;
@@ -114,31 +121,34 @@ class WriteBuffer {
   }
 }
 
-function uint32(value: number): Uint8Array {
+function encodeLength(value: number): Uint8Array {
   const bytes = new Uint8Array(LENGTH_BYTES);
   new DataView(bytes.buffer).setUint32(0, value);
   return bytes;
 }
 
-const sizeIn = (prefix: Uint8Array): number => prefix.reduce((sum, byte) => sum * 256 + byte, 0);
+/** The inverse of `encodeLength`: reads a big-endian integer. */
+const decodeLength = (prefix: Uint8Array): number => prefix.reduce((sum, byte) => sum * 256 + byte, 0);
 
 /**
- * Returns what a state machine's `method` has returned, if that can be a list of chunks. @throws InvalidArgumentError
+ * Checks that `chunks`, which a state machine's `method` has returned, is a list, and returns it unchanged. The
+ * elements are not checked, because that would consume the list.
+ * @throws InvalidArgumentError
  */
 export function listedChunks(method: string, chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   // A Uint8Array is iterable too, but yields numbers.
   if (hasMethod(chunks, Symbol.iterator) && !(isBytes(chunks) && chunks.length > 0)) return chunks;
-  throw notChunks(method, chunks);
+  throw notChunksError(method, chunks);
 }
 
 function* checkChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   for (const chunk of listedChunks("snapshot", chunks)) {
-    if (!isBytes(chunk)) throw notChunks("snapshot", chunk);
+    if (!isBytes(chunk)) throw notChunksError("snapshot", chunk);
     yield chunk;
   }
 }
 
-function notChunks(method: string, found: unknown): InvalidArgumentError {
+function notChunksError(method: string, found: unknown): InvalidArgumentError {
   // If `snapshot()` wrongly returned a promise, nothing awaits it, and its rejection must not end the process.
   if (found instanceof Promise) found.catch(() => {});
   const rule = `${method}() of a state machine must return a list of Uint8Arrays`;
@@ -158,14 +168,18 @@ function describeMistake(found: unknown): string {
  * was read.
  */
 export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
-  readonly #bytes: BlobReader;
+  readonly #reader: BlobReader;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock"> | undefined;
+  /** Throws if the heap is about to overflow. */
   #checkHeap: (() => void) | undefined;
-  #isOver = false;
+  #isDone = false;
   #sliceBegan: number;
   /** Whether the snapshot has the format of release 0.1: a single chunk without the magic number. */
   readonly isOld: boolean;
-  /** @internal Whether a server starts from this snapshot, which comes from its own storage. */
+  /**
+   * @internal True if the server is loading this snapshot from its own storage as it starts. False if, for example, the
+   * leader sent it. The key/value store may put off decoding the history only in the first case.
+   */
   [Internal.isOwnSnapshot] = false;
   /** @internal A reader that changes no chunk may set this. It then gets views in place of copies. */
   [Internal.lendsChunks] = false;
@@ -174,56 +188,61 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   /** @internal The reader must have buffered the snapshot's first bytes. */
   constructor(data: BlobReader, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
   constructor(data: SnapshotBlob | BlobReader, runtime?: Pick<Runtime, "atTurnEnd" | "clock">) {
-    this.#bytes = data instanceof BlobReader ? data : new BlobReader(data);
+    this.#reader = data instanceof BlobReader ? data : new BlobReader(data);
     this.#runtime = runtime;
     this.#sliceBegan = runtime?.clock.now() ?? 0;
-    const start = this.#bytes.peek(Math.min(MAGIC.length, data.length));
+
+    const start = this.#reader.peek(Math.min(MAGIC.length, data.length));
     this.isOld = !MAGIC.every((byte, i) => start[i] === byte);
-    if (!this.isOld) this.#bytes.take(MAGIC.length);
+    if (!this.isOld) this.#reader.take(MAGIC.length);
   }
 
   /**
-   * @internal Has the heap checked before each step of the restore. `logBytes` is the size of the log after the
-   * snapshot.
+   * @internal Makes the restore check the heap before each step, so that it fails with an error before V8 runs out of
+   * memory. `makeCheck` is the runtime's factory for that check. `logBytes` returns the size of the log after the
+   * snapshot, which must fit too.
    */
-  [Internal.guardHeap](guardHeap: Runtime[typeof Internal.guardHeap], logBytes?: () => number): void {
-    this.#checkHeap = guardHeap?.(() => this[Internal.progress], logBytes);
+  [Internal.guardHeap](makeCheck: Runtime[typeof Internal.guardHeap], logBytes?: () => number): void {
+    this.#checkHeap = makeCheck?.(() => this[Internal.progress], logBytes);
   }
 
   /** @internal The part of the snapshot that has been read, from 0 to 1. */
   get [Internal.progress](): number {
-    return 1 - this.#bytes.left / this.#bytes.length;
+    return 1 - this.#reader.left / this.#reader.length;
   }
 
   /** @internal Whether all remaining chunks are in memory, so that `for` can read them. */
   get [Internal.isBuffered](): boolean {
-    return this.#bytes.isBuffered;
+    return this.#reader.isBuffered;
   }
 
   /** @internal Reads the next chunk into memory, or with `isAll` all remaining ones. */
   async [Internal.prefetch](isAll = false): Promise<void> {
-    await this.#bytes.buffer(isAll || this.isOld ? Infinity : LENGTH_BYTES);
+    await this.#reader.buffer(isAll || this.isOld ? Infinity : LENGTH_BYTES);
     if (this[Internal.isBuffered]) return;
-    await this.#bytes.buffer(LENGTH_BYTES + sizeIn(this.#bytes.peek(LENGTH_BYTES)));
+    await this.#reader.buffer(LENGTH_BYTES + decodeLength(this.#reader.peek(LENGTH_BYTES)));
   }
 
-  /** Whether the snapshot is large enough that a restore should use `for await`. */
+  /**
+   * Whether a restore should use `for await`. This does not depend on the number of chunks. It is true if some of them
+   * are still on disk, or if they have so many bytes that a plain `for` would block the event loop.
+   */
   get areMany(): boolean {
     return (
       !this[Internal.isBuffered] ||
-      (this.#runtime?.atTurnEnd !== undefined && this.#bytes.length > SMALL_SNAPSHOT_BYTES)
+      (this.#runtime?.atTurnEnd !== undefined && this.#reader.length > SMALL_SNAPSHOT_BYTES)
     );
   }
 
   next(): IteratorResult<Uint8Array, undefined> {
-    if (this.#isOver) return { done: true, value: undefined };
+    if (this.#isDone) return { done: true, value: undefined };
     this.#checkHeap?.();
-    const bytes = this.#bytes;
-    this.#isOver = this.isOld;
+    const bytes = this.#reader;
+    this.#isDone = this.isOld;
     if (this.isOld) return { done: false, value: bytes.take(bytes.length) };
-    const size = sizeIn(bytes.take(LENGTH_BYTES));
+    const size = decodeLength(bytes.take(LENGTH_BYTES));
     if (size !== END) return { done: false, value: bytes.take(size, this[Internal.lendsChunks]) };
-    this.#isOver = true;
+    this.#isDone = true;
     if (bytes.left > 0) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
     return { done: true, value: undefined };
   }

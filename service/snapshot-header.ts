@@ -3,8 +3,14 @@ import { splitClusterTag } from "./entries.js";
 import type { SnapshotChunks } from "./snapshot-chunks.js";
 
 /**
- * Reads from disk the chunks that `Sessions` puts before the state machine's: the header, which counts the others, and
- * the sessions.
+ * Reads from disk the chunks that come before the state machine's. `Sessions` (server/sessions.ts) writes a snapshot
+ * as:
+ *
+ * 1. one header chunk, `[...clusterTag, rules, sessionChunkCount, timeMs, ...limits]`;
+ * 2. `sessionChunkCount` chunks of client sessions;
+ * 3. the state machine's chunks.
+ *
+ * Returns the first two parts. A snapshot of release 0.1 (`isOld`) has only one chunk, which is returned alone.
  */
 export async function takeSessionChunks(chunks: SnapshotChunks): Promise<Uint8Array[]> {
   const take = (): Promise<Uint8Array> => chunks[Internal.prefetch]().then(() => chunks.take());

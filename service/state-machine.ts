@@ -1,6 +1,10 @@
 // `StateMachine`, the interface that a program implements to have its state replicated by `startService`, and the
 // context and size limits that it gets with each command. The key/value store (kvraft/store/kv-store.ts) is one such
 // state machine.
+//
+// Two versions appear here (versions.ts). The state machine version, called `rules` in the API, is the version of the
+// program's `apply`. The cluster version is that of kvraft's own formats. Members whose key is an `Internal` symbol are
+// for kvraft's own state machines.
 
 import { Internal, type Steps } from "../runtime/index.js";
 import type { SnapshotChunks } from "./snapshot-chunks.js";
@@ -21,7 +25,10 @@ export interface StateLimits {
   /** Maximum bytes of all keys and values together. */
   readonly stateBytes: number;
   readonly keys: number;
-  /** Maximum bytes of change history that a state machine may retain. Default: 0, and 16 MiB with `startKVServer`. */
+  /**
+   * Maximum bytes of change history that a state machine may retain. If it is absent, no history is kept. The key/value
+   * server (`startKVServer`) sets it to 16 MiB by default.
+   */
   readonly historyBytes?: number;
   /**
    * Maximum bytes of the state on V8's heap: the keys, and all but large values. Below cluster version 3 it bounds the
@@ -46,11 +53,14 @@ export interface MemoryReport {
 export interface LimitBasis {
   readonly reports: readonly MemoryReport[];
   /**
-   * Whether the leader's memory alone sets the limits, because the state was too large for a majority at its upgrade.
+   * From cluster version 4 on, the limits are normally those that a majority of the voters can hold. Before, the
+   * leader's memory alone set them. True means that this old rule still applies, because the state was already too
+   * large for a majority when the cluster was upgraded.
    */
   readonly keepsOldLimit: boolean;
-  /** The id of the member whose memory sets `heapBytes`. `memoryNode` is that of the member that sets `stateBytes`. */
+  /** The id of the member whose memory sets the limit `heapBytes`. */
   readonly heapNode: number;
+  /** The id of the member whose memory sets the limit `stateBytes`. */
   readonly memoryNode: number;
 }
 
@@ -66,6 +76,7 @@ export type WrittenLimits = readonly [
   basis?: unknown,
 ];
 
+/** Converts limits to their stored form. `limitsIn` converts them back. */
 export function writtenLimits({
   valueBytes,
   stateBytes,
@@ -80,6 +91,7 @@ export function writtenLimits({
   return heapBytes === Infinity ? common : [...common, heapBytes];
 }
 
+/** Reads limits from their stored form: the inverse of `writtenLimits`. */
 export function limitsIn([
   valueBytes,
   stateBytes,
@@ -97,9 +109,9 @@ export function limitsIn([
 /** What a state machine is told with each command: the command's log position, and the version and limits in force. */
 export interface ApplyContext extends LogPosition {
   /**
-   * The state machine version under which the command must be applied. A service raises its `rules` whenever `apply`
-   * changes its behaviour. The log records where each version starts, so a server that replays older entries reaches
-   * the same state.
+   * The state machine version under which the command must be applied. A program raises this number, with the option
+   * `rules`, whenever it changes the behaviour of `apply`. The log records where each version starts, so a server that
+   * replays older entries reaches the same state.
    */
   readonly rules: number;
   /** The size limits in force. A command that would exceed them must change nothing, and report that in its result. */
@@ -119,16 +131,19 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    */
   apply(command: C, context: ApplyContext): R;
   /**
-   * @internal Returns `apply` as steps, or undefined if `apply` is quick for this command. The entries of a state
-   * machine with this method may pause between commands too. It is not queried, and takes no snapshot, until the entry
-   * is applied.
+   * @internal Returns the work of `apply` as a generator, between whose steps the server may yield to the event loop.
+   * Returns undefined if `apply` is quick for this command. If a state machine has this method, the server may also
+   * yield between the commands of one entry. It runs no query and takes no snapshot until the whole entry is applied.
    */
   [Internal.stepsOf]?(command: C, context: ApplyContext): Steps<R> | undefined;
-  /** @internal Does the work of the following `onRules` in steps. */
+  /**
+   * @internal Called for a version entry just before `onRules`. It does the slow part of an upgrade in steps, between
+   * which the server may yield.
+   */
   [Internal.prepareRules]?(rules: number): Steps;
   /**
-   * @internal Called with the log's cluster version after each version entry and each restore. Unlike
-   * `followsClusterVersion`, it leaves the state machine version alone, which snapshots record.
+   * @internal Called with the log's cluster version after each version entry and each restore. It is for a state
+   * machine that depends on the cluster version, but keeps a state machine version of its own.
    */
   [Internal.onClusterVersion]?(clusterVersion: number): void;
   /**
@@ -175,13 +190,16 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * which yields to the event loop. No other method is called until the restore has finished.
    */
   restore(chunks: Iterable<Uint8Array>): void | Promise<void>;
-  /** @internal Whether `restore` uses `for await` if the chunks `areMany`, so that they can be streamed from disk. */
+  /**
+   * @internal True if `restore` reads a large snapshot with `for await`. The server can then stream the chunks from
+   * disk, instead of loading them all first. `SnapshotChunks.areMany` tells `restore` whether a snapshot is large.
+   */
   readonly [Internal.streamsRestore]?: boolean;
   /** @internal If this state machine is an adapter, the program's object that holds the state. */
   readonly [Internal.wrapped]?: object | null;
 }
 
-/** The state that an `Rsm` replicates: a plain state machine, or one wrapped in client sessions. */
+/** The state that an `Rsm` (server/rsm.ts) replicates: a plain state machine, or one wrapped in client sessions. */
 export interface Replicated<E, R> {
   apply(entry: E, position: LogPosition): R;
   /** @internal If present, a server calls this instead of `apply`, and may pause between the steps. */
@@ -189,12 +207,13 @@ export interface Replicated<E, R> {
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
   /**
-   * Point-in-time snapshots (`hasStableSnapshots`) are written in buffers of at least this many bytes. Default: 256 KB.
+   * The size of one write to storage. The chunks of a point-in-time snapshot (`hasStableSnapshots`) are collected until
+   * they have about this many bytes, and then written together. Default: 256 KB.
    */
   readonly pieceBytes?: number;
   /** Replaces the state with a snapshot whose last included entry is `index`. */
   restore(chunks: SnapshotChunks, index: number): void | Promise<void>;
-  /** @internal Whether `restore` also takes chunks that are not buffered. */
+  /** @internal Whether `restore` can read chunks that are still on disk. */
   readonly [Internal.streamsRestore]?: boolean;
 }
 

@@ -3,7 +3,13 @@
 // Replicas of different releases apply the same log during a rolling upgrade. So a change to entries, snapshots or
 // `apply` never takes effect with a release, but with a version entry in the log. The leader polls all members, and
 // proposes that entry once each of them supports the version. A new cluster has nothing to stay compatible with, and
-// does not wait for absent servers. An embedded store rests at an older version until a client needs a newer one.
+// does not wait for absent servers.
+//
+// There are two special cases:
+// - A node may run several consensus groups, each with its own log. The first group to raise the cluster version
+//   "chooses" it, by a poll. The other groups "adopt" that version, without needing a reply from every member.
+// - An embedded store, which runs inside a program's own process, stops at a "resting" cluster version below the
+//   newest. It rises further only when a call needs that, so that earlier releases can still open its files.
 
 import { ignoreExpected, Internal, isCount, type Clock, type TimerHandle } from "../runtime/index.js";
 import { callPeer, type ClientEnd } from "../labrpc/internal.js";
@@ -16,10 +22,7 @@ import type { StateLimits } from "./state-machine.js";
 export const FIRST_CLUSTER_VERSION = 1;
 /** The newest cluster version that this release supports. features.ts lists what each one adds. */
 export const CLUSTER_VERSION: number = 6;
-/**
- * An embedded store rises above this cluster version only as far as a call needs, so that earlier releases can still
- * open it.
- */
+/** The cluster version at which an embedded store stays until a call needs a higher one. */
 export const RESTING_CLUSTER_VERSION: number = 4;
 /** The first state machine version with client sessions. Version 0 stands for logs in the format of release 0.1. */
 export const FIRST_RULES = 1;
@@ -40,7 +43,7 @@ export interface ClusterView {
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
-  /** @internal Like `reachedVersion`, but only the logs that have all these members count. */
+  /** @internal Like `reachedVersion`, but it considers a log only if each of `members` is a member of that log too. */
   readonly [Internal.versionReachedWith]?: (members: MemberList) => number;
   /** @internal Whether another group has a member that `polled` lacks, and that may not support a higher version. */
   readonly [Internal.hasUnpolledMembers]?: (polled: MemberList) => Promise<boolean>;
@@ -48,7 +51,10 @@ export interface ClusterView {
   readonly [Internal.restingVersion]?: number;
 }
 
-/** The reply to a version poll. Servers of cluster version 1 send only the first field. */
+/**
+ * The reply to a version poll: the highest versions that the server supports, its `ClusterView.isNew`, and the state
+ * machine version that is in force there. Servers of cluster version 1 send only the first field.
+ */
 export type VersionReport = readonly [maxRules: number, maxCluster?: number, isNew?: boolean, rulesInForce?: number];
 
 export interface UpgraderOptions {
@@ -97,25 +103,29 @@ export class Upgrader {
   /** Resolves once the log has a version entry, which must precede every other entry. Rejects as `Rsm.submit` does. */
   async begin(): Promise<void> {
     const { inForce, propose, readBarrier } = this.#options;
-    if (!this.#canRise()) return void (await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES }));
+    // If this server would use nothing above the first versions, no poll is needed: every server supports those.
+    if (!this.#isBelowTarget()) return void (await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES }));
+
     await readBarrier();
     if (inForce().rules < FIRST_RULES) await this.#raise();
   }
 
   /**
-   * Raises a resting server to the cluster version that a client needs, unless it is held below that. Other servers
+   * Raises an embedded store to the cluster version that a client needs, unless `max` forbids it. Other servers
    * rise without being asked. Rejects as `Rsm.submit` does.
    */
   async riseTo(needed: number): Promise<void> {
     const { inForce, max, view } = this.#options;
     if (view[Internal.restingVersion] === undefined || needed > max.cluster || needed <= inForce().cluster) return;
+
     this.#goal = Math.max(this.#goal, needed);
     // A poll in progress may already have proposed the previous goal.
     await this.#round;
-    if (this.#canRise()) await this.#raise();
+    if (this.#isBelowTarget()) await this.#raise();
   }
 
-  #canRise(): boolean {
+  /** Whether a version in force is lower than this server would like. The other members may still hold it back. */
+  #isBelowTarget(): boolean {
     const { max, view, inForce } = this.#options;
     const { cluster, rules } = inForce();
     const highest = Math.max(Math.min(max.cluster, this.#goal), view.reachedVersion());
@@ -131,11 +141,14 @@ export class Upgrader {
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timer = undefined;
     if (!log.getState().isLeader) return;
-    // Keep the upgrade timer even if `maxClusterVersion` holds this leader back: another group may reach a higher
-    // version.
-    if (this.#options.inForce().cluster >= this.#goal && !this.#canRise()) return;
+
+    // Stop polling only at the goal. Below it, the timer keeps running even while `maxClusterVersion` holds this leader
+    // back, because another group may reach a higher version, which this group must then adopt.
+    if (this.#options.inForce().cluster >= this.#goal && !this.#isBelowTarget()) return;
     this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
-    if (!this.#canRise()) return;
+
+    // A leader that is held back has nothing to ask in this round.
+    if (!this.#isBelowTarget()) return;
     // Ignore an upgrade that failed from lost leadership or overload: the next poll, or the next leader, tries again.
     this.#raise().catch(ignoreExpected);
   }
@@ -149,23 +162,26 @@ export class Upgrader {
     const { inForce, log, propose, readBarrier, view } = this.#options;
     // After a restart, a version entry may be in the log but not applied yet. Once caught up, skip the read barrier.
     if (log.lag?.().isCurrent !== true) await readBarrier();
+
     const peers = this.#options.peers();
     const members = log.members?.().latest;
-    const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
+    const reports = this.#isBelowTarget() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
     const answers = reports.filter((report) => report !== null);
 
     // The other groups adopt a version that this one chooses, so the poll must have covered their members too.
-    const choosesVersion = this.#agreed(answers, peers.length).cluster > this.#adoptedVersion(answers, peers.length);
+    const choosesVersion =
+      this.#allowedVersions(answers, peers.length).cluster > this.#adoptedVersion(answers, peers.length);
     const mustWait = choosesVersion && members !== undefined && (await view[Internal.hasUnpolledMembers]?.(members));
     // A server that was added during the poll has not been asked, so the next poll decides.
     if (members !== undefined && !isSameList(members, log.members().latest)) return;
 
     const now = inForce();
-    const agreed = this.#agreed(answers, peers.length);
+    const agreed = this.#allowedVersions(answers, peers.length);
     const next = mustWait ? { ...agreed, cluster: this.#adoptedVersion(answers, peers.length) } : agreed;
     if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
   }
 
+  /** Returns a peer's report, or null if the peer has no endpoint or gives no valid reply in time. */
   async #requestReport(peer: ClientEnd | undefined): Promise<VersionReport | null> {
     if (peer === undefined) return null;
     const { clock, method, pollTimeoutMs } = this.#options;
@@ -176,40 +192,47 @@ export class Upgrader {
   }
 
   /** Returns the cluster version that this group need not choose, because it or another group has reached it. */
-  #adoptedVersion(others: readonly VersionReport[], asked: number): number {
+  #adoptedVersion(others: readonly VersionReport[], peerCount: number): number {
     const { inForce, log, view } = this.#options;
     const members = log.members?.().latest;
     const reached = members && view[Internal.versionReachedWith]?.(members);
     const adopted = Math.max(inForce().cluster, reached ?? view.reachedVersion());
-    const hasMajority = 2 * (others.length + 1) > asked + 1;
+    const hasMajority = 2 * (others.length + 1) > peerCount + 1;
     if (inForce().rules >= FIRST_RULES || !hasMajority) return adopted;
 
-    // An added group may begin with a member that the other groups have removed. It would serve at version 1 until it
-    // has removed that member too. So its first entry takes their version, as far as the answering majority supports
-    // it.
+    // This log has no version entry yet. Suppose that its group was added to a running cluster, and begins with a
+    // member that the other groups have since removed. No other log has all of its members, so it would adopt nothing,
+    // and serve at version 1 until it has removed that member too. To avoid that, its first entry takes the version of
+    // the other groups, as far as the majority that has answered supports it.
     const supported = others.map(([, max = FIRST_CLUSTER_VERSION]) => max);
     return Math.max(adopted, Math.min(view.reachedVersion(), ...supported));
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */
-  #agreed(others: readonly VersionReport[], asked: number): Versions {
+  #allowedVersions(others: readonly VersionReport[], peerCount: number): Versions {
     const { inForce, isEmpty, view } = this.#options;
     const reports = [this.report(), ...others];
-    const isNewCluster = isEmpty() && 2 * reports.length > asked + 1 && reports.every(([, , isNew]) => isNew);
-    const mayRise = others.length === asked || isNewCluster;
+    const isNewCluster = isEmpty() && 2 * reports.length > peerCount + 1 && reports.every(([, , isNew]) => isNew);
+    const mayRise = others.length === peerCount || isNewCluster;
     // A node may run several consensus groups. Once one group of a new cluster has chosen the cluster version, the
     // other groups adopt that version, and choose no other until all servers have answered.
-    const mayChoose = others.length === asked || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
+    const mayChoose = others.length === peerCount || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
     const cluster = mayChoose ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
     return {
-      cluster: Math.max(Math.min(cluster, this.#goal), this.#adoptedVersion(others, asked)),
+      cluster: Math.max(Math.min(cluster, this.#goal), this.#adoptedVersion(others, peerCount)),
       rules: Math.max(rules, inForce().rules, FIRST_RULES),
     };
   }
 }
 
-/** Returns the limits that a leader puts into force under this cluster version. */
+// ---- what a version in force means for calls ------------------------------------------------------------------------
+
+/**
+ * Returns the size limits that a leader puts into force under this cluster version. Before the feature "memoryBudget",
+ * the log has no separate heap limit, and a replica may hold the whole state on its heap. So the heap limit then caps
+ * the size of the whole state.
+ */
 export function limitsUnder(clusterVersion: number, limits: StateLimits): StateLimits {
   const { heapBytes, ...others } = limits;
   if (supports(clusterVersion, "memoryBudget") || heapBytes === undefined) return limits;
