@@ -71,14 +71,14 @@ export type Entry<C> =
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
 
 // The positions of the fields in each kind of entry above. Position 0 is the kind.
-export const TaggedRulesEntryAt = { label: 1, clusterVersion: 2, rules: 3 } as const;
-export const SettingsEntryAt = { timeMs: 1, valueBytes: 2, stateBytes: 3, keys: 4, historyBytes: 5 } as const;
-export const RulesEntryAt = { rules: 1 } as const;
-export const EndEntryAt = { session: 1, token: 2 } as const;
 export const OpenEntryAt = { token: 1, maxSessions: 2 } as const;
+export const EndEntryAt = { session: 1, token: 2 } as const;
 export const BundleEntryAt = { batches: 1 } as const;
 export const CompareEntryAt = { isUrgent: 1 } as const;
 export const PlainEntryAt = { command: 1 } as const;
+export const SettingsEntryAt = { timeMs: 1, valueBytes: 2, stateBytes: 3, keys: 4, historyBytes: 5 } as const;
+export const RulesEntryAt = { rules: 1 } as const;
+export const TaggedRulesEntryAt = { label: 1, clusterVersion: 2, rules: 3 } as const;
 
 /**
  * The two fields that record the cluster version in a version entry or a snapshot's header, for example

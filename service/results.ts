@@ -22,6 +22,10 @@ export const MAX_REPLY_BYTES = 4 << 20;
 
 /** From this length on, a string's size in UTF-8 is measured. For a shorter string, a cheap upper bound is enough. */
 const LONG_STRING = 1024;
+/** MessagePack takes at most this many bytes for a number, or for the header of any other value. */
+const MAX_HEADER_BYTES = 9;
+/** One UTF-16 code unit of a string takes at most this many bytes in UTF-8. */
+const MAX_BYTES_PER_CHAR = 3;
 
 /**
  * Returns as many results as fit into a reply, but at least one, and computes at most one more. It stops early once
@@ -47,9 +51,9 @@ export function firstResults<T>(
 
 /** Returns an upper bound of the bytes that a value takes in a message. */
 function maxBytesOf(value: Field): number {
-  let bytes = 9;
+  let bytes = MAX_HEADER_BYTES;
   if (typeof value === "string") {
-    bytes += value.length < LONG_STRING ? 3 * value.length : utf8Length(value);
+    bytes += value.length < LONG_STRING ? MAX_BYTES_PER_CHAR * value.length : utf8Length(value);
   } else if (value instanceof Uint8Array) {
     bytes += value.length;
   } else if (Array.isArray(value)) {

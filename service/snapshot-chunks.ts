@@ -77,13 +77,18 @@ export async function* streamChunks(
 
   const iterator = checkChunks(chunks)[Symbol.iterator]();
   let writeBeganAt = clock.now();
+  const hasFilledTooLong = (): boolean => atTurnEnd !== undefined && clock.now() - writeBeganAt >= MAX_FILL_MS;
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
     buffer.add(encodeLength(next.value.length));
     buffer.add(next.value);
+
     // Check the time as well as the size, because small chunks may still be slow to produce.
-    const wanted = isBehind() ? writeBytes * CATCH_UP_FACTOR : writeBytes;
-    if (buffer.length < wanted && (atTurnEnd === undefined || clock.now() - writeBeganAt < MAX_FILL_MS)) continue;
+    const wantedBytes = isBehind() ? writeBytes * CATCH_UP_FACTOR : writeBytes;
+    const hasRoom = buffer.length < wantedBytes;
+    if (hasRoom && !hasFilledTooLong()) continue;
     yield buffer.take();
+
+    // Pause before the next write: only for one turn of the event loop if the snapshot is behind, and else to throttle.
     const workedMs = clock.now() - writeBeganAt;
     if (atTurnEnd !== undefined && isBehind()) {
       await new Promise<void>((resolve) => atTurnEnd(resolve));
@@ -92,6 +97,7 @@ export async function* streamChunks(
     }
     writeBeganAt = clock.now();
   }
+
   buffer.add(encodeLength(END));
   yield buffer.take();
 }
@@ -237,13 +243,19 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   next(): IteratorResult<Uint8Array, undefined> {
     if (this.#isDone) return { done: true, value: undefined };
     this.#checkHeap?.();
-    const bytes = this.#reader;
-    this.#isDone = this.isOld;
-    if (this.isOld) return { done: false, value: bytes.take(bytes.length) };
-    const size = decodeLength(bytes.take(LENGTH_BYTES));
-    if (size !== END) return { done: false, value: bytes.take(size, this[Internal.lendsChunks]) };
+
+    const reader = this.#reader;
+    if (this.isOld) {
+      // A snapshot of release 0.1 has no framing: all of it is one chunk.
+      this.#isDone = true;
+      return { done: false, value: reader.take(reader.length) };
+    }
+
+    const size = decodeLength(reader.take(LENGTH_BYTES));
+    if (size !== END) return { done: false, value: reader.take(size, this[Internal.lendsChunks]) };
+
     this.#isDone = true;
-    if (bytes.left > 0) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
+    if (reader.left > 0) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
     return { done: true, value: undefined };
   }
 

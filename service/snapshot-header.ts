@@ -16,8 +16,10 @@ export async function takeSessionChunks(chunks: SnapshotChunks): Promise<Uint8Ar
   const take = (): Promise<Uint8Array> => chunks[Internal.prefetch]().then(() => chunks.take());
   const header = await take();
   if (chunks.isOld) return [header];
-  const [, [, sessionChunks]] = splitClusterTag(decode(header) as unknown[]);
-  const taken = [header];
-  while (taken.length <= (sessionChunks as number)) taken.push(await take());
-  return taken;
+
+  const [, fields] = splitClusterTag(decode(header) as unknown[]);
+  const sessionChunkCount = fields[1] as number;
+  const sessionChunks: Uint8Array[] = [];
+  for (let count = 1; count <= sessionChunkCount; count++) sessionChunks.push(await take());
+  return [header, ...sessionChunks];
 }

@@ -80,6 +80,21 @@ export interface UpgraderOptions {
 
 const POLL_INTERVAL_MS = 500;
 
+/** Whether this server and the peers that have answered are a majority of all members. */
+function isMajority(answerCount: number, peerCount: number): boolean {
+  return 2 * (answerCount + 1) > peerCount + 1;
+}
+
+/** Returns the highest cluster version that all of the reporting servers support. */
+function commonClusterVersion(reports: readonly VersionReport[]): number {
+  return Math.min(...reports.map(([, maxCluster = FIRST_CLUSTER_VERSION]) => maxCluster));
+}
+
+/** Returns the highest state machine version that all of the reporting servers support. */
+function commonRules(reports: readonly VersionReport[]): number {
+  return Math.min(...reports.map(([maxRules]) => maxRules));
+}
+
 /** Raises the versions of one log while this server leads. */
 export class Upgrader {
   readonly #options: UpgraderOptions;
@@ -128,8 +143,10 @@ export class Upgrader {
   #isBelowTarget(): boolean {
     const { max, view, inForce } = this.#options;
     const { cluster, rules } = inForce();
-    const highest = Math.max(Math.min(max.cluster, this.#goal), view.reachedVersion());
-    return cluster < highest || Math.max(rules, FIRST_RULES) < max.rules;
+    const ownTarget = Math.min(max.cluster, this.#goal);
+    // A version that another group has reached is adopted even if it is above this server's own target.
+    const targetCluster = Math.max(ownTarget, view.reachedVersion());
+    return cluster < targetCluster || Math.max(rules, FIRST_RULES) < max.rules;
   }
 
   /**
@@ -171,14 +188,17 @@ export class Upgrader {
     // The other groups adopt a version that this one chooses, so the poll must have covered their members too.
     const choosesVersion =
       this.#allowedVersions(answers, peers.length).cluster > this.#adoptedVersion(answers, peers.length);
-    const mustWait = choosesVersion && members !== undefined && (await view[Internal.hasUnpolledMembers]?.(members));
+    let mustOnlyAdopt: boolean | undefined = false;
+    if (choosesVersion && members !== undefined) mustOnlyAdopt = await view[Internal.hasUnpolledMembers]?.(members);
+
     // A server that was added during the poll has not been asked, so the next poll decides.
     if (members !== undefined && !isSameList(members, log.members().latest)) return;
 
-    const now = inForce();
-    const agreed = this.#allowedVersions(answers, peers.length);
-    const next = mustWait ? { ...agreed, cluster: this.#adoptedVersion(answers, peers.length) } : agreed;
-    if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
+    // Compute the versions again, because this log or another may have risen during the await above.
+    const current = inForce();
+    const allowed = this.#allowedVersions(answers, peers.length);
+    const next = mustOnlyAdopt ? { ...allowed, cluster: this.#adoptedVersion(answers, peers.length) } : allowed;
+    if (next.cluster > current.cluster || next.rules > current.rules) await propose(next);
   }
 
   /** Returns a peer's report, or null if the peer has no endpoint or gives no valid reply in time. */
@@ -197,32 +217,37 @@ export class Upgrader {
     const members = log.members?.().latest;
     const reached = members && view[Internal.versionReachedWith]?.(members);
     const adopted = Math.max(inForce().cluster, reached ?? view.reachedVersion());
-    const hasMajority = 2 * (others.length + 1) > peerCount + 1;
-    if (inForce().rules >= FIRST_RULES || !hasMajority) return adopted;
+    const hasVersionEntry = inForce().rules >= FIRST_RULES;
+    if (hasVersionEntry || !isMajority(others.length, peerCount)) return adopted;
 
     // This log has no version entry yet. Suppose that its group was added to a running cluster, and begins with a
     // member that the other groups have since removed. No other log has all of its members, so it would adopt nothing,
     // and serve at version 1 until it has removed that member too. To avoid that, its first entry takes the version of
     // the other groups, as far as the majority that has answered supports it.
-    const supported = others.map(([, max = FIRST_CLUSTER_VERSION]) => max);
-    return Math.max(adopted, Math.min(view.reachedVersion(), ...supported));
+    const supported = Math.min(view.reachedVersion(), commonClusterVersion(others));
+    return Math.max(adopted, supported);
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */
   #allowedVersions(others: readonly VersionReport[], peerCount: number): Versions {
     const { inForce, isEmpty, view } = this.#options;
     const reports = [this.report(), ...others];
-    const isNewCluster = isEmpty() && 2 * reports.length > peerCount + 1 && reports.every(([, , isNew]) => isNew);
-    const mayRise = others.length === peerCount || isNewCluster;
-    // A node may run several consensus groups. Once one group of a new cluster has chosen the cluster version, the
-    // other groups adopt that version, and choose no other until all servers have answered.
-    const mayChoose = others.length === peerCount || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
-    const cluster = mayChoose ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
-    const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
-    return {
-      cluster: Math.max(Math.min(cluster, this.#goal), this.#adoptedVersion(others, peerCount)),
-      rules: Math.max(rules, inForce().rules, FIRST_RULES),
-    };
+    const haveAllAnswered = others.length === peerCount;
+    const isNewCluster = isEmpty() && isMajority(others.length, peerCount) && reports.every(([, , isNew]) => isNew);
+
+    // Once one group of a new cluster has chosen the cluster version, the other groups adopt that version, and choose
+    // no other until all servers have answered.
+    const mayChooseCluster = haveAllAnswered || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
+    let cluster = this.#adoptedVersion(others, peerCount);
+    if (mayChooseCluster) {
+      const chosen = Math.min(commonClusterVersion(reports), this.#goal);
+      cluster = Math.max(cluster, chosen);
+    }
+
+    let rules = Math.max(inForce().rules, FIRST_RULES);
+    if (haveAllAnswered || isNewCluster) rules = Math.max(rules, commonRules(reports));
+
+    return { cluster, rules };
   }
 }
 
