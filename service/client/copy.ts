@@ -1,5 +1,4 @@
-// The state of a request's attempts. A batcher (batcher.ts) retries a request at one server after another, and each
-// transmission is a `Copy`. An "end" is the RPC endpoint of one server.
+// A batcher (batcher.ts) retries a request at one server after another. Each transmission is a *copy* of the request.
 
 import type { Clock } from "../../runtime/index.js";
 import type { ClientEnd, LongPoll } from "../../labrpc/internal.js";
@@ -9,15 +8,16 @@ import type { Servers } from "./servers.js";
 
 /** A copy of a request that a pipeline has sent, possibly before its batcher began to wait for the reply. */
 export interface EarlyCopy {
+  /** The RPC endpoint to which the copy was sent. */
   readonly end: ClientEnd;
   readonly bytes: number;
   readonly sentAt: number;
-  /** Whether the commands had been sent before. */
+  /** True if this is a resend, and false if it is the first transmission of its commands. */
   readonly isCopy: boolean;
   readonly reply: Promise<Reply | null>;
 }
 
-/** The batcher that sends a copy of a request to a server. */
+/** The part of a batcher that sends copies (rpc-sender.ts). */
 export interface CopySender {
   readonly clock: Clock;
   readonly isLongPoll: boolean;
@@ -25,7 +25,12 @@ export interface CopySender {
   giveUp(): void;
 }
 
-/** One copy of a request, sent to one server. It has no closures, because thousands of long polls each hold one. */
+/**
+ * One copy of a request, sent to one server. It has no closures, because thousands of long polls each hold one.
+ *
+ * If the request is a long poll, the endpoint may queue it, and gets the copy as its `LongPoll` handle. Other requests
+ * do not use that interface.
+ */
 export class Copy extends Attempt implements LongPoll {
   /** Identifies the request. All of its copies have the same key. */
   readonly key: unknown;

@@ -40,35 +40,41 @@ export class Failover {
   readonly #methods: FailoverOptions["methods"];
   readonly #ends: readonly ClientEnd[];
   readonly #route: Route;
+
   /**
-   * The attempts that await a reply, oldest first. Linked lists make it cheap to add and remove one for every request.
+   * The attempts that await a reply: those of ordinary requests, and those of long polls. Each field is the sentinel
+   * node of a circular linked list, which makes it cheap to add and remove an attempt. The sentinel's `newer` is the
+   * oldest attempt, and following `newer` from there leads back to the sentinel.
    */
   readonly #requests = new Linked();
   readonly #polls = new Linked();
   /** Attempts at a former leader that have yet to be redirected. */
   readonly #stranded = new Queue<Attempt>();
+
   /** The endpoint that most recently replied as the leader. */
   #leader = 0;
   /** Whether a call has been sent to another server since the known leader last replied. */
-  #hasStrayed = false;
+  #hasSentElsewhere = false;
   /**
    * The time since which the client's requests have waited without any successful reply. Infinity if no request is
    * waiting.
    */
   #stalledAt = Infinity;
-  /**
-   * For each endpoint: when it last replied, when it got the first heartbeat since then, and when its unanswered probe
-   * was sent.
-   */
+
+  /** For each endpoint, when it last replied, or -Infinity if it never has. */
   readonly #repliedAt: number[];
+  /** For each endpoint, when the first heartbeat since its last reply was due, or Infinity if none was. */
   readonly #heartbeatAt: number[];
+  /** For each endpoint, when its unanswered probe or heartbeat was sent, or -Infinity if there is none. */
   readonly #probedAt: number[];
+
   #timer: TimerHandle | undefined;
-  readonly #redirects: TimeSlicer;
+  /** Spreads the redirection of many attempts over several ticks. */
+  readonly #redirectBudget: TimeSlicer;
 
   constructor({ clock, methods }: FailoverOptions, ends: readonly ClientEnd[], route: Route) {
     this.#clock = clock;
-    this.#redirects = new TimeSlicer(REDIRECT_SLICE, turnsOf(clock));
+    this.#redirectBudget = new TimeSlicer(REDIRECT_SLICE, turnsOf(clock));
     this.#methods = methods;
     this.#ends = ends;
     this.#route = route;
@@ -84,7 +90,7 @@ export class Failover {
   add(attempt: Attempt, nowMs: number): void {
     if (this.#ends.length === 1) return;
     attempt.linkBefore(attempt.isLongPoll ? this.#polls : this.#requests);
-    this.#hasStrayed ||= attempt.target !== this.#leader;
+    this.#hasSentElsewhere ||= attempt.target !== this.#leader;
     if (!attempt.isLongPoll && nowMs < this.#stalledAt) this.#stalledAt = nowMs;
     this.#timer ??= this.#clock.setTimeout(this.#check, SUSPECT_MS);
   }
@@ -101,7 +107,7 @@ export class Failover {
   close(): void {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
     this.#timer = undefined;
-    this.#redirects.clear();
+    this.#redirectBudget.clear();
   }
 
   #noteAlive(end: number, nowMs: number): void {
@@ -109,25 +115,31 @@ export class Failover {
     this.#heartbeatAt[end] = Infinity;
   }
 
+  /** Records that `end` has proven to be the leader, and redirects the attempts that wait at other servers. */
   #onLeader(end: number, nowMs: number): void {
     this.#stalledAt = oldestOf(this.#requests) === undefined ? Infinity : nowMs;
-    if (end === this.#leader && !this.#hasStrayed) return;
+    if (end === this.#leader && !this.#hasSentElsewhere) return;
     this.#leader = end;
-    this.#hasStrayed = false;
+    this.#hasSentElsewhere = false;
+
     this.#stranded.clear();
     for (const list of [this.#requests, this.#polls]) {
       for (let attempt = list.newer; attempt !== list; attempt = attempt.newer) {
         if ((attempt as Attempt).target !== end) this.#stranded.push(attempt as Attempt);
       }
     }
-    this.#redirects.renew();
-    this.#redirect();
+    this.#redirectBudget.renew();
+    this.#redirectStranded();
   }
 
-  readonly #redirect = (): void => {
-    while (this.#stranded.length > 0 && this.#redirects.admit(this.#redirect)) this.#stranded.shift()?.redirect();
+  readonly #redirectStranded = (): void => {
+    while (this.#stranded.length > 0 && this.#redirectBudget.admit(this.#redirectStranded))
+      this.#stranded.shift()?.redirect();
   };
 
+  /**
+   * Runs on a timer while attempts are waiting. It probes for a new leader if their server has been silent for long.
+   */
   readonly #check = (): void => {
     this.#timer = undefined;
     const nowMs = this.#clock.now();
@@ -135,6 +147,7 @@ export class Failover {
     const poll = oldestOf(this.#polls);
     if (request === undefined) this.#stalledAt = Infinity;
     if (request === undefined && poll === undefined) return;
+
     let leftMs = SUSPECT_MS;
     if (request !== undefined) leftMs = this.#probeFrom(this.#stalledAt + SUSPECT_MS, request.target, nowMs);
     if (poll !== undefined) leftMs = Math.min(leftMs, this.#checkHeartbeat(poll.target, nowMs));
@@ -149,8 +162,8 @@ export class Failover {
     const quietMs = nowMs - (this.#repliedAt[end] as number);
     if (quietMs < HEARTBEAT_MS) return HEARTBEAT_MS - quietMs;
     const sentAt = (this.#heartbeatAt[end] = Math.min(this.#heartbeatAt[end] as number, nowMs));
-    // The heartbeat is a request for the server's versions, which any server answers at once.
-    this.#send(end, this.#methods.rules, [], nowMs);
+    // Any cheap RPC will do as a heartbeat. `rules` asks for the server's versions, which it reports at once.
+    this.#sendUnlessOutstanding(end, this.#methods.rules, [], nowMs);
     return this.#probeFrom(sentAt + PROBE_MS, end, nowMs);
   }
 
@@ -162,19 +175,23 @@ export class Failover {
   #probeFrom(fromMs: number, suspect: number, nowMs: number): number {
     if (nowMs < fromMs) return fromMs - nowMs;
     for (const end of this.#ends.keys()) {
-      if (end !== suspect) this.#send(end, this.#methods.endSession, NO_SESSION, nowMs);
+      if (end !== suspect) this.#sendUnlessOutstanding(end, this.#methods.endSession, NO_SESSION, nowMs);
     }
     return PROBE_MS;
   }
 
-  #send(end: number, method: string, args: unknown, nowMs: number): void {
+  /** Sends a probe or a heartbeat, unless the previous one to this server is unanswered and not yet counted as lost. */
+  #sendUnlessOutstanding(end: number, method: string, args: unknown, nowMs: number): void {
     if (nowMs - (this.#probedAt[end] as number) < LOST_MS) return;
     this.#probedAt[end] = nowMs;
+
     const onReply = (reply: Reply | null): void => {
       this.#probedAt[end] = -Infinity;
       if (reply === null) return;
       const repliedAt = this.#clock.now();
       this.#noteAlive(end, repliedAt);
+
+      // Only a leader answers a probe with "expired".
       if (reply[0] !== Status.expired) return;
       this.#route.follow(end, reply[ReplyAt.server]);
       this.#onLeader(end, repliedAt);

@@ -4,11 +4,11 @@ import type { Call } from "./call.js";
 const NONE: readonly Call[] = [];
 
 /**
- * Holds back a client's calls until its earlier queries that must not see later commands (`goesFirst`) have ended.
- * Those queries themselves are never held back.
+ * Implements the option `goesFirst`, which marks a query that must not see the client's later commands. Such a query is
+ * a *blocker*: later calls are held back until it has ended. A blocker itself is never held back.
  */
 export class OrderBarrier {
-  /** The blocking queries and the held calls, oldest first. The first element is always a pending query. */
+  /** The blockers and the held calls, oldest first. The first element is always a pending blocker. */
   readonly #calls = new Queue<Call>();
 
   get isOpen(): boolean {
@@ -46,8 +46,8 @@ export class OrderBarrier {
 }
 
 /**
- * Whether this is a pending `goesFirst` query. A query that the router of a sharded service has taken does not count,
- * because the router keeps its order from then on.
+ * Whether a call in the barrier's queue is a pending blocker. Every other call in that queue is held. A blocker stops
+ * counting once the router of a sharded service has taken it, because the router keeps its order from then on.
  */
 function isBlocking(call: Call): boolean {
   return !call.isOver && !call.isHeld && call.carrier.isRouted !== true;

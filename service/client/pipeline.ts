@@ -19,7 +19,10 @@ import { bytesOf, markAsSent, slotsOf, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { BASE_REQUEST_BYTES } from "./send-window.js";
 
-/** Beyond this many requests in flight, those that are not full are paced to this many per round trip. */
+/**
+ * This many requests may follow the head at once, however small they are. After that, a request that is not full must
+ * wait for a round trip divided by this number, so that it collects more calls.
+ */
 const SMALL_REQUESTS = 16;
 
 export class Pipeline {
@@ -59,20 +62,24 @@ export class Pipeline {
     this.#session = null;
   }
 
-  /** Removes the request that becomes the next head. */
+  /** Removes the oldest request behind the head, and frees its room in the send window. */
   shift(): Request | undefined {
     const request = this.#later.shift();
     if (request?.early !== undefined) this.#options.window.release(request.early.bytes);
     return request;
   }
 
-  /** Returns the head's early copy. It is sent now, unless the presumed leader has got one. */
+  /**
+   * Makes a request the head, and returns its early copy. Sends that copy now, unless it has already gone to the
+   * presumed leader. Then sends the later requests that have no early copy, as far as the send window allows.
+   */
   beginHead(head: Request): EarlyCopy {
     this.#head = head;
-    if (head.early?.end !== this.#end) {
+    if (head.early?.end !== this.#leaderEnd) {
       this.#goBack();
       head.early = this.#send(head);
     }
+
     for (const request of this.#later) {
       if (request.early !== undefined) continue;
       if (!this.#options.window.hasRoom(bytesOf(request.calls))) break;
@@ -84,7 +91,9 @@ export class Pipeline {
   /** Ends the wait for the head's early copy. `reply` is null if there is none. */
   endHead(reply: Reply | null): void {
     this.#head = undefined;
-    // After a denial the later requests have replies of their own, which tell that they were not applied.
+
+    // If the head has failed, the later requests must be sent again. A denial is the exception: the leader then answers
+    // each later request too, and that reply tells the batcher that the request was not applied.
     if (!hasResults(reply) && reply?.[0] !== Status.denied) this.#goBack();
   }
 
@@ -94,7 +103,7 @@ export class Pipeline {
     const head = this.#head;
     if (head === undefined || !this.isEnabled || !window.hasRoom(call.bytes)) return false;
     const last = this.#later.at(-1) ?? head;
-    if (last.early?.end !== this.#end) return false;
+    if (last.early?.end !== this.#leaderEnd) return false;
     if (last.firstSeq + last.calls.length - head.firstSeq > MAX_PIPELINED_COMMANDS) return false;
     if (isFull || this.#later.length < SMALL_REQUESTS) return true;
     return clock.now() - this.#lastSentAt >= window.rttMs / SMALL_REQUESTS;
@@ -114,7 +123,7 @@ export class Pipeline {
   }
 
   /** The endpoint of the presumed leader. */
-  get #end(): ClientEnd {
+  get #leaderEnd(): ClientEnd {
     const { ends, route } = this.#options.servers;
     return ends[route.target] as ClientEnd;
   }
@@ -133,8 +142,8 @@ export class Pipeline {
     markAsSent(calls);
     const args = [...(this.#session ?? []), firstSeq, slotsOf(calls), oldestSeq];
     // An endpoint that throws must fail only this request.
-    const reply = new Promise<Reply | null>((resolve) => resolve(this.#end.call(methods.request, args)));
-    const early = { end: this.#end, bytes: bytesOf(calls), sentAt, isCopy: isResend, reply };
+    const reply = new Promise<Reply | null>((resolve) => resolve(this.#leaderEnd.call(methods.request, args)));
+    const early = { end: this.#leaderEnd, bytes: bytesOf(calls), sentAt, isCopy: isResend, reply };
     const measure = (arrived: Reply | null): void => {
       if (!hasResults(arrived)) return;
       if (firstSeq === oldestSeq) window.sample(early.bytes, clock.now() - sentAt);
@@ -145,12 +154,17 @@ export class Pipeline {
     return early;
   }
 
-  /** Gives up the early copies. It merges small requests, or a lossy link would take a round trip for each. */
+  /**
+   * Gives up the early copies of the later requests, so that they are sent again. It also merges small requests, or a
+   * lossy link would take a round trip for each.
+   */
   #goBack(): void {
     const { window } = this.#options;
     const maxBytes = Math.min(this.#options.maxBytes, BASE_REQUEST_BYTES);
     if (this.#later[0]?.early === undefined) return;
     window.onLoss();
+
+    // `shift` also returns each copy's room to the send window.
     const merged: Request[] = [];
     for (let request = this.shift(); request !== undefined; request = this.shift()) {
       request.early = undefined;

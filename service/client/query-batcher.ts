@@ -1,8 +1,10 @@
 // Sends a client's reads (queries) to the leader in batches. A query changes nothing, so unlike a command it needs no
 // session and no sequence number, and a retry is always safe.
-// A Get is encoded as a bare string, its key. So two Gets of one tick, for "a" and "b", can share one "Ask" RPC with
-// the queries ["a", "b"]. A query that the reply lists as `open` is resent alone, as a long poll. `attempt` makes one
-// try, and the loop around it is in batcher.ts. The request arrives in service/server/handlers.ts.
+//
+// The queries of one event-loop tick share one "Ask" RPC. The leader answers them in order, but may leave some *open*,
+// because their results will take long or are large. The client resends each open query alone, as a long poll.
+//
+// `attempt` makes one try, and retry-loop.ts repeats it. The request arrives in service/server/handlers.ts.
 
 import { RemoteError } from "../../labrpc/internal.js";
 import { EncodeError } from "../../runtime/index.js";
@@ -29,6 +31,7 @@ function argsOf(calls: readonly Call[], isLongPoll: true | null): unknown[] {
 export class QueryBatcher extends Batcher {
   readonly #versions = new VersionCheck(this, this.options);
 
+  /** Resolves to true if the request is finished, and to false if another server must be tried. */
   protected async attempt(request: Request): Promise<boolean> {
     if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
     // Skip the queries that have ended or are being resent separately as long polls.
@@ -71,6 +74,7 @@ export class QueryBatcher extends Batcher {
     return request.calls.length === 0 || this.attempt(request);
   }
 
+  /** Like `attempt`, for a part of a request. An error that its queries may have caused fails only those queries. */
   async #attemptSubset(request: Request): Promise<boolean> {
     try {
       return await this.attempt(request);

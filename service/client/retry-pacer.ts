@@ -13,8 +13,9 @@ const MAX_WINDOW = 256;
 export class RetryPacer {
   readonly #clock: Clock;
   readonly #waiting = new Queue<() => void>();
+  /** The number of waiting long polls that the next interval releases. */
   #window = MIN_WINDOW;
-  /** The number of long polls that may still be retried in this pacing interval. */
+  /** The number of long polls that may still be retried in this interval without waiting. */
   #left = MIN_WINDOW;
   #timer: TimerHandle | undefined;
 
@@ -42,6 +43,8 @@ export class RetryPacer {
   readonly #nextInterval = (): void => {
     const count = Math.min(this.#window, this.#waiting.length);
     for (let i = 0; i < count; i++) this.#waiting.shift()?.();
+
+    // `#left` is used only after a new failure, and a failure shrinks the window to its minimum.
     this.#left = Math.max(MIN_WINDOW - count, 0);
     this.#window = Math.min(2 * this.#window, MAX_WINDOW);
     this.#timer = count === 0 ? undefined : this.#clock.setTimeout(this.#nextInterval, INTERVAL_MS);

@@ -10,15 +10,15 @@ export class Route {
   /** For each endpoint, the round of the leader search in which it was last tried. */
   readonly #triedInRound: number[];
   /** For each endpoint, the round of the leader search in which it last replied without a leader hint. */
-  readonly #undecided: number[];
+  readonly #undecidedInRound: number[];
   #round = 1;
   /** The last round of the leader search in which a server was tried twice. Each round allows that only once. */
-  #returned = 0;
+  #lastRoundWithRepeat = 0;
 
   constructor(ends: number, ids: readonly number[] = []) {
     this.#serverAt = Array.from({ length: ends }, (_, end) => ids[end]);
     this.#triedInRound = new Array<number>(ends).fill(0);
-    this.#undecided = new Array<number>(ends).fill(0);
+    this.#undecidedInRound = new Array<number>(ends).fill(0);
   }
 
   /** Records that the endpoint at `target` belongs to `server`. */
@@ -37,7 +37,7 @@ export class Route {
    * as leader.
    */
   noteUndecided(): void {
-    this.#undecided[this.target] = this.#round;
+    this.#undecidedInRound[this.target] = this.#round;
   }
 
   /** Starts a round of the leader search for a new request, in which every server may be tried again. */
@@ -49,18 +49,20 @@ export class Route {
    * Advances `target` after a failed attempt, following the leader hint `hint` if possible. Returns true if every
    * server has been tried, so that it is time to back off.
    *
-   * `isLarge` means that the request takes long to send. The leader may only be slow, so it then gets a second attempt
-   * before the request is sent to followers that cannot use it.
+   * A hint may name a server that has already been tried in this round. Once per round, that server gets a second try:
+   * - if it knew no leader at its first try, because it may have won the election since, or
+   * - if the request `isLarge`, and so takes long to send. The leader may then only have been slow, and sending the
+   *   request to further followers would waste time.
    */
   moveOn(hint: number | null, isLarge = false): boolean {
     const ends = this.#triedInRound.length;
     const hinted = hint === null ? -1 : this.#positionOf(hint);
     this.#triedInRound[this.target] = this.#round;
     const isSecond = hinted >= 0 && this.#triedInRound[hinted] === this.#round;
-    const isWorthIt = isLarge || (isSecond && this.#undecided[hinted] === this.#round);
-    const mayReturn = isWorthIt && hinted !== this.target && this.#returned !== this.#round;
+    const isWorthIt = isLarge || (isSecond && this.#undecidedInRound[hinted] === this.#round);
+    const mayReturn = isWorthIt && hinted !== this.target && this.#lastRoundWithRepeat !== this.#round;
     if (hinted >= 0 && (!isSecond || mayReturn)) {
-      if (isSecond) this.#returned = this.#round;
+      if (isSecond) this.#lastRoundWithRepeat = this.#round;
       this.target = hinted;
       return false;
     }

@@ -1,6 +1,7 @@
 /** An element of a `SequenceQueue`. */
 export interface Sequenced {
   readonly sequence: number;
+  /** The element's neighbours in the queue's list. Only the queue uses these and `heapIndex`. */
   previous: this | undefined;
   next: this | undefined;
   /** The element's index in the queue's binary heap, or -1 if it is in the list of elements that arrived in order. */
@@ -35,6 +36,7 @@ export class SequenceQueue<T extends Sequenced> {
       this.#sift(element, (this.#heap ??= []).push(element) - 1);
       return;
     }
+
     element.heapIndex = -1;
     element.previous = tail;
     element.next = undefined;
@@ -54,6 +56,7 @@ export class SequenceQueue<T extends Sequenced> {
       if (last !== element) this.#sift(last, heapIndex);
       return;
     }
+
     if (previous === undefined) {
       this.#head = next;
     } else {

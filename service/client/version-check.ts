@@ -8,6 +8,8 @@ import { fail, type Call } from "./call.js";
 /**
  * Keeps a client from sending a call that needs a newer state machine version (`rules`) than the cluster has in force,
  * as during a rolling upgrade. An older server would refuse the whole batch that holds such a call.
+ *
+ * The client's option `gate` tells which version a call needs. Without that option, no call is too new.
  */
 export class VersionCheck {
   readonly #batcher: Pick<Batcher, "send">;
@@ -18,8 +20,11 @@ export class VersionCheck {
     this.#options = options;
   }
 
-  /** Whether a call needs a higher version than the last one that the servers have reported. */
-  readonly isTooNew = (call: Call): boolean => this.#minVersion(call) > this.#options.servers.rules;
+  /**
+   * Whether a call needs a higher version than the last one that the servers have reported. If the gate throws for the
+   * call, this fails the call and returns false.
+   */
+  readonly isTooNew = (call: Call): boolean => this.#minVersionOrFail(call) > this.#options.servers.rules;
 
   /**
    * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
@@ -34,21 +39,21 @@ export class VersionCheck {
     const [, , , rules = FIRST_RULES] = reply[OkReplyAt.answers] as VersionReport;
     servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
     for (const call of calls.filter(this.isTooNew)) {
-      const why = versionTooLow(this.#minVersion(call), servers.rules, gate?.followsClusterVersion === true);
+      const why = versionTooLow(this.#minVersionOrFail(call), servers.rules, gate?.followsClusterVersion === true);
       fail(call, new VersionError(why));
     }
     return true;
   }
 
   #neededBy(calls: readonly Call[]): number {
-    return calls.reduce((highest, call) => Math.max(highest, this.#minVersion(call)), 0);
+    return calls.reduce((highest, call) => Math.max(highest, this.#minVersionOrFail(call)), 0);
   }
 
   /**
    * Returns the state machine version that a call needs. If `minRules` throws, only that call fails, not its whole
    * batch.
    */
-  #minVersion(call: Call): number {
+  #minVersionOrFail(call: Call): number {
     const { gate } = this.#options;
     if (call.isOver) return 0;
     try {
