@@ -1,0 +1,34 @@
+import type { Holder, Link } from "./barriers.js";
+import type { Call } from "./call.js";
+
+/**
+ * The ordering state (key-order.ts) of one call, or of one claim, which is an operation of several calls. It records
+ * the barriers that the call or claim holds, like locks, and the barrier at which it waits. A `Link` ties the ticket to
+ * one barrier, and the links of held barriers form a list.
+ */
+export class Ticket implements Holder {
+  /** The position in the client's call order. */
+  readonly sequence: number;
+  /** The call, or undefined for a claim. */
+  readonly call: Call | undefined;
+  readonly onBlocking: (() => void) | undefined;
+
+  /** The barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
+  untilSent: Link | undefined;
+  /** The barriers that the call or claim holds until it ends. */
+  untilOver: Link | undefined;
+  waiting: Link | undefined;
+
+  /** For a call with several keys and prefixes, how many of them are known not to be blocked by earlier calls. */
+  namesPassed = 0;
+  /** How often `KeyOrder.reclaim` had run when `namesPassed` was counted. Each run may block a passed key again. */
+  reclaimsSeen = 0;
+  /** Whether a claim has let go of its barriers before its end (`Claim.yieldKeys`). */
+  hasYielded = false;
+
+  constructor(sequence: number, call: Call | undefined, onBlocking?: () => void) {
+    this.sequence = sequence;
+    this.call = call;
+    this.onBlocking = onBlocking;
+  }
+}
