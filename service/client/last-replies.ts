@@ -1,28 +1,24 @@
 import type { LastReply } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { NotLeaderReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
+import { StallDetector, type RequestKind } from "./stall-detector.js";
+
+export type { RequestKind };
 
 /** A server counts as unresponsive after this time without a reply. */
 const LATE_MS = 1000;
 
-/** Servers may answer queries while they cannot commit commands, so each kind can stall alone. */
-export type RequestKind = "command" | "query";
+/** How an RPC has failed: the server has sent a refusal, or the RPC has ended without any reply. */
+type Failure = Reply | "noReply";
 
 /** Records each server's last reply, so that a timeout error can say why the call did not finish. */
 export class LastReplies {
   readonly #ends: readonly ClientEnd[];
-  /**
-   * For each endpoint: its last refusal, null if the last RPC got no reply, or undefined if it succeeded or none has
-   * ended.
-   */
-  readonly #last: (Reply | null | undefined)[] = [];
+  /** For each endpoint: how its last RPC failed, or undefined if it did not fail. */
+  readonly #failures: (Failure | undefined)[] = [];
   /** For each endpoint: when the client began to wait for a reply, or undefined if it is not waiting. */
   readonly #sentAt: (number | undefined)[] = [];
-  /** For each kind of request: since when a result has been due (Infinity if none is), and the endpoint last tried. */
-  readonly #due = {
-    command: { sinceMs: Infinity, end: 0, isGivenUp: false },
-    query: { sinceMs: Infinity, end: 0, isGivenUp: false },
-  };
+  readonly #stalls = new StallDetector();
 
   constructor(ends: readonly ClientEnd[]) {
     this.#ends = ends;
@@ -39,56 +35,57 @@ export class LastReplies {
 
   onReply(end: number, reply: Reply | null): void {
     this.#sentAt[end] = undefined;
-    this.#last[end] = reply?.[0] === Status.ok ? undefined : reply;
+    const isOk = reply?.[0] === Status.ok;
+    this.#failures[end] = isOk ? undefined : (reply ?? "noReply");
   }
 
-  /** @internal Notes that a healthy service would now return a result without delay. */
+  /** @internal Notes that a result is *due*: a healthy service would now return it without delay. */
   onResultDue(kind: RequestKind, end: number, nowMs: number): void {
-    const due = this.#due[kind];
-    due.sinceMs = Math.min(due.sinceMs, nowMs);
-    due.end = end;
-    due.isGivenUp = false;
+    this.#stalls.onResultDue(kind, end, nowMs);
   }
 
-  /**
-   * @internal Notes that a request is no longer retried. No result of its kind may ever come, so a result of the other
-   * kind then also shows that the service is not stalled.
-   */
+  /** @internal Notes that a request is no longer retried. */
   onGivenUp(kind: RequestKind): void {
-    this.#due[kind].isGivenUp = true;
+    this.#stalls.onGivenUp(kind);
   }
 
-  /** @internal */
+  /** @internal Notes that a result has arrived, so that none of its kind is due any more. */
   onResult(kind: RequestKind): void {
-    this.#due[kind].sinceMs = Infinity;
-    const other = this.#due[kind === "command" ? "query" : "command"];
-    if (other.isGivenUp) other.sinceMs = Infinity;
+    this.#stalls.onResult(kind);
   }
 
   /** @internal Whether a result has been due for half of a call's timeout, or for `LATE_MS` if that is less. */
   hasStalled(nowMs: number, timeoutMs: number): boolean {
-    const { command, query } = this.#due;
-    return nowMs - Math.min(command.sinceMs, query.sinceMs) >= Math.min(LATE_MS, timeoutMs / 2);
+    return nowMs - this.#stalls.dueSinceMs >= Math.min(LATE_MS, timeoutMs / 2);
   }
 
+  /** Describes each server whose last RPC has failed, or for which the client is waiting. */
   describe(nowMs: number): LastReply[] {
     return this.#ends.flatMap((end, i) => {
-      const last = this.#last[i];
-      // A server that has just answered a query may still owe the result of a command, or the reverse.
-      const sentAt = this.#sentAt[i] ?? (last === undefined ? this.#dueSinceMs(i) : undefined);
-      const waitedMs = nowMs - (sentAt ?? nowMs);
-      if (last === undefined && sentAt === undefined) return [];
+      const failure = this.#failures[i];
+      const waitingSince = this.#waitingSince(i);
+      if (failure === undefined && waitingSince === undefined) return [];
+
       const { name, trouble } = end.about?.() ?? { name: `server ${i}`, trouble: null };
-      // Report the server's last refusal, unless a newer request has gone unanswered for LATE_MS.
-      if (last && waitedMs < LATE_MS) return [{ server: name, said: describeRefusal(last) }];
-      const silence =
-        last === null && waitedMs < LATE_MS ? "gave no answer" : `no answer for ${Math.round(waitedMs)} ms`;
-      return [{ server: name, said: trouble ?? silence }];
+      const waitedMs = waitingSince === undefined ? 0 : nowMs - waitingSince;
+
+      // Report the last failure, unless a newer request has gone unanswered for LATE_MS.
+      if (failure === undefined || waitedMs >= LATE_MS) {
+        return [{ server: name, said: trouble ?? `no answer for ${Math.round(waitedMs)} ms` }];
+      }
+      if (failure === "noReply") return [{ server: name, said: trouble ?? "gave no answer" }];
+      return [{ server: name, said: describeRefusal(failure) }];
     });
   }
 
-  #dueSinceMs(end: number): number | undefined {
-    return Object.values(this.#due).find((due) => due.end === end && due.sinceMs < Infinity)?.sinceMs;
+  /** Returns since when the client has been waiting for an endpoint, or undefined if it is not waiting. */
+  #waitingSince(end: number): number | undefined {
+    const sentAt = this.#sentAt[end];
+    if (sentAt !== undefined) return sentAt;
+
+    // Any reply clears `#sentAt`. But a server that has just answered a query may still owe the result of a command, or
+    // the reverse.
+    return this.#failures[end] === undefined ? this.#stalls.dueSinceMsAt(end) : undefined;
   }
 }
 

@@ -1,5 +1,10 @@
+import { BASE_REQUEST_BYTES, RequestSize } from "./request-size.js";
+
+export { BASE_REQUEST_BYTES, MAX_REQUEST_BYTES } from "./request-size.js";
+
 /**
- * Writes are pipelined only from this round trip on. Below it, waiting for each reply pays, because batches get larger.
+ * Writes are pipelined only if a round trip takes at least this long. On a shorter link it pays to wait for each reply,
+ * because batches get larger.
  */
 const LONG_RTT_MS = 10;
 /** The smoothing factor with which a slower round trip raises the estimate. A faster one replaces it. */
@@ -10,31 +15,23 @@ const RTT_RISE = 1 / 16;
  */
 const QUEUED_RTTS = 3;
 
+/** The bounds and the initial size of the window. */
 const MIN_BYTES = 64 << 10;
 const INITIAL_BYTES = 512 << 10;
 const MAX_BYTES = 4 << 20;
 const MAX_REQUESTS = 256;
 /** A timely reply to a smaller request says nothing about the link's bandwidth. */
 const PROBE_BYTES = 16 << 10;
-
-/** A request of commands may always have this size. On a fast link it grows up to the maximum. */
-export const BASE_REQUEST_BYTES = 64 << 10;
-export const MAX_REQUEST_BYTES = 256 << 10;
-/** A request grows only to the size that the last one's rate would carry in this time. */
-const REQUEST_MS = 50;
-/** A request is at most this many times as large as the last one, because a small one may have met an idle link. */
-const REQUEST_GROWTH = 4;
-/** For this long, a reply says something about the link, and a second client counts as active. */
-const RECENT_MS = 1000;
+/** A larger request takes long on any link, so its round trip must not raise the estimate. */
+const MAX_SAMPLE_BYTES = 64 << 10;
 
 /**
  * A delay-based congestion window for a client's pipelined writes (pipeline.ts). It bounds what the sessions of one
  * pool have in flight behind their oldest requests. It doubles in each round trip while replies are timely, and halves
  * while they queue, so that a thin link or a busy leader gets no backlog for other calls to wait behind.
  *
- * On a link that is too short for pipelining, a session has one request in flight, and that request grows instead. It
- * does not grow while several clients write, because the others would wait behind it. It sees the clients of its own
- * pool, and the leader reports those of other processes.
+ * On a link that is too short for pipelining, the single request in flight grows instead. The window passes its
+ * measurements on to request-size.ts, which decides that.
  */
 export class SendWindow {
   /**
@@ -43,15 +40,11 @@ export class SendWindow {
    */
   rttMs = 0;
   #hasSample = false;
+  /** The size of the window. */
   #maxBytes = INITIAL_BYTES;
-  #bytes = 0;
-  #requests = 0;
-  #requestBytes = BASE_REQUEST_BYTES;
-  #lastRequestAtMs = -Infinity;
-  /** The client of the last command, and whether it has changed since the last request. */
-  #lastClient: object | undefined;
-  #hasClientChanged = false;
-  #clientChangedAtMs = -Infinity;
+  #bytesInFlight = 0;
+  #requestsInFlight = 0;
+  readonly #requestSize = new RequestSize();
 
   get isLinkLong(): boolean {
     return this.rttMs >= LONG_RTT_MS;
@@ -59,73 +52,70 @@ export class SendWindow {
 
   /** @internal The size up to which the next request may batch commands. */
   get requestBytes(): number {
-    return this.isLinkLong ? BASE_REQUEST_BYTES : this.#requestBytes;
+    return this.isLinkLong ? BASE_REQUEST_BYTES : this.#requestSize.bytes;
   }
 
   /** @internal Records that a client has queued a command. */
   onCommand(client: object): void {
-    this.#hasClientChanged ||= client !== (this.#lastClient ?? client);
-    this.#lastClient = client;
+    this.#requestSize.onCommand(client);
   }
 
   /** @internal Call it before reading `requestBytes` for a session's next request. */
   beginRequest(nowMs: number): void {
-    if (this.#hasClientChanged) this.#clientChangedAtMs = nowMs;
-    this.#hasClientChanged = false;
-
-    const isShared = nowMs - this.#clientChangedAtMs < RECENT_MS;
-    // After a pause or a retry, the link or the leader may have changed.
-    const isOutdated = nowMs - this.#lastRequestAtMs > RECENT_MS;
-    if (isShared || isOutdated) this.resetRequestBytes();
-    this.#lastRequestAtMs = nowMs;
+    this.#requestSize.beginRequest(nowMs);
   }
 
   /** @internal Makes the next request no larger than the base size. */
   resetRequestBytes(): void {
-    this.#requestBytes = BASE_REQUEST_BYTES;
+    this.#requestSize.reset();
   }
 
   hasRoom(bytes: number): boolean {
-    return this.#requests < MAX_REQUESTS && this.#bytes + bytes <= this.#maxBytes;
+    return this.#requestsInFlight < MAX_REQUESTS && this.#bytesInFlight + bytes <= this.#maxBytes;
   }
 
   acquire(bytes: number): void {
-    this.#requests++;
-    this.#bytes += bytes;
+    this.#requestsInFlight++;
+    this.#bytesInFlight += bytes;
   }
 
   release(bytes: number): void {
-    this.#requests--;
-    this.#bytes -= bytes;
+    this.#requestsInFlight--;
+    this.#bytesInFlight -= bytes;
   }
 
-  /** Records the round trip of a request that waited behind no other of its session. */
+  /**
+   * Records the round trip of a request that waited behind no other of its session. It updates both the size of the
+   * next request and the estimate `rttMs`.
+   */
   sample(bytes: number, rttMs: number): void {
-    const growth = Math.min(REQUEST_MS / rttMs, REQUEST_GROWTH);
-    this.#requestBytes = Math.max(BASE_REQUEST_BYTES, Math.min(bytes * growth, MAX_REQUEST_BYTES));
+    this.#requestSize.onRoundTrip(bytes, rttMs);
 
-    // A large value takes long on any link.
-    if (bytes > MIN_BYTES && rttMs > this.rttMs) return;
-    this.rttMs = this.#hasSample ? Math.min(rttMs, this.rttMs + (rttMs - this.rttMs) * RTT_RISE) : rttMs;
+    const isSlower = rttMs > this.rttMs;
+    if (isSlower && bytes > MAX_SAMPLE_BYTES) return;
+
+    // A faster round trip replaces the estimate. A slower one raises it only a little.
+    const smoothedMs = this.#hasSample ? this.rttMs + (rttMs - this.rttMs) * RTT_RISE : rttMs;
+    this.rttMs = Math.min(rttMs, smoothedMs);
     this.#hasSample = true;
   }
 
-  /** Records the reply to a pipelined request. */
+  /** Records the reply to a pipelined request. The window shrinks if the reply was late, and otherwise may grow. */
   onReply(bytes: number, rttMs: number): void {
     this.rttMs = Math.min(this.rttMs, rttMs);
     if (rttMs > QUEUED_RTTS * this.rttMs) {
-      this.#resize(-bytes / 2);
+      this.#resizeBy(-bytes / 2);
     } else if (bytes >= PROBE_BYTES) {
-      this.#resize(bytes);
+      this.#resizeBy(bytes);
     }
   }
 
   /** Records that pipelined requests must be sent again. */
   onLoss(): void {
-    this.#resize(-this.#maxBytes / 2);
+    this.#resizeBy(-this.#maxBytes / 2);
   }
 
-  #resize(bytes: number): void {
+  #resizeBy(bytes: number): void {
     this.#maxBytes = Math.max(MIN_BYTES, Math.min(this.#maxBytes + bytes, MAX_BYTES));
   }
 }
