@@ -67,7 +67,7 @@ export class Copy extends Attempt implements LongPoll {
   }
 
   /** Marks this copy of the request as abandoned by its batcher, and removes it from the failure detector. */
-  end(): void {
+  abandon(): void {
     this.isCancelled = true;
     this.unlink();
   }

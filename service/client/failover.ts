@@ -133,8 +133,12 @@ export class Failover {
   }
 
   readonly #redirectStranded = (): void => {
-    while (this.#stranded.length > 0 && this.#redirectBudget.admit(this.#redirectStranded))
+    while (this.#stranded.length > 0) {
+      // Once this tick's budget is spent, `admit` schedules this function for a later tick.
+      const hasBudget = this.#redirectBudget.admit(this.#redirectStranded);
+      if (!hasBudget) return;
       this.#stranded.shift()?.redirect();
+    }
   };
 
   /**
@@ -161,10 +165,12 @@ export class Failover {
   #checkHeartbeat(end: number, nowMs: number): number {
     const quietMs = nowMs - (this.#repliedAt[end] as number);
     if (quietMs < HEARTBEAT_MS) return HEARTBEAT_MS - quietMs;
-    const sentAt = (this.#heartbeatAt[end] = Math.min(this.#heartbeatAt[end] as number, nowMs));
+
+    const firstHeartbeatAt = Math.min(this.#heartbeatAt[end] as number, nowMs);
+    this.#heartbeatAt[end] = firstHeartbeatAt;
     // Any cheap RPC will do as a heartbeat. `rules` asks for the server's versions, which it reports at once.
     this.#sendUnlessOutstanding(end, this.#methods.rules, [], nowMs);
-    return this.#probeFrom(sentAt + PROBE_MS, end, nowMs);
+    return this.#probeFrom(firstHeartbeatAt + PROBE_MS, end, nowMs);
   }
 
   /**

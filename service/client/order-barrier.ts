@@ -24,8 +24,12 @@ export class OrderBarrier {
    * Returns whether a call may be sent now. If it must wait for an earlier query, `takeUnblocked` returns it later.
    */
   enter(call: Call): boolean {
-    // A query without a key needs no ordering, and a lease keep-alive must never wait.
-    if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined || call.span !== undefined)) return true;
+    if (this.#calls.length === 0) return true;
+
+    // A query without a key needs no ordering. A lease's keep-alive is such a query, and must never wait.
+    const isKeylessQuery = !call.isCommand && call.key === undefined && call.span === undefined;
+    if (isKeylessQuery) return true;
+
     call.isHeld = true;
     this.#calls.push(call);
     return false;

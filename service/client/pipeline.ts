@@ -102,9 +102,14 @@ export class Pipeline {
     const { clock, window } = this.#options;
     const head = this.#head;
     if (head === undefined || !this.isEnabled || !window.hasRoom(call.bytes)) return false;
+
+    // The previous request must have gone to the same server, or that server would see a gap.
     const last = this.#later.at(-1) ?? head;
     if (last.early?.end !== this.#leaderEnd) return false;
-    if (last.firstSeq + last.calls.length - head.firstSeq > MAX_PIPELINED_COMMANDS) return false;
+
+    const commandsInFlight = last.firstSeq + last.calls.length - head.firstSeq;
+    if (commandsInFlight > MAX_PIPELINED_COMMANDS) return false;
+
     if (isFull || this.#later.length < SMALL_REQUESTS) return true;
     return clock.now() - this.#lastSentAt >= window.rttMs / SMALL_REQUESTS;
   }
@@ -137,16 +142,22 @@ export class Pipeline {
     const { clock, methods, window } = this.#options;
     // The first sequence number of the head tells the leader which results the client may still lack.
     const oldestSeq = (this.#head as Request).firstSeq;
-    const sentAt = (this.#lastSentAt = clock.now());
+    const sentAt = clock.now();
+    this.#lastSentAt = sentAt;
+
     const isResend = calls.some((call) => call.wasSent);
     markAsSent(calls);
     const args = [...(this.#session ?? []), firstSeq, slotsOf(calls), oldestSeq];
     // An endpoint that throws must fail only this request.
     const reply = new Promise<Reply | null>((resolve) => resolve(this.#leaderEnd.call(methods.request, args)));
     const early = { end: this.#leaderEnd, bytes: bytesOf(calls), sentAt, isCopy: isResend, reply };
+
     const measure = (arrived: Reply | null): void => {
       if (!hasResults(arrived)) return;
-      if (firstSeq === oldestSeq) window.sample(early.bytes, clock.now() - sentAt);
+      // Only the head has waited behind no other request, so only its reply samples the link's round-trip time.
+      const wasSentAsHead = firstSeq === oldestSeq;
+      if (wasSentAsHead) window.sample(early.bytes, clock.now() - sentAt);
+      // Every reply adjusts the size of the window.
       window.onReply(early.bytes, clock.now() - sentAt);
     };
     // The batcher handles an error when the request becomes the head.

@@ -13,18 +13,27 @@ import { fail, settle, type Call } from "./call.js";
 import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";
 import { Batcher, type BatcherOptions } from "./batcher.js";
 import { hasEnded, type Request } from "./request.js";
-import { DeniedReplyAt, OkReplyAt, Status, type Reply } from "../messages.js";
+import { DeniedReplyAt, OkReplyAt, Status, type Denial, type Reply } from "../messages.js";
 import { VersionCheck } from "./version-check.js";
 
 /**
- * Returns the arguments of a request. `isLongPoll` is null for a plain read, which the server may turn into a long
- * poll. A list cannot hold undefined on the wire, so such queries are sent as null, and their positions follow.
+ * Returns the arguments of a request. A list cannot hold undefined on the wire, so such queries are sent as null, and
+ * their positions follow.
  */
-function argsOf(calls: readonly Call[], isLongPoll: true | null): unknown[] {
+function argsOf(calls: readonly Call[], kind: "plain" | "longPoll"): unknown[] {
+  // On the wire, null allows the server to turn a plain read into a long poll, and false would forbid that.
+  const isLongPoll = kind === "longPoll" ? true : null;
+
   const queries = calls.map(({ what }) => what);
   if (!queries.includes(undefined)) return [queries, isLongPoll];
   const absent = [...queries.keys()].filter((position) => queries[position] === undefined);
   return [queries.map((query) => query ?? null), isLongPoll, absent];
+}
+
+/** Fails the queries that the server denied. Unlike a command, a query cannot have been applied by an earlier copy. */
+function denyQueries(calls: readonly Call[], denials: readonly Denial[]): void {
+  const mayHaveBeenApplied = false;
+  deny(calls, denials, mayHaveBeenApplied);
 }
 
 /** Batches queries, which change nothing and need no session. */
@@ -33,43 +42,56 @@ export class QueryBatcher extends Batcher {
 
   /** Resolves to true if the request is finished, and to false if another server must be tried. */
   protected async attempt(request: Request): Promise<boolean> {
-    if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
+    if (request.calls.some(this.#versions.isTooNew)) {
+      const isChecked = await this.#versions.check(request.calls);
+      if (!isChecked) return false;
+    }
+
     // Skip the queries that have ended or are being resent separately as long polls.
     const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
     if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);
     if (request.calls.length === 0) return true;
+
     let reply: Reply | null;
     try {
-      reply = await this.send(this.options.methods.ask, argsOf(request.calls, null), request.calls);
+      reply = await this.send(this.options.methods.ask, argsOf(request.calls, "plain"), request.calls);
     } catch (error) {
       const { calls } = request;
-      const half = calls.length >> 1;
-      if (half === 0 && isReplyTooLarge(error)) {
-        (calls[0] as Call).owner.onAlone(calls[0] as Call);
+      const isSingle = calls.length <= 1;
+      if (isSingle && isReplyTooLarge(error)) {
+        resendAlone(calls[0] as Call);
         return true;
       }
-      if (half === 0 || !mayBeCausedByOneCall(error)) throw error;
+      if (isSingle || !mayBeCausedByOneCall(error)) throw error;
+
       // A single query may have caused the error, so bisect the batch to let the others succeed.
+      const half = calls.length >> 1;
       for (const subset of [calls.slice(0, half), calls.slice(half)]) {
-        if (!(await this.#attemptSubset({ calls: subset, firstSeq: 0 }))) return false;
+        const isFinished = await this.#attemptSubset({ calls: subset, firstSeq: 0 });
+        if (!isFinished) return false;
       }
       return true;
     }
+
+    // A denial answers no query, so the permitted ones are sent again.
     if (reply?.[0] === Status.denied) {
-      deny(request.calls, reply[DeniedReplyAt.denials], false);
+      denyQueries(request.calls, reply[DeniedReplyAt.denials]);
       return hasEnded(request) || this.attempt(request);
     }
     if (reply?.[0] !== Status.ok) return false;
-    const [, , results, open = []] = reply;
+
+    const results = reply[OkReplyAt.answers];
+    const openIndexes = reply[OkReplyAt.open];
     for (const [i, result] of results.entries()) {
       const call = request.calls[i] as Call;
-      // `onAlone` makes the client resend this query in a request of its own.
-      if (open.includes(i)) {
-        call.owner.onAlone(call);
+      if (openIndexes?.includes(i) === true) {
+        resendAlone(call);
       } else {
         settle(call, decodeResult(result));
       }
     }
+
+    // The reply holds only as many results as fit into one message. Ask again for the rest.
     request.calls = request.calls.slice(results.length);
     return request.calls.length === 0 || this.attempt(request);
   }
@@ -84,6 +106,11 @@ export class QueryBatcher extends Batcher {
       return true;
     }
   }
+}
+
+/** Makes the query's client resend it as a long poll, in a request of its own. */
+function resendAlone(query: Call): void {
+  query.owner.onAlone(query);
 }
 
 /** Batches keep-alives and other small queries that must not wait behind a backlog. */
@@ -105,14 +132,14 @@ export class LongPoller extends Batcher {
 
   protected attempt({ calls }: Request): Promise<boolean> {
     this.#calls = calls;
-    return this.send(this.options.methods.ask, argsOf(calls, true), calls).then(this.#onPollReply);
+    return this.send(this.options.methods.ask, argsOf(calls, "longPoll"), calls).then(this.#onPollReply);
   }
 
   readonly #onPollReply = (reply: Reply | null): boolean => {
     if (reply?.[0] === Status.ok) {
       settle(this.#calls[0] as Call, decodeResult(reply[OkReplyAt.answers][0]));
     } else if (reply?.[0] === Status.denied) {
-      deny(this.#calls, reply[DeniedReplyAt.denials], false);
+      denyQueries(this.#calls, reply[DeniedReplyAt.denials]);
     } else {
       return false;
     }

@@ -1,3 +1,6 @@
+/** Stands in for the index of an endpoint if there is none. */
+const NO_END = -1;
+
 /**
  * Leader discovery: chooses the server that a client tries next. Each round tries every server once, and at most one of
  * them twice. So two servers whose leader hints name each other can neither trap the client nor hide a third server.
@@ -56,36 +59,52 @@ export class Route {
    */
   moveOn(hint: number | null, isLarge = false): boolean {
     const ends = this.#triedInRound.length;
-    const hinted = hint === null ? -1 : this.#positionOf(hint);
+    const hinted = hint === null ? NO_END : this.#positionOf(hint);
     this.#triedInRound[this.target] = this.#round;
-    const isSecond = hinted >= 0 && this.#triedInRound[hinted] === this.#round;
-    const isWorthIt = isLarge || (isSecond && this.#undecidedInRound[hinted] === this.#round);
-    const mayReturn = isWorthIt && hinted !== this.target && this.#lastRoundWithRepeat !== this.#round;
-    if (hinted >= 0 && (!isSecond || mayReturn)) {
-      if (isSecond) this.#lastRoundWithRepeat = this.#round;
-      this.target = hinted;
-      return false;
+
+    // Follow the hint if possible.
+    if (hinted !== NO_END) {
+      const isRepeat = this.#triedInRound[hinted] === this.#round;
+      if (!isRepeat || this.#deservesSecondTry(hinted, isLarge)) {
+        if (isRepeat) this.#lastRoundWithRepeat = this.#round;
+        this.target = hinted;
+        return false;
+      }
     }
+
+    // Otherwise take the next server that has not been tried in this round.
     for (let i = 1; i < ends; i++) {
       const position = (this.target + i) % ends;
       if (this.#triedInRound[position] === this.#round) continue;
       this.target = position;
       return false;
     }
+
+    // All have been tried, so begin the next round.
     this.#round++;
-    this.target = hinted >= 0 ? hinted : (this.target + 1) % ends;
+    this.target = hinted === NO_END ? (this.target + 1) % ends : hinted;
     return true;
   }
 
+  #deservesSecondTry(end: number, isLarge: boolean): boolean {
+    if (end === this.target || this.#lastRoundWithRepeat === this.#round) return false;
+    return isLarge || this.#undecidedInRound[end] === this.#round;
+  }
+
   /**
-   * Returns the endpoint index of the server with this id, or -1. If that server has never replied, this guesses that
-   * the endpoints are in the order of the servers' ids.
+   * Returns the endpoint index of the server with this id, or NO_END. If that server has never replied, this guesses
+   * that the endpoints are in the order of the servers' ids.
    */
   #positionOf(server: number): number {
     const known = this.#serverAt.indexOf(server);
     if (known >= 0) return known;
-    const guess = this.target + server - (this.#serverAt[this.target] ?? this.target);
-    const isOpen = guess >= 0 && guess < this.#triedInRound.length && this.#serverAt[guess] === undefined;
-    return isOpen && this.#triedInRound[guess] !== this.#round ? guess : -1;
+
+    // If endpoint 0 has turned out to be server 1, then server 3 is probably at endpoint 2.
+    const serverAtTarget = this.#serverAt[this.target];
+    const guess = serverAtTarget === undefined ? server : this.target + server - serverAtTarget;
+
+    const exists = guess >= 0 && guess < this.#triedInRound.length;
+    const isUnidentified = exists && this.#serverAt[guess] === undefined;
+    return isUnidentified && this.#triedInRound[guess] !== this.#round ? guess : NO_END;
   }
 }

@@ -104,7 +104,7 @@ export class RpcSender implements CopySender {
 
   #beginAttempt(copy: Copy): void {
     const { servers, target, sentAt } = copy;
-    this.#inFlight?.end();
+    this.#inFlight?.abandon();
     this.#inFlight = copy;
 
     servers.lastReplies.onSent(target, sentAt);
@@ -129,7 +129,7 @@ export class RpcSender implements CopySender {
   #onError(copy: Copy, error: Error): void {
     if (this.#inFlight !== copy) return;
     this.#inFlight = null;
-    copy.end();
+    copy.abandon();
     copy.reject(error);
   }
 
@@ -174,7 +174,7 @@ export class RpcSender implements CopySender {
   #finishAttempt(reply: Reply | null): void {
     const copy = this.#inFlight;
     this.#inFlight = null;
-    copy?.end();
+    copy?.abandon();
 
     if (reply?.[0] === Status.notLeader) this.leaderHint = reply[NotLeaderReplyAt.leader];
     const stopError = reply === null ? null : this.#tallyStoppedServers(reply);

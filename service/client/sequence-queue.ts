@@ -33,7 +33,9 @@ export class SequenceQueue<T extends Sequenced> {
   add(element: T): void {
     const tail = this.#tail;
     if (tail !== undefined && element.sequence < tail.sequence) {
-      this.#sift(element, (this.#heap ??= []).push(element) - 1);
+      this.#heap ??= [];
+      this.#heap.push(element);
+      this.#sift(element, this.#heap.length - 1);
       return;
     }
 
@@ -73,19 +75,36 @@ export class SequenceQueue<T extends Sequenced> {
   /** Fills the hole at `start` with `element`, which moves up or down until the heap is in order. */
   #sift(element: T, start: number): void {
     const heap = this.#heap as T[];
-    const sequenceAt = (at: number): number => heap[at]?.sequence ?? Infinity;
-    for (let hole = start, next; ; hole = next) {
+    let hole = start;
+
+    // Move up past the parents with higher numbers.
+    while (hole > 0) {
       const parent = (hole - 1) >> 1;
-      const child = 2 * hole + (sequenceAt(2 * hole + 2) < sequenceAt(2 * hole + 1) ? 2 : 1);
-      if (hole > 0 && sequenceAt(parent) > element.sequence) {
-        next = parent;
-      } else {
-        next = sequenceAt(child) < element.sequence ? child : hole;
-      }
-      const moved = next === hole ? element : (heap[next] as T);
-      heap[hole] = moved;
-      moved.heapIndex = hole;
-      if (next === hole) return;
+      if (this.#sequenceAt(parent) <= element.sequence) break;
+      this.#place(heap[parent] as T, hole);
+      hole = parent;
     }
+
+    // Move down past the children with lower numbers.
+    for (;;) {
+      const left = 2 * hole + 1;
+      const right = left + 1;
+      const child = this.#sequenceAt(right) < this.#sequenceAt(left) ? right : left;
+      if (this.#sequenceAt(child) >= element.sequence) break;
+      this.#place(heap[child] as T, hole);
+      hole = child;
+    }
+
+    this.#place(element, hole);
+  }
+
+  /** Returns Infinity for an index beyond the heap, so that a missing child is never chosen. */
+  #sequenceAt(index: number): number {
+    return this.#heap?.[index]?.sequence ?? Infinity;
+  }
+
+  #place(element: T, index: number): void {
+    (this.#heap as T[])[index] = element;
+    element.heapIndex = index;
   }
 }

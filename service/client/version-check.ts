@@ -30,14 +30,21 @@ export class VersionCheck {
    * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
    */
   async check(calls: readonly Call[]): Promise<boolean> {
-    // `true` means that only the leader may answer. An embedded store first rises to the cluster version that follows.
-    const args = this.#options.gate?.followsClusterVersion === true ? [true, this.#neededBy(calls)] : [true];
+    // kvraft's own state machines have the version of their cluster. An embedded store may keep that version low until
+    // a client needs a higher one, so the request also says which version the calls need.
+    const isForLeader = true;
+    const mayRaiseVersion = this.#options.gate?.followsClusterVersion === true;
+    const args = mayRaiseVersion ? [isForLeader, this.#neededBy(calls)] : [isForLeader];
     const reply = await this.#batcher.send(this.#options.methods.rules, args);
     if (reply?.[0] !== Status.ok) return false;
-    // Member discovery may have replaced the list of servers during the request.
+
+    // Read `servers` only now, because member discovery may have replaced the list during the request.
     const { gate, servers } = this.#options;
-    const [, , , rules = FIRST_RULES] = reply[OkReplyAt.answers] as VersionReport;
-    servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
+    const [_maxRules, _maxCluster, _isNew, versionInForce = FIRST_RULES] = reply[OkReplyAt.answers] as VersionReport;
+    // A leader of release 0.1.0 does not report the version in force. A replica in this process may know it.
+    const localVersion = gate?.localRules?.() ?? 0;
+    servers.rules = Math.max(servers.rules, versionInForce, localVersion);
+
     for (const call of calls.filter(this.isTooNew)) {
       const why = versionTooLow(this.#minVersionOrFail(call), servers.rules, gate?.followsClusterVersion === true);
       fail(call, new VersionError(why));
@@ -58,7 +65,8 @@ export class VersionCheck {
     if (call.isOver) return 0;
     try {
       const what = call.what as never;
-      return (call.isCommand ? gate?.minRules?.(what) : gate?.[Internal.minQueryRules]?.(what)) ?? 0;
+      if (call.isCommand) return gate?.minRules?.(what) ?? 0;
+      return gate?.[Internal.minQueryRules]?.(what) ?? 0;
     } catch (cause) {
       fail(call, new InvalidArgumentError(`minRules threw for this command, so it was not sent: ${String(cause)}`));
       return 0;
