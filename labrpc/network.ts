@@ -3,6 +3,10 @@
 // A caller that gets null cannot know whether the handler has run, which is why the store needs dedup. Every loss and
 // delay is drawn from the runtime, so a seed repeats them. A call that arrives goes through server.ts to its handler:
 // service/server/handlers.ts for a Clerk's, and consensus/messenger.ts for Raft's.
+//
+// Several methods run their body through `withArguments`, which explains a wrong argument to a JavaScript caller. The
+// body runs in any case. If it then throws a TypeError, the caller gets an InvalidArgumentError that shows the right
+// call. If it succeeds, the caller gets a warning.
 
 import {
   argument,
@@ -39,12 +43,16 @@ import type { ClientEnd } from "./types.js";
 export class Network {
   readonly #state: NetworkState;
   readonly #ends = new Map<string, End>();
+  /** One slot for each server name. An end points at a slot, so that it reaches whichever server has that name now. */
   readonly #slots = new Map<string, Slot>();
 
   /** Creates a reliable network. It uses the clock of `runtime` and its own fork of the runtime's random stream. */
   constructor(runtime: Runtime) {
     const makeState = (): NetworkState => new NetworkState(runtime.clock, forkRandom(runtime.random, "network"));
     this.#state = withArguments("new Network(runtime)", { runtime: runtimeArgument(runtime) }, makeState);
+
+    // If a simulation gets stuck, it reports what everything is waiting for. The network contributes the calls whose
+    // handlers have not returned, the longest wait, and the last calls that it could not serve.
     const { running, refusals } = this.#state;
     const describe: WaitReporter = () => [...running].map((call) => call.describe());
     describe[Internal.waitedMs] = () => Math.max(refusals.outageMs, running.values().next().value?.waitedMs ?? 0);
@@ -86,7 +94,7 @@ export class Network {
   /** Enables or disables an end. @throws InvalidArgumentError for an unknown end. */
   enable(endName: string, on: boolean): void {
     const end = this.#end(endName);
-    if (switchOf("network.enable(endName, on)", on)) {
+    if (checkedOnOff("network.enable(endName, on)", on)) {
       end.enabled = true;
     } else {
       this.#disable(end);
@@ -97,26 +105,28 @@ export class Network {
   addServer(name: string, server: Server): void {
     const slot = this.#slot(name);
     slot.lastServer = server;
+
+    // An argument that is not a Server is registered all the same, with a warning.
     const args = { server: argument(server, "a Server", hasMethod(server, "accept")) };
-    withArguments("network.addServer(name, new Server(...services))", args, () => this.#put(slot, server));
+    withArguments("network.addServer(name, new Server(...services))", args, () => this.#setServer(slot, server));
   }
 
   /** Removes the server `name`, if it exists. Calls to it get null until another server of that name is added. */
   deleteServer(name: string): void {
     const slot = this.#slots.get(name);
-    if (slot) this.#put(slot, null);
+    if (slot) this.#setServer(slot, null);
   }
 
   reliable(on: boolean): void {
-    this.#state.reliable = switchOf("network.reliable(on)", on);
+    this.#state.reliable = checkedOnOff("network.reliable(on)", on);
   }
 
   longDelays(on: boolean): void {
-    this.#state.longDelays = switchOf("network.longDelays(on)", on);
+    this.#state.longDelays = checkedOnOff("network.longDelays(on)", on);
   }
 
   longReordering(on: boolean): void {
-    this.#state.longReordering = switchOf("network.longReordering(on)", on);
+    this.#state.longReordering = checkedOnOff("network.longReordering(on)", on);
   }
 
   isReliable(): boolean {
@@ -169,18 +179,19 @@ export class Network {
     return getOrMake(this.#slots, name, () => ({ name, server: null, lastServer: null }));
   }
 
-  #put(slot: Slot, server: Server | null): void {
+  #setServer(slot: Slot, server: Server | null): void {
     slot.server = server;
-    this.#checkSoon((call) => call.slot === slot);
+    this.#scheduleDisconnectChecks((call) => call.slot === slot);
   }
 
   #disable(end: End): void {
     end.enabled = false;
-    this.#checkSoon((call) => call.end === end);
+    this.#scheduleDisconnectChecks((call) => call.end === end);
   }
 
-  #checkSoon(isConcerned: (call: LabCall) => boolean): void {
-    for (const call of this.#state.running) if (isConcerned(call)) call.scheduleDisconnectCheck();
+  /** Makes the affected calls, whose handlers are still running, check soon whether they have been cut off. */
+  #scheduleDisconnectChecks(isAffected: (call: LabCall) => boolean): void {
+    for (const call of this.#state.running) if (isAffected(call)) call.scheduleDisconnectCheck();
   }
 
   #knownServers(): string {
@@ -194,7 +205,7 @@ export class Network {
 }
 
 /** Returns `on`, the argument of an on/off method, and warns if it is missing or looks like a rate. */
-function switchOf(usage: string, on: boolean): boolean {
+function checkedOnOff(usage: string, on: boolean): boolean {
   const isRate = typeof on === "number" && on !== 0 && on !== 1;
   const expected = isRate
     ? "true or false, not a number: the network's loss rate and delays are fixed"

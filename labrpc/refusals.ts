@@ -11,7 +11,7 @@ const MAX_RETRY_PAUSE_MS = 120_000;
  */
 export class Refusals {
   readonly #clock: Clock;
-  readonly #last: { end: string; method: string; why: string }[] = [];
+  readonly #recent: { end: string; method: string; why: string }[] = [];
   readonly #missingServices = new Set<string>();
   #lastRefusalMs = -Infinity;
   /** For how long the network has been refusing calls without answering any. */
@@ -21,9 +21,11 @@ export class Refusals {
     this.#clock = clock;
   }
 
+  /** Records that a call of `method` through the endpoint named `end` could not be served. */
   add(end: string, method: string, why: string): void {
-    if (this.#last.push({ end, method, why }) > MAX_KEPT) this.#last.shift();
-    // A network that only delays calls can run on a clock that has nothing but timers.
+    if (this.#recent.push({ end, method, why }) > MAX_KEPT) this.#recent.shift();
+
+    // A caller may give the network a minimal clock, with `setTimeout` but no `now`. Outages then have no length.
     const nowMs = this.#clock.now?.() ?? 0;
     const pauseMs = nowMs - this.#lastRefusalMs;
     this.outageMs = pauseMs > MAX_RETRY_PAUSE_MS ? 0 : this.outageMs + pauseMs;
@@ -33,21 +35,25 @@ export class Refusals {
   /** Records a server's error, and warns once of each missing service. */
   addError(end: string, method: string, server: string, error: RemoteError): void {
     this.add(end, method, error.message);
-    // A handler that throws was reached, so the network is not refusing calls.
+    // The error of a handler that threw is worth listing. But the handler was reached, so the outage is over.
     if (error.code === "HANDLER_FAILED") this.onAnswer();
+
     const service = method.slice(0, method.lastIndexOf("."));
     if (error.code !== "UNKNOWN_SERVICE" || this.#missingServices.has(service)) return;
     this.#missingServices.add(service);
     const advice = "Register every service, as in new Server(kv.service, kv.raft.service)";
+    // The error's message begins with `no service "Raft"`, so the warning reads `server "s1" has no service "Raft"`.
+    // `warnOutsideRun` holds it back while simulated code is running.
     warnOutsideRun(`server "${server}" has ${error.message}. ${advice}`);
   }
 
+  /** Ends the current outage, because a call has reached its handler. */
   onAnswer(): void {
     this.#lastRefusalMs = -Infinity;
     this.outageMs = 0;
   }
 
   describe(): string[] {
-    return [...new Set(this.#last.map(({ end, method, why }) => `"${method}" through end "${end}": ${why}`))];
+    return [...new Set(this.#recent.map(({ end, method, why }) => `"${method}" through end "${end}": ${why}`))];
   }
 }

@@ -33,6 +33,8 @@ export function checkMethod(method: unknown): asserts method is string {
  */
 export function checkHint(hint: unknown): void {
   if (hint === undefined || hint === null || hint === "urgent" || (hint as Partial<LongPoll>).setQueued) return;
+
+  // The list of known options is empty, so every option gets an error or a warning.
   checkOptions("call", hint, []);
 }
 
@@ -41,8 +43,9 @@ const MAX_QUOTED_LENGTH = 100;
 type Respond = (reply: Uint8Array | RemoteError) => void;
 
 /**
- * Dispatches one request. `respond` gets the encoded reply or the error for the caller: synchronously, or later if the
- * handler returns a promise. Returns true in the latter case. `server` is the server's name, for error messages.
+ * Looks up the handler of one request, and runs it. `respond` gets the encoded reply or the error for the caller:
+ * synchronously, or later if the handler returns a promise. Returns true in the latter case. `server` is the server's
+ * name, for error messages.
  */
 export function serve(
   services: Services,
@@ -58,7 +61,11 @@ export function serve(
   return false;
 }
 
-/** Like `serve`, for a handler that has already been looked up. */
+/**
+ * Runs a handler, and passes its encoded reply or its failure to `respond`. Returns true if the handler is
+ * asynchronous. This is the second half of `serve`. The TCP transport calls it directly, because it looks up handlers
+ * itself.
+ */
 export function carryOut(
   handler: Handler,
   method: string,

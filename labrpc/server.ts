@@ -13,11 +13,13 @@ import type { Handler, Service } from "./types.js";
  * @throws InvalidArgumentError for an empty name, a name with a dot, and a handler that is not a function.
  */
 export function makeService(name: string, handlers: Record<string, Handler>): Service {
+  // `withArguments` explains arguments of the wrong type, with a warning or a better error. `buildService` checks the
+  // names and the single handlers.
   const args = {
     name: argument(name, "a string", typeof name === "string"),
     handlers: argument(handlers, "an object whose own properties are functions", hasOwnHandlers(handlers)),
   };
-  return withArguments("makeService(name, { Method: (args) => reply })", args, () => serviceOf(name, handlers));
+  return withArguments("makeService(name, { Method: (args) => reply })", args, () => buildService(name, handlers));
 }
 
 /**
@@ -28,7 +30,7 @@ function hasOwnHandlers(handlers: object): boolean {
   return Boolean(handlers) && (Object.keys(handlers).length > 0 || (handlers.constructor ?? Object).name === "Object");
 }
 
-function serviceOf(name: string, handlers: Record<string, Handler>): Service {
+function buildService(name: string, handlers: Record<string, Handler>): Service {
   checkName("a service", name);
   for (const [method, handler] of Object.entries(handlers)) {
     checkName(`a method of service "${name}"`, method);

@@ -5,7 +5,10 @@
 export interface LongPoll {
   /** True once the caller has stopped waiting. The end then need not send it. */
   readonly isCancelled: boolean;
-  /** Called when the call enters and leaves the end's queue. The time in between says nothing about the server. */
+  /**
+   * Called when the call enters and leaves the end's queue. A queued call has not been sent yet, so the caller should
+   * not count that time toward its timeout for the server.
+   */
   setQueued(isQueued: boolean): void;
 }
 
@@ -38,14 +41,15 @@ export interface Caller {
   /** The remote address of the connection, for logs. */
   readonly address?: string;
   /**
-   * A handler calls this when it parks a request, such as a long poll, that may wait indefinitely. The request then
-   * stops counting against the limit of requests in progress.
+   * A TCP server limits the number of requests in progress. A handler calls this when its request begins a wait that
+   * may last indefinitely, as a long poll does. The request is then "parked", and no longer counts against that limit.
    */
   readonly onParked?: () => void;
   /** @deprecated Use `onParked`. */
   readonly onRest?: () => void;
   /**
-   * Returns false if the caller's budget for long polls is used up. The handler should then refuse instead of waiting.
+   * Returns false if the caller already has as many long polls waiting as the server allows. The handler should then
+   * refuse instead of waiting.
    */
   readonly canLongPoll?: () => boolean;
 }

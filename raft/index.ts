@@ -17,6 +17,7 @@ export {
   StorageFailedError,
   TransferError,
   type ApplyMsg,
+  // `Raft` is what a service needs from any engine. `ReplicatedLog`, which `makeRaft` returns, adds membership changes.
   type BasicLog as Raft,
   type Entry,
   type FollowerStatus,
@@ -24,6 +25,7 @@ export {
   type MemberList,
   type MembersView,
   type ReplicatedLog,
+  // The options of a leadership transfer.
   type TransferWish,
   type ReplicaConfig as RaftConfig,
   type ReplicaStatus as RaftStatus,

@@ -6,16 +6,18 @@ import { argument, hasMethod, withArguments, type Argument } from "../runtime/in
 
 type Voters = ReadonlySet<number> | readonly number[];
 
-const ids = (value: unknown): Argument =>
+// These describe the expected arguments to `withArguments`, which reports a wrong one.
+const idsArgument = (value: unknown): Argument =>
   argument(value, "a Set or an array of server ids", hasMethod(value, Symbol.iterator));
-const byId = (value: unknown): Argument => argument(value, "a Map whose keys are server ids", hasMethod(value, "get"));
+const mapArgument = (value: unknown): Argument =>
+  argument(value, "a Map whose keys are server ids", hasMethod(value, "get"));
 
 /**
  * The highest index that a majority of `voters` has stored. A voter missing from `acked` counts as 0. With no voters
  * the result is Infinity, so that an empty half of a joint configuration does not hold back the other.
  */
 export function committedIndex(voters: Voters, acked: ReadonlyMap<number, number>): number {
-  const args = { voters: ids(voters), acked: byId(acked) };
+  const args = { voters: idsArgument(voters), acked: mapArgument(acked) };
   return withArguments("committedIndex(voters, acked)", args, () => Core.committedIndex(voters, acked));
 }
 
@@ -25,7 +27,7 @@ export function jointCommittedIndex(
   outgoing: ReadonlySet<number>,
   acked: ReadonlyMap<number, number>,
 ): number {
-  const args = { incoming: ids(incoming), outgoing: ids(outgoing), acked: byId(acked) };
+  const args = { incoming: idsArgument(incoming), outgoing: idsArgument(outgoing), acked: mapArgument(acked) };
   return withArguments("jointCommittedIndex(incoming, outgoing, acked)", args, () =>
     Core.jointCommittedIndex(incoming, outgoing, acked),
   );
@@ -36,7 +38,7 @@ export function jointCommittedIndex(
  * other.
  */
 export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>): VoteResult {
-  const args = { voters: ids(voters), votes: byId(votes) };
+  const args = { voters: idsArgument(voters), votes: mapArgument(votes) };
   return withArguments("voteResult(voters, votes)", args, () => Core.voteResult(voters, votes));
 }
 
@@ -46,7 +48,7 @@ export function jointVoteResult(
   outgoing: ReadonlySet<number>,
   votes: ReadonlyMap<number, boolean>,
 ): VoteResult {
-  const args = { incoming: ids(incoming), outgoing: ids(outgoing), votes: byId(votes) };
+  const args = { incoming: idsArgument(incoming), outgoing: idsArgument(outgoing), votes: mapArgument(votes) };
   return withArguments("jointVoteResult(incoming, outgoing, votes)", args, () =>
     Core.jointVoteResult(incoming, outgoing, votes),
   );

@@ -28,9 +28,10 @@ import type { Reply, Request } from "./messages.js";
 
 const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
   requests: {
-    requestVote(state, request, message) {
+    requestVote(state, requestId, message) {
+      // This only shortens the election timer, if the candidate is too far behind to win. It does not affect the vote.
       campaignSoonIfAhead(state, message);
-      handleRequestVote(state, request, message);
+      handleRequestVote(state, requestId, message);
     },
     appendEntries: handleAppendEntries,
     installSnapshot: handleInstallSnapshot,
@@ -47,8 +48,8 @@ const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
   countVotes,
   append,
   replicate: sendAppends,
-  sendHeartbeat,
-  heartbeat,
+  sendHeartbeat, // One empty AppendEntries to one follower.
+  heartbeat, // The heartbeat timer: a message to every follower.
   maybeCommit,
   compactLog: (state, index) => state.log.compactTo(index),
   transferRequest,

@@ -2,11 +2,12 @@ import type { RequestVote } from "./messages.js";
 import type { RaftState } from "./state.js";
 
 /**
- * Keeps deferred replication from slowing down failover. (With deferred replication, the leader sends entries only in
- * occasional batches to a follower that the quorum does not need.) A follower whose entries were being deferred when
- * the leader died has a stale log and cannot win an election. A server that refuses it a pre-vote for that reason
- * campaigns soon itself, instead of waiting out its own timeout. The delay is random, because several servers may do
- * so.
+ * Keeps deferred replication from slowing down failover. With deferred replication (`followerBatchMs`), the leader
+ * sends entries only in occasional batches to a follower that the quorum does not need.
+ *
+ * For example, S3's entries were being deferred when the leader died, so S3's log is behind S2's. S3's timer fires
+ * first, but S3 cannot win. When S2 gets S3's pre-vote request, S2 campaigns soon instead of waiting out its own
+ * timeout. The delay is random, because several servers may be in S2's position.
  */
 export function campaignSoonIfAhead(state: RaftState, message: RequestVote): void {
   const { followerBatchMs = 0 } = state.config;

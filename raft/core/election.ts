@@ -9,6 +9,9 @@
 // Example: the leader of term 4 dies, and S1's timer fires first. S2 grants it a pre-vote for term 5, and stores
 // nothing. S1 syncs term 5 and its own vote, and asks again. S2 syncs its vote and replies, so S1 leads with two votes
 // of three.
+//
+// A handler's `requestId` identifies the incoming RPC, and is passed on to `state.reply`.
+
 import { Internal } from "../../runtime/index.js";
 import type { RaftState } from "./state.js";
 import type { RequestVote, RequestVoteReply, TimeoutNow } from "./messages.js";
@@ -25,9 +28,9 @@ export function handleElectionTimeout(state: RaftState): void {
 /**
  * Leadership transfer (dissertation §3.10): the leader tells this server to start an election now, without a pre-vote.
  */
-export function handleTimeoutNow(state: RaftState, request: number, message: TimeoutNow): void {
+export function handleTimeoutNow(state: RaftState, requestId: number, message: TimeoutNow): void {
   const isCurrent = state.followLeader(message.term, message.leader);
-  state.reply(request, { type: "timeoutNowReply", term: state.term });
+  state.reply(requestId, { type: "timeoutNowReply", term: state.term });
   if (isCurrent && state.isVoter) campaign(state, true);
 }
 
@@ -36,6 +39,7 @@ export function handleTimeoutNow(state: RaftState, request: number, message: Tim
  * others.
  */
 function campaign(state: RaftState, isTransfer: boolean): void {
+  // The reason is only for logs and metrics. `campaignIsTransfer` goes into the vote requests.
   if (isTransfer) state[Internal.electionReason] = "transfer";
   state.campaignIsTransfer = isTransfer;
   state.becomeCandidate();
@@ -60,19 +64,21 @@ export function requestVote(state: RaftState, voter: number): void {
 }
 
 /** The RequestVote receiver. A granted vote is durable before the reply is sent, and resets the election timer. */
-export function handleRequestVote(state: RaftState, request: number, message: RequestVote): void {
+export function handleRequestVote(state: RaftState, requestId: number, message: RequestVote): void {
   const granted = decideVote(state, message);
   if (granted && !message.preVote) {
+    // Set votedFor. The term stays the same: `setTerm` takes both, because they are stored together.
     if (state.votedFor === null) state.setTerm(state.term, message.candidate);
     state.resetElectionTimer();
   }
+
   if (granted && message.preVote) {
-    const isAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
-    // If both servers suspect that their leader has died, one of them stops campaigning, to avoid a split vote.
-    state.giveWayTo(message.candidate, isAhead);
+    // The candidate's log is at least as up-to-date as this server's, or it would have been refused.
+    const isCandidateAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
+    state.giveWayTo(message.candidate, isCandidateAhead);
   }
-  // A candidate with a shorter log may have noticed the leader's crash late, and would now grant this server's request.
   if (!granted && message.preVote) state.earlyElection?.resume(state.now);
+
   const reply: RequestVoteReply = {
     type: "requestVoteReply",
     term: state.term,
@@ -84,9 +90,9 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
   // this server's own timer would fire meanwhile, both servers would win their pre-votes, and they would split the
   // vote.
   if (message.preVote) {
-    state.replyAfterHardState(request, reply);
+    state.replyAfterHardState(requestId, reply);
   } else {
-    state.reply(request, reply);
+    state.reply(requestId, reply);
   }
 }
 
@@ -96,11 +102,13 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
   if (message.term < state.term) return false;
   // Leader stickiness (dissertation §4.2.3): refuse while the leader is alive, unless it requested this election.
   if (!message.transfer && state.leaderIsAlive()) return false;
+
   const upToDate = state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm);
-  // The election for which a slow disk is syncing this server's vote may still succeed.
+  // If a slow disk is still writing this server's last vote, that election may yet succeed. Do not help start another.
   if (message.preVote && state.isSyncingVote) return false;
   // A pre-vote changes neither term nor vote, and never delays this server's own election.
   if (message.preVote) return message.term > state.term && upToDate;
+
   if (message.term > state.term) state.becomeFollower(message.term, null);
   // Step 2: grant the vote if the candidate's log is up-to-date and no other candidate has this term's vote.
   return upToDate && (state.votedFor === null || state.votedFor === message.candidate);
@@ -108,7 +116,9 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
 
 /** Records a vote or pre-vote, if it belongs to this server's current campaign. */
 export function handleRequestVoteReply(state: RaftState, from: number, message: RequestVoteReply): void {
+  // A reply to a campaign that this server has already given up shows that its election timeout is too short.
   if (!message.preVote) state.noteVoteTime(message.requestTerm);
+
   if (message.term > state.term) {
     // Adopt the term of a refusal too, or a server with a higher term and a shorter log could block every election.
     state.becomeFollower(message.term, null);

@@ -8,7 +8,7 @@
 // matches, and index 3 conflicts, so the log becomes 1 1 3. The dropped entries cannot have been committed, or this
 // leader would have them (§5.4).
 //
-// The reply goes to `handleAppendEntriesReply` in leader.ts.
+// A handler's `requestId` identifies the incoming RPC. The reply goes to `handleAppendEntriesReply` in leader.ts.
 
 import { RefusedMessageError } from "../../consensus/core/index.js";
 import type { RaftState } from "./state.js";
@@ -17,22 +17,29 @@ import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapsho
 /**
  * The AppendEntries receiver, with the steps of Figure 2. A rejection carries a hint for skipping whole terms (§5.3).
  */
-export function handleAppendEntries(state: RaftState, request: number, message: AppendEntries): void {
+export function handleAppendEntries(state: RaftState, requestId: number, message: AppendEntries): void {
   const { log } = state;
   const { prevLogIndex, prevLogTerm } = message;
+
   // Step 1: reject a stale term. Otherwise the sender is the leader: become its follower and reset the election timer.
   const isCurrent = state.followLeader(message.term, message.leader);
-  if (!isCurrent) return replyMismatch(state, request, message, 0, 0);
+  if (!isCurrent) return replyMismatch(state, requestId, message, 0, 0);
+  // Unlike commitIndex, `knownCommit` may be beyond the end of this log. Raft uses it only to report this server's lag.
   state.knownCommit = Math.max(state.knownCommit, message.leaderCommit);
-  // Step 2: reject if the log has no entry at prevLogIndex with prevLogTerm.
+
+  // Step 2: reject if the log has no entry at prevLogIndex with prevLogTerm. An index inside the snapshot needs no
+  // check: those entries are committed, and the leader has every committed entry (§5.4.3), so they match.
   if (prevLogIndex >= log.lastIncludedIndex && log.termAt(prevLogIndex) !== prevLogTerm) {
     const hintIndex = log.lastIndexWithTermAtMost(Math.min(prevLogIndex, log.lastIndex), prevLogTerm);
-    return replyMismatch(state, request, message, hintIndex, log.termAt(hintIndex) as number);
+    return replyMismatch(state, requestId, message, hintIndex, log.termAt(hintIndex) as number);
   }
-  // Entries in the snapshot are committed, and the leader has every committed entry (§5.4.3), so they match.
+
+  // Figure 2's "index of last new entry": the logs will match up to here. They always match up to the snapshot's end.
   const lastNew = Math.max(prevLogIndex + message.entries.length, log.lastIncludedIndex);
+
   // Steps 3 and 4: delete conflicting entries, and append the new ones.
   storeEntries(state, prevLogIndex, message.entries);
+
   // Step 5: follow leaderCommit, but only up to the last new entry. Later ones may come from another leader.
   state.advanceCommit(Math.min(message.leaderCommit, lastNew));
   // A heartbeat's reply should not wait for the disk. While an installed snapshot is being written, `lastNew` is not
@@ -49,20 +56,21 @@ export function handleAppendEntries(state: RaftState, request: number, message: 
     hintTerm: 0,
   };
   if (message.entries.length === 0 && index <= state.durableIndex) {
-    state.replyAfterHardState(request, reply);
+    state.replyAfterHardState(requestId, reply);
   } else {
-    state.reply(request, reply);
+    state.reply(requestId, reply);
   }
 }
 
+/** Rejects an AppendEntries. The hint is this log's last entry that could match, or 0 and 0 if the term was stale. */
 function replyMismatch(
   state: RaftState,
-  request: number,
+  requestId: number,
   message: AppendEntries,
   hintIndex: number,
   hintTerm: number,
 ): void {
-  state.reply(request, {
+  state.reply(requestId, {
     type: "appendEntriesReply",
     term: state.term,
     seq: message.seq,
@@ -84,11 +92,13 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
   let skip = Math.min(entries.length, Math.max(0, log.lastIncludedIndex - prevLogIndex));
   while (skip < entries.length && log.termAt(prevLogIndex + 1 + skip) === (entries[skip] as Entry).term) skip++;
   if (skip === entries.length) return;
+
   const firstIndex = prevLogIndex + 1 + skip;
   // Entries that overlap the snapshot were skipped unchecked, so verify that terms do not decrease.
   if ((entries[skip] as Entry).term < (log.termAt(firstIndex - 1) as number)) {
     throw new RefusedMessageError(`entry ${firstIndex} has a lower term than the entry before it`);
   }
+
   const truncates = firstIndex <= log.lastIndex;
   if (truncates) {
     if (firstIndex <= state.commitIndex) {
@@ -98,6 +108,7 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
     }
     log.truncateFrom(firstIndex);
   }
+
   const fresh = skip === 0 ? entries : entries.slice(skip);
   log.append(fresh);
   state.persistEntries(firstIndex, fresh, truncates);
@@ -107,26 +118,32 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
  * The InstallSnapshot receiver (Figure 13). It acknowledges, but ignores, a snapshot that is not beyond the commit
  * index.
  */
-export function handleInstallSnapshot(state: RaftState, request: number, message: InstallSnapshot): void {
+export function handleInstallSnapshot(state: RaftState, requestId: number, message: InstallSnapshot): void {
   const { lastIncludedIndex } = message;
-  if (!state.followLeader(message.term, message.leader)) return replySnapshot(state, request, message, 0, false);
+  if (!state.followLeader(message.term, message.leader)) return replySnapshot(state, requestId, message, 0, false);
   state.knownCommit = Math.max(state.knownCommit, lastIncludedIndex);
   if (lastIncludedIndex <= state.commitIndex) {
     state.incomingSnapshot = null;
-    return replySnapshot(state, request, message, 0, true);
+    return replySnapshot(state, requestId, message, 0, true);
   }
+
   const { lastIncludedTerm, members, memberList, offset, data, size, term } = message;
   // The term identifies the sender, so chunks from two leaders are never mixed.
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
   state.addChunk(incoming, offset, data);
-  if (!incoming.isComplete(state.durableWrite)) return replySnapshot(state, request, message, incoming.received, false);
+  // A large snapshot goes to disk chunk by chunk, and is complete only when those writes are durable.
+  if (!incoming.isComplete(state.durableWrite))
+    return replySnapshot(state, requestId, message, incoming.received, false);
+
   // `whole` is null if the snapshot's checksum is wrong.
   const whole = state.takeIncoming(message.leader, message.checksum);
   // Offset 0 makes the leader begin again, as it does after a restart of this server.
-  if (whole === null) return replySnapshot(state, request, message, 0, false);
-  const about = { members, ...(memberList && { memberList }) };
-  install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: whole, ...about });
-  replySnapshot(state, request, message, incoming.received, true);
+  if (whole === null) return replySnapshot(state, requestId, message, 0, false);
+
+  // `members` has the voters' ids. `memberList` adds learners and addresses, once the members have changed.
+  const memberFields = { members, ...(memberList && { memberList }) };
+  install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: whole, ...memberFields });
+  replySnapshot(state, requestId, message, incoming.received, true);
 }
 
 function install(state: RaftState, snapshot: Snapshot): void {
@@ -144,14 +161,15 @@ function install(state: RaftState, snapshot: Snapshot): void {
   state.advanceCommit(snapshot.index);
 }
 
+/** Replies to InstallSnapshot. `offset` is the first byte that is still needed, and `done` means that none is. */
 function replySnapshot(
   state: RaftState,
-  request: number,
+  requestId: number,
   message: InstallSnapshot,
   offset: number,
   done: boolean,
 ): void {
-  state.reply(request, {
+  state.reply(requestId, {
     type: "installSnapshotReply",
     term: state.term,
     seq: message.seq,

@@ -29,8 +29,9 @@ import {
 
 const NO_ENTRIES: readonly Entry[] = [];
 /**
- * With at most this many bytes in flight to a follower, the leader resends rejected entries even if it has already done
- * so. The copy is cheap, and merges appends that the network could otherwise reorder again.
+ * If the network reorders pipelined appends, the follower rejects several in a row, and the leader resends the entries
+ * at the first rejection. It resends them at the later rejections too, but only while at most this many bytes are in
+ * flight. Such a copy is cheap, and merges appends that the network could otherwise reorder again.
  */
 const CHEAP_COPY_BYTES = 64 << 10;
 
@@ -44,6 +45,7 @@ export function append(state: RaftState, type: EntryType, data: readonly Uint8Ar
   return firstIndex;
 }
 
+/** Runs when the heartbeat timer fires: sends each follower its pending entries, or else an empty AppendEntries. */
 export function heartbeat(state: RaftState): void {
   for (const progress of state.followers) if (!sendAppends(state, progress)) sendHeartbeat(state, progress);
 }
@@ -60,6 +62,7 @@ export function sendAppends(state: RaftState, progress: FollowerProgress): boole
       sent = true;
       continue;
     }
+
     const prevLogIndex = progress.nextIndex - 1;
     const prevLogTerm = log.termAt(prevLogIndex);
     if (prevLogTerm === undefined) {
@@ -91,6 +94,7 @@ export function sendHeartbeat(state: RaftState, progress: FollowerProgress): voi
   }
 }
 
+/** Sends one AppendEntries, and returns its sequence number. */
 function send(
   state: RaftState,
   progress: FollowerProgress,
@@ -137,6 +141,7 @@ export function handleAppendEntriesReply(state: RaftState, from: number, message
 function onMatch(state: RaftState, progress: FollowerProgress, index: number): void {
   if (index > state.log.lastIndex) return; // No correct follower acknowledges an entry that the leader lacks.
   const hasAdvanced = progress.acknowledge(index);
+  // Every request after `state.seq` is sent to a follower that has these entries. `onMismatch` relies on that.
   if (hasAdvanced) progress.matchSeq = state.seq;
   if (progress.state === "probe" && index >= progress.nextIndex - 1) progress.becomeReplicate();
   // An acknowledgement of entries that are already committed cannot advance the commit index.
@@ -160,8 +165,8 @@ function onMismatch(state: RaftState, progress: FollowerProgress, message: Appen
     progress.becomeProbe(message.index + 1);
   }
   // If these entries were already retransmitted, another copy for each late rejection would saturate a slow link.
-  const isRepeated = progress.state === "replicate" && !progress.isInflight(message.seq);
-  if (isRepeated && progress.inflightBytes > CHEAP_COPY_BYTES) return;
+  const wasResent = progress.state === "replicate" && !progress.isInflight(message.seq);
+  if (wasResent && progress.inflightBytes > CHEAP_COPY_BYTES) return;
   if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;
   progress.onRejected();
   const match = state.log.lastIndexWithTermAtMost(message.hintIndex, message.hintTerm);
@@ -171,6 +176,8 @@ function onMismatch(state: RaftState, progress: FollowerProgress, message: Appen
 
 /** Commits the highest index that a majority has stored, if that entry is from the current term (§5.4.2, Figure 8). */
 export function maybeCommit(state: RaftState): void {
+  // N of Figure 2: the highest index that a majority has. The leader counts with its durable index, and each of the
+  // other voters with its matchIndex.
   const index = state.members.majority(state.durableIndex, state.voters, matchIndex);
   if (index <= state.commitIndex || state.log.termAt(index) !== state.term) return;
   state.advanceCommit(index);
@@ -179,7 +186,8 @@ export function maybeCommit(state: RaftState): void {
 /** Sends the next InstallSnapshot chunk (Figure 13, but pipelined). Returns false if there is none to send. */
 function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolean {
   const { me, now, term } = state;
-  // The service has found that its snapshots up to `withheldIndex` may be wrong, so the follower waits for a later one.
+  // A service that finds its own state corrupt forbids sending the snapshots that it has taken up to `withheldIndex`.
+  // The follower then waits for a later snapshot.
   if (state.snapshotIndex <= state.withheldIndex) return false;
   assert(progress.snapshot !== null, "a follower in state snapshot has no snapshot to send");
   // Switch to the newest snapshot if the follower has received nothing yet, or if the old one cannot be sent any more.
@@ -203,6 +211,8 @@ export function handleInstallSnapshotReply(state: RaftState, from: number, messa
   const progress = state.acceptReply(from, message.term, message.seq);
   if (progress === undefined) return;
   if (message.done) onMatch(state, progress, message.lastIncludedIndex);
+
+  // Ignore a reply about an earlier snapshot than the one that is being sent.
   const snapshot = progress.snapshot;
   if (snapshot !== null && snapshot.index === message.lastIncludedIndex) {
     if (message.done) {

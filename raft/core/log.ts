@@ -98,13 +98,17 @@ export class RaftLog {
 
   /** Returns the entries `from` to `to` inclusive, limited to `maxBytes` but at least one. */
   slice(from: number, to: number, maxBytes: number): readonly Entry[] {
+    // Fast path for the usual append, which carries only the newest entry.
     if (from === to && to === this.lastIndex) return [this.entryAt(from)];
+
+    // `end` stops at the first entry that is left out.
     let bytes = 0;
     let end = from;
     for (; end <= Math.min(to, this.lastIndex); end++) {
       bytes += lengthOf(this.entryAt(end)) + ENTRY_OVERHEAD_BYTES;
       if (bytes > maxBytes && end > from) break;
     }
+    // Unlike an array's `slice`, this one includes its upper bound.
     return this.#entries.slice(from, end - 1) as Entry[];
   }
 

@@ -2,6 +2,9 @@
 // codecs that send each message as an array and validate it on arrival. Beyond the paper's fields, each request has a
 // sequence number `seq`, which the replies to AppendEntries and InstallSnapshot repeat, so that the leader can match
 // them to their requests.
+//
+// `count`, `flag`, `bytes` and `list` are validators: they accept a non-negative integer, a boolean, a byte array and
+// an array, and throw for anything else. `upTo("term")` accepts a count that is at most the message's field `term`.
 
 import {
   bytes,
@@ -162,8 +165,9 @@ const installSnapshot = message("installSnapshot", {
   size: count,
   offset: upTo("size"),
   data: bytes,
+  /** All members, with learners and addresses. It is absent if the members have never changed. */
   memberList,
-  /** The CRC-32 of the whole snapshot, from cluster version 3 on. */
+  /** The CRC-32 of the whole snapshot. It is sent only once all servers run a release that understands it. */
   checksum: optionalCount,
 });
 
@@ -198,6 +202,8 @@ export const WIRE = new Wire<Request, Reply>(
     InstallSnapshot: [installSnapshot, installSnapshotReply],
     TimeoutNow: [timeoutNow, timeoutNowReply],
   },
+  // Heartbeats have their own RPC method, so that they do not queue behind entries. These are the type of a heartbeat,
+  // and the test that recognizes one.
   "appendEntries",
   (sent) => sent.type === "appendEntries" && sent.entries.length === 0,
 );

@@ -20,7 +20,8 @@ export class FollowerProgress extends Progress {
   #window = Infinity;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
-    // If the quorum does not need this follower, the leader may defer its entries, and send them later in one batch.
+    // If the quorum does not need this follower, the leader may defer "everything", and send the entries later in one
+    // batch. If it defers only "reads" (the heartbeats of ReadIndex rounds), or nothing, entries go out as usual.
     return this.deferred !== "everything" && super.canSend(Math.min(maxMessages, this.#window), maxBytes);
   }
 
@@ -31,6 +32,7 @@ export class FollowerProgress extends Progress {
 
   /** Records that the follower's log matches up to `index`. Returns whether matchIndex advanced. */
   acknowledge(index: number): boolean {
+    // The appends up to `index` are no longer in flight. Snapshot chunks are acknowledged by offset instead.
     if (this.state !== "snapshot") this.removeUpTo(index);
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;
@@ -48,14 +50,14 @@ export class FollowerProgress extends Progress {
   }
 
   becomeReplicate(): void {
-    this.#continue("replicate", this.matchIndex + 1);
+    this.#enterState("replicate", this.matchIndex + 1);
   }
 
   becomeProbe(nextIndex: number): void {
-    this.#continue("probe", Math.max(nextIndex, this.matchIndex + 1));
+    this.#enterState("probe", Math.max(nextIndex, this.matchIndex + 1));
   }
 
-  #continue(state: "probe" | "replicate", nextIndex: number): void {
+  #enterState(state: "probe" | "replicate", nextIndex: number): void {
     this.state = state;
     this.removeAll();
     this.snapshot = null;
@@ -69,10 +71,12 @@ export class FollowerProgress extends Progress {
     this.restartAt(0);
   }
 
+  /** Gives up on the requests in flight, after a loss or a timeout, so that their contents are sent again. */
   retreat(): void {
     if (this.state === "replicate") {
       this.becomeProbe(this.matchIndex + 1);
     } else {
+      // This empties the window. A snapshot resumes at the last acknowledged byte, and a probe keeps its nextIndex.
       this.restartAt(this.offset);
     }
   }

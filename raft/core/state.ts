@@ -10,6 +10,7 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
   campaignIsTransfer = false;
 
   constructor(options: CoreOptions) {
+    // Storage returns the log's entries as plain "rows", which `entryOf` decodes.
     const { rows } = options.stored;
     super(options, (snapshot) => new RaftLog(snapshot?.index, snapshot?.term, rows.map(entryOf)));
     assert(this.log.lastTerm <= this.term, () => `stored term ${this.term} is behind the log's ${this.log.lastTerm}`);
@@ -22,7 +23,7 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
     return this.log.termAt(this.commitIndex) === this.term;
   }
 
-  /** Whether this leader is sending a snapshot to a follower that still answers. */
+  /** Whether this leader is catching a follower up: sending a snapshot to a follower that still answers. */
   isCatchingUp(): boolean {
     return this.followers.some((follower) => follower.state === "snapshot" && this.isActive(follower));
   }
