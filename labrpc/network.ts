@@ -55,7 +55,10 @@ export class Network {
     // handlers have not returned, the longest wait, and the last calls that it could not serve.
     const { running, refusals } = this.#state;
     const describe: WaitReporter = () => [...running].map((call) => call.describe());
-    describe[Internal.waitedMs] = () => Math.max(refusals.outageMs, running.values().next().value?.waitedMs ?? 0);
+    describe[Internal.waitedMs] = () => {
+      const [oldestCall] = running;
+      return Math.max(refusals.outageMs, oldestCall?.waitedMs ?? 0);
+    };
     describe[Internal.refusals] = () => refusals.describe();
     runtime.describeWaiting?.(describe);
   }
@@ -88,7 +91,8 @@ export class Network {
    */
   connect(endName: string, serverName: string): void {
     const args = { serverName: argument(serverName, "the name that addServer gets") };
-    this.#end(endName).slot = withArguments("network.connect(endName, serverName)", args, () => this.#slot(serverName));
+    const end = this.#end(endName);
+    end.slot = withArguments("network.connect(endName, serverName)", args, () => this.#slot(serverName));
   }
 
   /** Enables or disables an end. @throws InvalidArgumentError for an unknown end. */

@@ -23,7 +23,8 @@ export class Refusals {
 
   /** Records that a call of `method` through the endpoint named `end` could not be served. */
   add(end: string, method: string, why: string): void {
-    if (this.#recent.push({ end, method, why }) > MAX_KEPT) this.#recent.shift();
+    this.#recent.push({ end, method, why });
+    if (this.#recent.length > MAX_KEPT) this.#recent.shift();
 
     // A caller may give the network a minimal clock, with `setTimeout` but no `now`. Outages then have no length.
     const nowMs = this.#clock.now?.() ?? 0;

@@ -32,7 +32,9 @@ export function checkMethod(method: unknown): asserts method is string {
  * options in its place: an RPC has no timeout or signal of its own, so they would have no effect.
  */
 export function checkHint(hint: unknown): void {
-  if (hint === undefined || hint === null || hint === "urgent" || (hint as Partial<LongPoll>).setQueued) return;
+  if (hint === undefined || hint === null || hint === "urgent") return;
+  const isLongPoll = Boolean((hint as Partial<LongPoll>).setQueued);
+  if (isLongPoll) return;
 
   // The list of known options is empty, so every option gets an error or a warning.
   checkOptions("call", hint, []);
@@ -55,10 +57,12 @@ export function serve(
   respond: Respond,
   caller?: Caller,
 ): boolean {
-  const handler = services.accept(method);
-  if (!(handler instanceof RemoteError)) return carryOut(handler, method, args, server, respond, caller);
-  respond(handler);
-  return false;
+  const handlerOrError = services.accept(method);
+  if (handlerOrError instanceof RemoteError) {
+    respond(handlerOrError);
+    return false;
+  }
+  return carryOut(handlerOrError, method, args, server, respond, caller);
 }
 
 /**
@@ -106,15 +110,19 @@ function failure(method: string, server: string, cause: unknown): RemoteError {
 }
 
 function encodeReply(method: string, server: string, reply: unknown): Uint8Array | RemoteError {
+  // A caller would take null for a lost message.
+  if (reply === null || reply === undefined) {
+    const advice = "return an object, or {} for an empty reply";
+    const message = `the handler of "${method}" on server "${server}" returned ${String(reply)}; ${advice}`;
+    return new RemoteError("BAD_REPLY", message);
+  }
+
   try {
-    if (reply !== null && reply !== undefined) return encode(reply, "reply");
+    return encode(reply, "reply");
   } catch (cause) {
     const message = `the handler of "${method}" on server "${server}" returned a value that cannot be encoded: `;
     return new RemoteError("BAD_REPLY", message + (cause as Error).message, { cause });
   }
-  const advice = "return an object, or {} for an empty reply";
-  const message = `the handler of "${method}" on server "${server}" returned ${String(reply)}; ${advice}`;
-  return new RemoteError("BAD_REPLY", message);
 }
 
 function isThenable(value: unknown): value is PromiseLike<unknown> {

@@ -27,7 +27,12 @@ export function makeService(name: string, handlers: Record<string, Handler>): Se
  * methods are on the prototype, but passing one is a mistake.
  */
 function hasOwnHandlers(handlers: object): boolean {
-  return Boolean(handlers) && (Object.keys(handlers).length > 0 || (handlers.constructor ?? Object).name === "Object");
+  if (!handlers) return false;
+  if (Object.keys(handlers).length > 0) return true;
+
+  // An object from `Object.create(null)` has no constructor, and counts as a plain object.
+  const className = (handlers.constructor ?? Object).name;
+  return className === "Object";
 }
 
 function buildService(name: string, handlers: Record<string, Handler>): Service {
@@ -62,7 +67,8 @@ export class Server {
   /** @throws InvalidArgumentError when it has a service of that name. */
   addService(service: Service): void {
     const expected = "a service, such as raft.service, kv.service or the result of makeService";
-    const args = { service: argument(service, expected, hasMethod(service?.handlers, Symbol.iterator)) };
+    const hasHandlerMap = hasMethod(service?.handlers, Symbol.iterator);
+    const args = { service: argument(service, expected, hasHandlerMap) };
     withArguments("new Server(...services) or server.addService(service)", args, () => this.#add(service));
   }
 

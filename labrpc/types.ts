@@ -48,8 +48,8 @@ export interface Caller {
   /** @deprecated Use `onParked`. */
   readonly onRest?: () => void;
   /**
-   * Returns false if the caller already has as many long polls waiting as the server allows. The handler should then
-   * refuse instead of waiting.
+   * Returns false if the caller has used up the capacity that the server gives it for long polls. The handler should
+   * then refuse instead of waiting.
    */
   readonly canLongPoll?: () => boolean;
 }

@@ -37,6 +37,8 @@ const RAFT: Engine<Request, Reply, RaftState> = {
   wire: WIRE,
   makeCore: (options) => new RaftCore(options),
   senderOf: (message) => (message.type === "requestVote" ? message.candidate : message.leader),
+  // The core leaves snapshot chunks and old entries on disk. Before the driver sends such a message, it reads them
+  // back, and puts them in with these three functions: `filled` for a chunk's bytes, and the other two for entries.
   filled: (message, data) => ({ ...message, data }),
   entriesIn: (message) =>
     message.type === "appendEntries" && message.entries.length > 0
@@ -51,5 +53,7 @@ const RAFT: Engine<Request, Reply, RaftState> = {
  */
 export function makeRaft(options: RaftOptions): ReplicatedLog {
   const usage = "makeRaft({ peers, me, persister, runtime })";
-  return withArguments(usage, replicaArguments(options, "peers"), () => makeReplicatedLog(RAFT, options));
+  // Check the options that every server needs. "peers" names the option that holds the endpoints.
+  const args = replicaArguments(options, "peers");
+  return withArguments(usage, args, () => makeReplicatedLog(RAFT, options));
 }

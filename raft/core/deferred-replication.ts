@@ -11,8 +11,16 @@ import type { RaftState } from "./state.js";
  */
 export function campaignSoonIfAhead(state: RaftState, message: RequestVote): void {
   const { followerBatchMs = 0 } = state.config;
-  if (followerBatchMs === 0 || state.leader === null || !message.preVote || message.term < state.term) return;
+  if (followerBatchMs === 0) return;
+
+  // Only a current pre-vote counts, and only if this server still follows the old leader.
+  if (!message.preVote || message.term < state.term) return;
+  if (state.leader === null) return;
+  // The leader must have fallen silent. This is the same test for leader stickiness as in `decideVote`.
   if (!message.transfer && state.leaderIsAlive()) return;
-  if (state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm)) return;
+
+  const isCandidateUpToDate = state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm);
+  if (isCandidateUpToDate) return;
+
   state.electionDeadline = Math.min(state.electionDeadline, state.now + state.random.next() * followerBatchMs);
 }

@@ -60,7 +60,9 @@ export function requestVote(state: RaftState, voter: number): void {
     preVote,
     transfer: !preVote && state.campaignIsTransfer,
   };
-  state.send(voter, message, preVote ? 0 : state.ownVoteWrite);
+  // Disk writes are numbered from 1, and the message leaves once write `afterWrite` is durable.
+  const afterWrite = preVote ? 0 : state.ownVoteWrite;
+  state.send(voter, message, afterWrite);
 }
 
 /** The RequestVote receiver. A granted vote is durable before the reply is sent, and resets the election timer. */
@@ -71,13 +73,7 @@ export function handleRequestVote(state: RaftState, requestId: number, message: 
     if (state.votedFor === null) state.setTerm(state.term, message.candidate);
     state.resetElectionTimer();
   }
-
-  if (granted && message.preVote) {
-    // The candidate's log is at least as up-to-date as this server's, or it would have been refused.
-    const isCandidateAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
-    state.giveWayTo(message.candidate, isCandidateAhead);
-  }
-  if (!granted && message.preVote) state.earlyElection?.resume(state.now);
+  if (message.preVote) adjustEarlyElection(state, message, granted);
 
   const reply: RequestVoteReply = {
     type: "requestVoteReply",
@@ -93,6 +89,24 @@ export function handleRequestVote(state: RaftState, requestId: number, message: 
     state.replyAfterHardState(requestId, reply);
   } else {
     state.reply(requestId, reply);
+  }
+}
+
+/**
+ * An extension beyond the paper: if a follower's connections suggest that the leader has crashed, it starts pre-votes
+ * without waiting for its timer (consensus/core/early-election.ts). This function adjusts such an "early election"
+ * after this server has answered another server's pre-vote. It does nothing if this server has no early election.
+ */
+function adjustEarlyElection(state: RaftState, message: RequestVote, granted: boolean): void {
+  if (granted) {
+    // Both servers may be campaigning, so one of them stops, to avoid a split vote. The candidate's log is at least as
+    // up-to-date as this server's, or it would have been refused. Here it matters whether it is strictly ahead.
+    const isCandidateAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
+    state.giveWayTo(message.candidate, isCandidateAhead);
+  } else {
+    // The candidate may have a shorter log, and may have refused this server earlier because it had not noticed the
+    // crash yet. Now it has noticed, so it is worth asking again.
+    state.earlyElection?.resume(state.now);
   }
 }
 

@@ -42,9 +42,20 @@ export function handleAppendEntries(state: RaftState, requestId: number, message
 
   // Step 5: follow leaderCommit, but only up to the last new entry. Later ones may come from another leader.
   state.advanceCommit(Math.min(message.leaderCommit, lastNew));
-  // A heartbeat's reply should not wait for the disk. While an installed snapshot is being written, `lastNew` is not
-  // durable, so the reply acknowledges only prevLogIndex, which may already be.
-  const index = lastNew > state.durableIndex && message.entries.length === 0 ? prevLogIndex : lastNew;
+
+  replyMatch(state, requestId, message, lastNew);
+}
+
+/**
+ * Accepts an AppendEntries. The reply normally waits until all of this server's writes are durable. A heartbeat's reply
+ * skips that wait if the index that it acknowledges is durable already, so that a busy disk does not look like a dead
+ * server.
+ */
+function replyMatch(state: RaftState, requestId: number, message: AppendEntries, lastNew: number): void {
+  const isHeartbeat = message.entries.length === 0;
+  // While an installed snapshot is being written, `lastNew` is the snapshot's end, which is not durable. A heartbeat
+  // then acknowledges only prevLogIndex, which may be.
+  const index = isHeartbeat && lastNew > state.durableIndex ? message.prevLogIndex : lastNew;
   const reply: AppendEntriesReply = {
     type: "appendEntriesReply",
     term: state.term,
@@ -55,7 +66,8 @@ export function handleAppendEntries(state: RaftState, requestId: number, message
     hintIndex: 0,
     hintTerm: 0,
   };
-  if (message.entries.length === 0 && index <= state.durableIndex) {
+
+  if (isHeartbeat && index <= state.durableIndex) {
     state.replyAfterHardState(requestId, reply);
   } else {
     state.reply(requestId, reply);
@@ -89,7 +101,10 @@ function replyMismatch(
  */
 function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly Entry[]): void {
   const { log } = state;
-  let skip = Math.min(entries.length, Math.max(0, log.lastIncludedIndex - prevLogIndex));
+
+  // Skip the entries that the snapshot covers, and then those that the log already has.
+  const indexesInSnapshot = Math.max(0, log.lastIncludedIndex - prevLogIndex);
+  let skip = Math.min(entries.length, indexesInSnapshot);
   while (skip < entries.length && log.termAt(prevLogIndex + 1 + skip) === (entries[skip] as Entry).term) skip++;
   if (skip === entries.length) return;
 
@@ -156,7 +171,10 @@ function install(state: RaftState, snapshot: Snapshot): void {
   } else {
     log.reset(snapshot.index, snapshot.term);
   }
-  state.persistSnapshot(snapshot, !extendsSnapshot, !extendsSnapshot);
+
+  // If the log was discarded, the snapshot is the only copy of its entries, and the stored entries after it must go.
+  const replacesLog = !extendsSnapshot;
+  state.persistSnapshot(snapshot, /* isInstalled */ replacesLog, /* truncates */ replacesLog);
   state.effects.push({ type: "restore", after: state.lastWrite, snapshot });
   state.advanceCommit(snapshot.index);
 }

@@ -22,12 +22,15 @@ import {
   type Entry,
   type AppendEntriesReply,
   type EntryType,
+  type InstallSnapshot,
   type InstallSnapshotReply,
   type Request,
   type Snapshot,
 } from "./messages.js";
 
 const NO_ENTRIES: readonly Entry[] = [];
+/** A message can be held back until a disk write is durable. Writes are numbered from 1, so 0 holds nothing back. */
+const WITHOUT_WAITING_FOR_DISK = 0;
 /**
  * If the network reorders pipelined appends, the follower rejects several in a row, and the leader resends the entries
  * at the first rejection. It resends them at the later rejections too, but only while at most this many bytes are in
@@ -47,10 +50,11 @@ export function append(state: RaftState, type: EntryType, data: readonly Uint8Ar
 
 /** Runs when the heartbeat timer fires: sends each follower its pending entries, or else an empty AppendEntries. */
 export function heartbeat(state: RaftState): void {
-  for (const progress of state.followers) if (!sendAppends(state, progress)) sendHeartbeat(state, progress);
+  for (const progress of state.followers) {
+    const sent = sendAppends(state, progress);
+    if (!sent) sendHeartbeat(state, progress);
+  }
 }
-
-const matchIndex = (progress: FollowerProgress): number => progress.matchIndex;
 
 /** Sends entries from nextIndex, or snapshot chunks, until the window is full. Returns whether anything was sent. */
 export function sendAppends(state: RaftState, progress: FollowerProgress): boolean {
@@ -71,9 +75,13 @@ export function sendAppends(state: RaftState, progress: FollowerProgress): boole
       progress.becomeSnapshot(state.snapshot);
       continue;
     }
+
+    // Stop if there are no entries to send. The exception is a probe that has yet to find where the logs match: it is
+    // sent even without entries.
     const pending = log.lastIndex - prevLogIndex;
-    // A probe is sent even without entries, because it searches for the point where the logs match.
-    if (pending === 0 && (progress.state === "replicate" || progress.matchIndex === log.lastIndex)) return sent;
+    const isSearching = progress.state === "probe" && progress.matchIndex !== log.lastIndex;
+    if (pending === 0 && !isSearching) return sent;
+
     const entries = pending > 0 ? log.slice(prevLogIndex + 1, log.lastIndex, config.maxAppendBytes) : NO_ENTRIES;
     const seq = send(state, progress, prevLogIndex, prevLogTerm, entries);
     const lastIndex = prevLogIndex + entries.length;
@@ -85,9 +93,10 @@ export function sendAppends(state: RaftState, progress: FollowerProgress): boole
 
 /** Sends an empty AppendEntries at matchIndex, which passes the consistency check whatever else is in flight. */
 export function sendHeartbeat(state: RaftState, progress: FollowerProgress): void {
-  // A follower that is storing a snapshot can acknowledge no index but 0, so its heartbeat has prevLogIndex 0.
-  const term = progress.state === "snapshot" ? undefined : state.log.termAt(progress.matchIndex);
-  if (term === undefined) {
+  // Every log matches at index 0. The heartbeat uses that index if the follower is storing a snapshot, when it can
+  // acknowledge no other, or if the entry at matchIndex is compacted.
+  const term = state.log.termAt(progress.matchIndex);
+  if (progress.state === "snapshot" || term === undefined) {
     send(state, progress, 0, 0, NO_ENTRIES);
   } else {
     send(state, progress, progress.matchIndex, term, NO_ENTRIES);
@@ -103,7 +112,12 @@ function send(
   entries: readonly Entry[],
 ): number {
   const seq = state.nextSeq();
-  progress.sentCommit = Math.max(progress.sentCommit, Math.min(state.commitIndex, prevLogIndex + entries.length));
+
+  // Record the commit index that the follower will take from this message (step 5 of the receiver), so that the leader
+  // need not announce it separately.
+  const followerCommit = Math.min(state.commitIndex, prevLogIndex + entries.length);
+  progress.sentCommit = Math.max(progress.sentCommit, followerCommit);
+
   state.send(progress.id, {
     type: "appendEntries",
     term: state.term,
@@ -153,26 +167,39 @@ function onMatch(state: RaftState, progress: FollowerProgress, index: number): v
  */
 function onMismatch(state: RaftState, progress: FollowerProgress, message: AppendEntriesReply): void {
   if (progress.state === "snapshot") return;
+
+  // `message.index` is the prevLogIndex that was rejected. A follower never truncates what it acknowledged in this
+  // term, so if it rejects such an index, either messages were reordered or it has lost data.
   if (message.index <= progress.matchIndex) {
-    // A follower never truncates what it acknowledged in this term, so rejecting it means reordered messages or data
-    // loss.
-    if (!state.detectDataLoss(progress, message.seq)) {
+    const hasLostData = state.detectDataLoss(progress, message.seq);
+    if (!hasLostData) {
       // The rejected append overtook an earlier one, which has since arrived. Later appends were rejected too, so
       // resend them.
       if (progress.isInflight(message.seq)) progress.retreat();
       return;
     }
+    // matchIndex is 0 again. Go on below as if this were the rejection of a probe.
     progress.becomeProbe(message.index + 1);
   }
-  // If these entries were already retransmitted, another copy for each late rejection would saturate a slow link.
+
+  // If the rejected append no longer counts as in flight, the leader has given up on it and resent its entries. Another
+  // copy for each late rejection would saturate a slow link.
   const wasResent = progress.state === "replicate" && !progress.isInflight(message.seq);
   if (wasResent && progress.inflightBytes > CHEAP_COPY_BYTES) return;
+  // While probing, only the answer to the current probe counts.
   if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;
+
   progress.onRejected();
+
+  // Probe next at the leader's last entry that could match the follower's hint. That search stops at the snapshot's
+  // end, so the hint itself may be lower, and `sendAppends` then switches to the snapshot. In any case, go back by at
+  // least one entry.
   const match = state.log.lastIndexWithTermAtMost(message.hintIndex, message.hintTerm);
-  // Terms inside the snapshot are unknown. A nextIndex within it makes sendAppends switch to the snapshot.
-  progress.becomeProbe(Math.min(match, message.hintIndex, message.index - 1) + 1);
+  const prevLogIndex = Math.min(match, message.hintIndex, message.index - 1);
+  progress.becomeProbe(prevLogIndex + 1);
 }
+
+const matchIndex = (progress: FollowerProgress): number => progress.matchIndex;
 
 /** Commits the highest index that a majority has stored, if that entry is from the current term (§5.4.2, Figure 8). */
 export function maybeCommit(state: RaftState): void {
@@ -190,19 +217,35 @@ function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolea
   // The follower then waits for a later snapshot.
   if (state.snapshotIndex <= state.withheldIndex) return false;
   assert(progress.snapshot !== null, "a follower in state snapshot has no snapshot to send");
-  // Switch to the newest snapshot if the follower has received nothing yet, or if the old one cannot be sent any more.
-  if ((progress.offset === 0 && progress.snapshot !== state.snapshot) || !state.canSend(progress.snapshot)) {
-    progress.becomeSnapshot(state.snapshot as Snapshot);
-  }
+
+  // Switch to the newest snapshot if the follower has received nothing yet, or if the old one is withheld or deleted.
+  const canSwitchForFree = progress.offset === 0 && progress.snapshot !== state.snapshot;
+  if (canSwitchForFree || !state.canSend(progress.snapshot)) progress.becomeSnapshot(state.snapshot as Snapshot);
+
+  // After the last byte, wait for the replies. If they all arrive and the follower is not done, it was still writing
+  // the chunks to disk. The code below then sends an empty chunk, which makes it install the snapshot.
   const { nextOffset: offset, snapshot } = progress;
-  const { index: lastIncludedIndex, term: lastIncludedTerm, members, memberList } = snapshot;
   const size = snapshot.data.length;
   if (offset === size && progress.inflightMessages > 0) return false;
+
+  // If the chunk is not in memory, `data` is empty, and `slice` tells the driver which bytes to read from disk.
   const { data, slice, length } = chunkAt(snapshot.data, offset, state.config.snapshotChunkBytes);
   const seq = state.nextSeq();
-  const chunk = { lastIncludedIndex, lastIncludedTerm, members, size, offset, data, ...(memberList && { memberList }) };
-  const message = { type: "installSnapshot", term, leader: me, seq, ...chunk, ...state.checksumOf(snapshot) } as const;
-  state.send(progress.id, message, 0, slice);
+  const message: InstallSnapshot = {
+    type: "installSnapshot",
+    term,
+    leader: me,
+    seq,
+    lastIncludedIndex: snapshot.index,
+    lastIncludedTerm: snapshot.term,
+    members: snapshot.members,
+    size,
+    offset,
+    data,
+    ...(snapshot.memberList && { memberList: snapshot.memberList }),
+    ...state.checksumOf(snapshot),
+  };
+  state.send(progress.id, message, WITHOUT_WAITING_FOR_DISK, slice);
   progress.sentChunk(seq, length, now);
   return true;
 }

@@ -124,8 +124,11 @@ export class RaftLog {
    *                      they agree up to here      the next append follows that one, and matches.
    */
   lastIndexWithTermAtMost(limit: number, term: number): number {
-    const end = Math.max(this.lastIncludedIndex, Math.min(limit, this.lastIndex)) + 1;
-    return bisect(this.lastIncludedIndex + 1, end, (index) => (this.termAt(index) as number) > term) - 1;
+    const first = this.lastIncludedIndex + 1;
+    const last = Math.max(this.lastIncludedIndex, Math.min(limit, this.lastIndex));
+    // `bisect` returns the first of these indexes that has a higher term, or `last + 1` if none has.
+    const firstHigher = bisect(first, last + 1, (index) => (this.termAt(index) as number) > term);
+    return firstHigher - 1;
   }
 
   /** The election restriction (§5.4.1): whether a log with this last entry is at least as up-to-date as this log. */
