@@ -147,8 +147,9 @@ export function handleInstallSnapshot(state: RaftState, requestId: number, messa
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
   state.addChunk(incoming, offset, data);
   // A large snapshot goes to disk chunk by chunk, and is complete only when those writes are durable.
-  if (!incoming.isComplete(state.durableWrite))
-    return replySnapshot(state, requestId, message, incoming.received, false);
+  if (!incoming.isComplete(state.durableWrite)) {
+    return replySnapshot(state, requestId, message, incoming.received, /* done */ false);
+  }
 
   // `whole` is null if the snapshot's checksum is wrong.
   const whole = state.takeIncoming(message.leader, message.checksum);

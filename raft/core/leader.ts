@@ -155,7 +155,7 @@ export function handleAppendEntriesReply(state: RaftState, from: number, message
 function onMatch(state: RaftState, progress: FollowerProgress, index: number): void {
   if (index > state.log.lastIndex) return; // No correct follower acknowledges an entry that the leader lacks.
   const hasAdvanced = progress.acknowledge(index);
-  // Every request after `state.seq` is sent to a follower that has these entries. `onMismatch` relies on that.
+  // Note the leader's latest request. If the follower rejects these entries in reply to a later one, it has lost data.
   if (hasAdvanced) progress.matchSeq = state.seq;
   if (progress.state === "probe" && index >= progress.nextIndex - 1) progress.becomeReplicate();
   // An acknowledgement of entries that are already committed cannot advance the commit index.
