@@ -1,6 +1,6 @@
 // The dry run of a transaction that deletes a large range, for transactions.ts.
 //
-// Undoing a large deleteRange costs a step for each key. So such a transaction first has a cheap dry run, which is
+// Undoing a large deleteRange takes time for each key. So such a transaction first has a cheap dry run, which is
 // rolled back, to find out whether the store would refuse it.
 //
 // In the dry run each deleteRange deletes only the keys that the transaction names. The other operations cannot tell
@@ -14,7 +14,7 @@ import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
 
-/** Returns the steps of the dry run, or null if the transaction needs none or cannot have one. */
+/** Returns the operations of the dry run, or null if the transaction needs no dry run or cannot have one. */
 export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<Iterable<TransactionOp | null> | null> {
   const isLarge = (op: TransactionOp): boolean =>
     op[0] === OpKind.deleteRange &&
@@ -26,8 +26,9 @@ export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<
 }
 
 /**
- * Yields null after each deleteRange, so that the caller can pause even if it deletes no named key. A range deletes
- * its keys in the order in which the transaction first names them.
+ * Yields the transaction's operations, with each deleteRange replaced by deletes of the named keys in its range. Those
+ * come in the order in which the transaction first names them. A null follows each range, so that the caller can pause
+ * even if the range has no named key.
  */
 export function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionOp | null> {
   const firstNamedAt = new KeyMap<number>();
@@ -35,19 +36,25 @@ export function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionO
     if (kind !== OpKind.deleteRange && !firstNamedAt.has(key)) firstNamedAt.set(key, position);
   }
   const positionOf = (key: string): number => firstNamedAt.get(key) as number;
-  /** The named keys that may exist, sorted. Deleting the others again would take quadratic time, and do nothing. */
-  const present = [...firstNamedAt.keys()].sort();
-  const countBelow = (bound: string): number => bisect(0, present.length, (at) => (present[at] as string) >= bound);
+
+  // The named keys that may exist at this point, sorted. At first that is all of them. A key leaves the list when a
+  // range deletes it, and returns when an operation names it. If each range deleted it again, that would take quadratic
+  // time.
+  const mayExist = [...firstNamedAt.keys()].sort();
+  const countBelow = (bound: string): number => bisect(0, mayExist.length, (at) => (mayExist[at] as string) >= bound);
+
   for (const op of ops) {
     if (op[0] !== OpKind.deleteRange) {
       const at = countBelow(op[OpAt.key]);
-      if (present[at] !== op[OpAt.key]) present.splice(at, 0, op[OpAt.key]);
+      if (mayExist[at] !== op[OpAt.key]) mayExist.splice(at, 0, op[OpAt.key]);
       yield op;
       continue;
     }
+
     const [from, to] = boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]]);
     const start = countBelow(from);
-    const deleted = present.splice(start, (to === "" ? present.length : countBelow(to)) - start);
+    const deleted = mayExist.splice(start, (to === "" ? mayExist.length : countBelow(to)) - start);
+    // Report the CPU work: one unit for the search, one for each 256 bytes of the bound, and one for each deleted key.
     charge(1 + (from.length >>> 8) + deleted.length);
     for (const key of deleted.sort((a, b) => positionOf(a) - positionOf(b))) yield [OpKind.delete, key];
     yield null;

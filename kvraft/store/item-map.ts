@@ -2,8 +2,9 @@
 // large lease.
 //
 // Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list
-// of them becomes a list of tombstones: its items stay in the tree, every read skips them, and `purgeHidden` removes
-// them block by block. Counts subtract the tombstones, so no result depends on how many have been purged.
+// of them becomes a list of tombstones: its items are *hidden*. They stay in the tree, every read skips them, and
+// `purgeHidden` removes them block by block. Counts subtract the tombstones, so no result depends on how many have been
+// purged.
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -26,8 +27,9 @@ const MAX_RUN = 64;
  */
 type Hidden<List = SortedItems<AttachedKey>> = Map<Int64, List[]>;
 
-/** The items that a bulk delete has removed. `all` also has the keys between them that were tombstones already. */
+/** The items that a bulk delete has removed. `countIn` and `from` cover exactly those items. */
 export interface RemovedItems extends Pick<VisibleItems, "countIn" | "from"> {
+  /** All that must be freed. For a deleted range, that includes the items in it that were hidden already. */
   readonly all: Pick<SortedItems<AttachedKey>, "from" | "last" | "maxVersion" | "size">;
 }
 
@@ -36,6 +38,7 @@ export class VisibleItems {
   /** All items, including the hidden (tombstoned) ones. */
   readonly all: SortedItems<Item>;
   readonly #hidden: Hidden;
+  /** How items are decoded. Undefined means the usual, complete decoding. */
   #read: ItemReader<Item> | undefined;
 
   constructor(all: SortedItems<Item>, hidden: Hidden = new Map()) {
@@ -97,14 +100,15 @@ export class VisibleItems {
   }
 
   /**
-   * Like `from`, but also yields null for each hidden item that it visits. Replicas differ in those, so `apply` must
-   * not use it.
+   * Like `from`, but also yields null for each hidden item that it visits, so that a reader can pause. It jumps over
+   * long runs of hidden items. Replicas purge at different times and so see different nulls, so no command may use
+   * this.
    */
   scanFrom(key: string): Generator<Item | null, void, undefined> {
     return this.#hidden.size === 0 ? this.all.fromWith(key, this.#read) : this.#visibleFrom(key, true);
   }
 
-  /** Yields all items, and null for each hidden one, so that a reader can pause within a long run of them. */
+  /** Like `scanFrom` for the whole map, but it never jumps: it yields exactly one null for every hidden item. */
   scan(): Generator<Item | null> {
     return this.#hidden.size === 0 ? this.all.fromWith("", this.#read) : this.#scanWithNulls();
   }
@@ -135,7 +139,9 @@ export class VisibleItems {
   }
 
   /**
-   * Exponential search: returns a key from `start` on in the next block that has a visible item, or null if none has.
+   * Returns the key at which a scan that has reached `start` should continue, or null if no visible item follows. That
+   * is `start` itself if the rest of its block (a leaf of the tree) has a visible item, and otherwise the lower bound
+   * of the first block that has one. The search doubles its stride while it finds only hidden items.
    */
   #skipHiddenBlocks(start: string): string | null {
     let from = start;
@@ -185,6 +191,7 @@ export class ItemMap extends VisibleItems {
 
   /** `onPurged` is called for each lazily deleted item (see `hide` and `cut`) when its memory is released. */
   constructor(onPurged: (item: Item) => void) {
+    // The two need each other: `keyRefs` points at records in the map, and the map reports when it moves those records.
     const keyRefs: KeyRefs = new KeyRefs(() => map);
     const map = new SortedList(ITEM_RECORD, { onRebuild: (leaves) => keyRefs.follow(leaves) });
     const lists = new Map<Int64, SortedList<AttachedKey>[]>();
@@ -219,7 +226,7 @@ export class ItemMap extends VisibleItems {
     const old = this.hasHidden ? this.#map.find(item.key) : undefined;
     if (old !== undefined) {
       for (const list of this.#lists.get(old.lease) ?? []) list.delete(old);
-      this.#purgeAll(old.lease, [old]);
+      this.#deleteHidden(old.lease, [old]);
     }
     this.#map.add(item);
   }
@@ -230,7 +237,8 @@ export class ItemMap extends VisibleItems {
   }
 
   replace(item: Item, next: Item): void {
-    // A record that is overwritten in place counts too, because a reader may hold its copy in the history.
+    // This counts even if the record is overwritten in place. The history keeps a copy of the old item, and a snapshot
+    // may keep that copy alive.
     this.#replacedBytes += costOf(item);
     this.#map.add(next);
   }
@@ -262,7 +270,7 @@ export class ItemMap extends VisibleItems {
   purgeHidden(): number {
     const [lease, [list]] = this.#lists.entries().next().value as [Int64, [SortedList<AttachedKey>]];
     const items = list.pop().map(({ key }) => this.#map.find(key) as Item);
-    this.#purgeAll(lease, items);
+    this.#deleteHidden(lease, items);
     return items.length;
   }
 
@@ -281,6 +289,7 @@ export class ItemMap extends VisibleItems {
     return new VisibleItems(this.#map.cut(from, to), hidden);
   }
 
+  /** Accounts for the freeing of an item that `cut` has already taken out of the tree. */
   purge(item: Item): void {
     this.#onPurged(item);
   }
@@ -297,7 +306,8 @@ export class ItemMap extends VisibleItems {
     return new VisibleItems(this.#map.freeze(), hidden);
   }
 
-  #purgeAll(lease: Int64, items: readonly Item[]): void {
+  /** Deletes hidden items from the tree. The caller has already taken them out of the lease's list. */
+  #deleteHidden(lease: Int64, items: readonly Item[]): void {
     for (const item of items) {
       this.#map.delete(item);
       this.#onPurged(item);

@@ -1,10 +1,12 @@
 // References to the store's items (keys with their values), for reads that find many, such as a large range of etcd's
 // API. Most items are stored as packed records in the pages of a B+tree (tree/page.ts).
 //
-// Decoding an item copies its key and value to V8's heap, which may be much smaller than the store. A lazy item leaves
-// its value in the page or in the history until it is read, and `ItemRefs` keeps only the place of each lazy item. A
-// reference into a page is valid until the next write, or for good once the map has been frozen. A lazy item has
-// getters, which a spread omits.
+// Decoding an item copies its key and value to V8's heap, which may be much smaller than the store. So a *lazy item*
+// leaves its value in the page or in the history until it is read. `ItemRefs` goes further, and keeps only the place of
+// each lazy item.
+//
+// Two cautions apply. A reference into a page is valid only until the next write, unless the page belongs to a frozen
+// (copy-on-write) view of the tree. And a lazy item must not be copied with `{ ...item }`, which omits its getters.
 
 import type { Int64 } from "../etcd-commands.js";
 import { itemBeforeAppend, PastChanges } from "./history/change-log.js";
@@ -33,10 +35,12 @@ export function metadataAt(page: PageBytes, offset: number): Item {
   return ITEM_RECORD.read("", metadataReader.open(page, offset));
 }
 
-/** A lazy item whose record is at `offset` in a page. */
+/** A lazy item whose record is at `offset` in a page. items/items.ts describes the fields of an `Item`. */
 class PageItem implements Item {
+  /** The size of the value. */
   readonly bytes: number;
   readonly version: number;
+  /** The key's version before its creation; etcd's version is `version - base`. */
   readonly base: number;
   readonly created: number;
   readonly modified: number;
@@ -56,6 +60,7 @@ class PageItem implements Item {
     this.created = item.created;
     this.modified = item.modified;
     this.lease = item.lease;
+    // `metadataAt` returns "" in place of any text, and an empty array in place of any bytes.
     this.isText = item.value === "";
     this.page = page;
     this.offset = offset;
@@ -118,8 +123,11 @@ export function lazyItemAt({ slots, bytes }: Page<Item>, index: number, key?: st
 }
 
 /**
- * Returns a key's state before a change. An append records only the old length, so for one `laterItem` must return the
- * key after it, or after further appends.
+ * Returns a key's state before the change at `index`, or null if the key was absent. An append records only the old
+ * length. So if the change is an append, `laterItem` must return the key's item after it, or after further appends.
+ *
+ * Only a short item becomes lazy, because reading it from a packed record makes a copy. A long item is never packed, so
+ * it can be shared as it is.
  */
 export function lazyItemBefore(changes: PastChanges, index: number, laterItem?: () => Item): Item | null {
   const { before, appendedAt } = changes.at(index);
@@ -131,7 +139,10 @@ export function lazyItemBefore(changes: PastChanges, index: number, laterItem?: 
   return new PastItem(item, changes, index, later instanceof PastItem ? (later.whole ?? later) : later);
 }
 
-/** Returns a value for an encoder, which must not pass it on: it may be a view of a page, also if it is text. */
+/**
+ * Returns a value without copying it, for an encoder. The result may be a view of a page, so the caller must not keep
+ * it or pass it on. Such a view has the UTF-8 bytes if the value is text.
+ */
 export function borrowValue(item: Item): StoredValue {
   return item instanceof PageItem ? item.view() : item.value;
 }
@@ -166,6 +177,7 @@ export class ItemRefs {
   readonly #holders: Holder[] = [];
   /** Two numbers for each item: the index of its holder, and its position in that. */
   readonly #places = new NumberList();
+  /** The permutation that `reorder` has set, if any. */
   #indexOf: ((index: number) => number) | undefined;
 
   get length(): number {

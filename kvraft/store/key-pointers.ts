@@ -1,6 +1,9 @@
 // Saves memory for long keys that are attached to a lease. A lease must know its keys. In place of a copy of a long
-// key, it holds a pointer to the key's record in the store's B+tree (tree/leaf.ts). This file serves the leases that
-// are objects (leases/granted.ts), and key-refs.ts those that are packed records.
+// key, it holds a pointer to the key's record in the store's B+tree (tree/leaf.ts).
+//
+// The store holds a lease in one of two forms. The lease behind a key's TTL is usually a record in a buffer, and
+// key-refs.ts keeps the pointer for it. Any other lease is a JavaScript object (leases/granted.ts), which holds the
+// `KeyPointer`s of this file.
 //
 // A record keeps its key until the tree rebuilds its leaf and reuses the buffer. So each buffer knows the pointers into
 // it. At a rebuild they follow their records, and one whose record is gone takes a copy of its key. A pointer is
@@ -39,13 +42,17 @@ export class KeyPointers {
   /** A record has at most one pointer, so overwrites in place do not grow these lists. */
   readonly #byBuffer = new WeakMap<PageBytes, KeyPointer[]>();
 
-  /** Points at an item's record. If the item is an object, the pointer shares its string. */
+  /**
+   * Points at the item at `index` of a leaf. A leaf's slot is either the offset of a record, or the item as an object.
+   * In the second case the pointer shares the object's string.
+   */
   point(pointer: KeyPointer, { bytes, slots }: Leaf<Item>, index: number): void {
     const slot = slots[index] as number | Item;
     if (typeof slot !== "number") {
       pointer.holder = slot.key;
       return;
     }
+
     const pointers = this.#byBuffer.get(bytes) ?? [];
     if (pointers.length === 0) this.#byBuffer.set(bytes, pointers);
     const previous = pointers.findIndex(({ offset }) => offset === slot);
@@ -58,7 +65,10 @@ export class KeyPointers {
     pointer.offset = slot;
   }
 
-  /** See `Schema.onRebuild`. */
+  /**
+   * The tree calls this before it rebuilds `oldLeaves`. Afterwards it calls the returned function with the new leaves,
+   * which hold the same items in the same order. That function moves each pointer to its item's new record.
+   */
   follow(oldLeaves: readonly Leaf<Item>[]): ((leaves: readonly Leaf<Item>[]) => void) | undefined {
     if (!oldLeaves.some(({ bytes }) => this.#byBuffer.has(bytes))) return undefined;
     const pointers = oldLeaves.flatMap((leaf) => this.#takeFrom(leaf));

@@ -1,10 +1,10 @@
 // Finds the key that belongs to a TTL, if that key is too long to copy. Each TTL is a lease that is dedicated to one
 // key (leases/ttl-leases.ts), and the key is a record in a leaf of the store's B+tree.
 //
-// An expiry names only leases, so each TTL must know its key. The store counts at most 200 bytes for that. In place of
-// a long key, a TTL therefore has a pointer to the item's own record. The tree reuses a buffer only when it rebuilds a
-// leaf, and the pointers follow their records then. The buffer of a deleted range is never reused, so its keys stay
-// readable until they are collected.
+// An expiry names only leases, so each TTL must know its key. The store's memory estimate allows at most 200 bytes per
+// key for that, which the copy of a long key would exceed. In place of a long key, a TTL therefore has a pointer to the
+// item's own record. The tree reuses a buffer only when it rebuilds a leaf, and the pointers follow their records then.
+// The buffer of a deleted range is never reused, so its keys stay readable until they are collected.
 
 import type { Int64 } from "../etcd-commands.js";
 import { IdMap } from "./id-map.js";
@@ -17,7 +17,7 @@ import { Page } from "./tree/page.js";
 import { keyAt, keyLengthAt, MAX_PACKED_KEY, type PageBytes } from "./tree/records.js";
 import type { SortedItems } from "./tree/sorted-items.js";
 
-/** A copy of a key of up to this length takes about what the store counts for it. */
+/** A copy of a key of up to this length fits into what the memory estimate allows for a lease. */
 const MAX_COPIED_KEY = 160;
 
 /**
@@ -46,9 +46,14 @@ function leaseOfLongKey(page: Page<Item>, index: number): Int64 {
   return isLongKey(length) ? lazyItemAt(page, index).lease : 0;
 }
 
+/**
+ * Keeps the leases' references to long keys valid while the tree moves its records. There are two kinds of reference. A
+ * lease that is a packed record cannot hold an object, so its `KeyRef` is kept here, under the lease's id. A lease that
+ * is an object holds its own `KeyPointer`s (key-pointers.ts).
+ */
 export class KeyRefs {
-  readonly #pointers = new KeyPointers();
-  readonly #refs = new IdMap<KeyRef>();
+  readonly #pointersOfObjectLeases = new KeyPointers();
+  readonly #refsByLease = new IdMap<KeyRef>();
   readonly #items: () => SortedItems<Item>;
 
   constructor(items: () => SortedItems<Item>) {
@@ -56,11 +61,11 @@ export class KeyRefs {
   }
 
   get size(): number {
-    return this.#refs.size;
+    return this.#refsByLease.size;
   }
 
   get(lease: Int64): string | undefined {
-    const ref = this.#refs.get(lease);
+    const ref = this.#refsByLease.get(lease);
     return ref && keyOf(ref);
   }
 
@@ -71,36 +76,41 @@ export class KeyRefs {
   add(lease: Int64, key: string): boolean {
     if (!isLongKey(key.length)) return false;
     const ref: KeyRef = { holder: key, offset: 0 };
+    // The callback is the only place that sees the item's leaf, so it also aims the reference.
     const item = this.#items().findWith(key, (leaf, index) => {
       pointAt(ref, leaf, index);
       return lazyItemAt(leaf, index);
     });
     if (item?.lease !== lease) return false;
-    this.#refs.set(lease, ref);
+    this.#refsByLease.set(lease, ref);
     return true;
   }
 
   delete(lease: Int64): void {
-    if (this.#refs.get(lease) !== undefined) this.#refs.delete(lease);
+    if (this.#refsByLease.get(lease) !== undefined) this.#refsByLease.delete(lease);
   }
 
   /**
-   * Returns a pointer to a stored item's key, if that is long. It is for a lease that is an object, and can hold it.
+   * Returns a pointer to the key of a stored item, or undefined if the key needs none. The caller gives the pointer to
+   * a lease that is an object.
    */
   pointerTo(item: Item): KeyPointer | undefined {
     if (!isLongKey(item.key.length)) return undefined;
     const pointer = new KeyPointer(item);
     const found = this.#items().findWith(item.key, (leaf, index) => {
-      this.#pointers.point(pointer, leaf, index);
+      this.#pointersOfObjectLeases.point(pointer, leaf, index);
       return item;
     });
     return found && pointer;
   }
 
-  /** See `Schema.onRebuild`. */
+  /**
+   * The tree calls this before it rebuilds `oldLeaves`. Afterwards it calls the returned function with the new leaves,
+   * which hold the same items in the same order. That function moves each reference to its item's new record.
+   */
   follow(oldLeaves: readonly Leaf<Item>[]): (leaves: readonly Leaf<Item>[]) => void {
     const moveRefs = this.#followRefs(oldLeaves);
-    const movePointers = this.#pointers.follow(oldLeaves);
+    const movePointers = this.#pointersOfObjectLeases.follow(oldLeaves);
     return (leaves) => {
       moveRefs?.(leaves);
       movePointers?.(leaves);
@@ -121,9 +131,12 @@ export class KeyRefs {
     };
   }
 
-  /** A second key may have the same lease for a moment, so the id alone does not identify the item. */
+  /**
+   * Returns the reference that points at this item, if there is one. The lease's id alone does not identify the item: a
+   * client may put a second key with the same lease, and that key enters the tree before the lease learns of it.
+   */
   #refTo(leaf: Leaf<Item>, index: number): KeyRef | undefined {
-    const ref = this.#refs.get(leaseOfLongKey(leaf, index));
+    const ref = this.#refsByLease.get(leaseOfLongKey(leaf, index));
     if (ref === undefined) return undefined;
     const isSameRecord = ref.holder === leaf.bytes && ref.offset === leaf.slots[index];
     return isSameRecord || keyOf(ref) === leaf.keyAt(index) ? ref : undefined;
@@ -131,8 +144,9 @@ export class KeyRefs {
 }
 
 /**
- * Returns a page in which each leased item with a long key is an object. A snapshot saves those as rows, because the
- * restore of every release attaches a row to its lease.
+ * Returns a page in which each leased item with a long key is an object. A snapshot then saves such an item as a
+ * separate row, outside the page. The saved record of its TTL does not name the key, so the restore must attach the
+ * item to its lease, and every release of kvraft does that for the items in rows.
  */
 export function withLongKeysUnpacked(page: Page<Item>): Page<Item> {
   const slots = page.slots.map((slot, i) => (leaseOfLongKey(page, i) === 0 ? slot : page.itemAt(i, ITEM_RECORD)));

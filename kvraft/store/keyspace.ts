@@ -41,8 +41,8 @@ export class Keyspace {
    */
   deletedVersion = 0;
   /**
-   * The revision at which a restored cluster began, or 0. A read at a lower revision may have seen writes that are
-   * lost.
+   * If the cluster was restored from a backup, this is the revision at which it began again, and otherwise 0. A client
+   * that has read at a lower revision may have seen writes that the backup lacks.
    */
   floor = 0;
   /**
@@ -52,8 +52,15 @@ export class Keyspace {
   readonly #footprint = new Footprint();
   /** The deleted ranges, each with the number of its items that have yet to be collected. */
   readonly #garbage: { readonly items: Iterator<Item>; left: number }[] = [];
-  /** The keys that `upgradeInSteps` has to move, and perhaps some that are garbage. Null from cluster version 2 on. */
+  /**
+   * Some non-ASCII keys are stored differently in cluster versions 1 and 2 (keys.ts). These are the keys that
+   * `upgradeInSteps` will have to convert, and perhaps some that are garbage. Null from cluster version 2 on.
+   */
   #version1Keys: KeySet | null = new KeySet();
+  /**
+   * Whether a key that a lease still lists is garbage. That is so if the key is absent, or if it has been put again
+   * without this lease.
+   */
   readonly #isDeleted = ({ key, lease }: Item): boolean =>
     this.#garbage.length > 0 && this.items.get(key)?.lease !== lease;
 
@@ -75,15 +82,17 @@ export class Keyspace {
     const keys = this.#version1Keys?.values() ?? [];
     this.#version1Keys = null;
     this.leases.encodeKey = toByteString;
+
     for (const key of keys) {
       if (mustPause()) yield;
       const item = this.items.get(key);
       if (item === undefined) continue;
+
       // Adding the new key first keeps a lease that is dedicated to the old one from ending.
       const moved = { ...item, key: upgradedKey(key) };
       this.#insert(moved);
-      // A key may name a lease that a rollback of cluster version 1 has lost. It must not join a later lease with that
-      // id.
+      // Attach the new key only if the lease lists the old key. A rollback may have lost the key's real lease (see
+      // `rollBack`), and the key must not join a later lease that has the same id.
       if (this.leases.get(item.lease)?.keyFrom(key) === key) this.attach(moved);
       this.delete(item);
     }
@@ -102,12 +111,15 @@ export class Keyspace {
     return this.#footprint.heapBytes(this.leases, clusterVersion);
   }
 
-  /** The memory that long text takes beyond the count. Replicas may differ in it. */
+  /** The memory of the objects around long text values, which `bytesIn` leaves out. Replicas may differ in it. */
   get uncountedBytes(): number {
     return this.#footprint.uncountedBytes;
   }
 
-  /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
+  /**
+   * Whether a size stays within `limit` once all garbage is gone. `bytes` measures that size, which shrinks as garbage
+   * is collected. This collects no more than it takes to find out.
+   */
   hasCapacity(bytes: () => number, limit: number): boolean {
     while (bytes() > limit) if (!this.collect(1)) return bytes() <= limit;
     return true;
@@ -154,14 +166,18 @@ export class Keyspace {
   }
 
   /**
-   * Adds the items of a saved page. If the snapshot also has pages of TTLs (`hasTtlPages`), those leases already name
-   * their keys, except for long keys.
+   * Adds the items of a page from a snapshot. If the snapshot also has pages of TTL leases (`hasTtlPages`), those
+   * leases already name their keys, so the items need not be attached to them. Long keys are the exception
+   * (key-refs.ts).
    */
   addPage(records: unknown, hasTtlPages: boolean): void {
     const mustAttach = (keyLength: number, lease: Int64): boolean =>
       lease !== 0 && (!hasTtlPages || isLongKey(keyLength) || this.leases.objectOf(lease) !== undefined);
     const { page, samples } = readItems(records, mustAttach);
     this.items.append(page);
+
+    // To save time, `readItems` decodes only one sample for `count` items of the same size. An item that must be
+    // attached or is in a wait queue is always a sample of its own.
     for (const { item, count } of samples) {
       this.queues.count(item.key, 1);
       this.#footprint.count(item, count);
@@ -182,13 +198,15 @@ export class Keyspace {
 
   /** Replaces an item with its next version. */
   change(item: Item, next: Item): void {
-    // The old lease may point at the record that is about to be replaced.
+    // Detach first, because the old lease may read the key from the record that is about to be replaced.
     if (item.lease !== next.lease) this.leases.detachStored(item.lease, item.key);
     this.items.replace(item, next);
+
     if (!countsTheSame(item, next)) {
       this.#footprint.count(item, -1);
       this.#footprint.count(next, 1);
     }
+
     if (item.lease !== next.lease) {
       this.attach(next);
     } else if (next.lease !== 0) {
@@ -201,10 +219,10 @@ export class Keyspace {
     this.queues.count(item.key, -1);
     this.#footprint.count(item, -1);
     this.items.delete(item);
-    this.#forget(item.key);
+    this.#untrackVersion1Key(item.key);
   }
 
-  #forget(key: string): void {
+  #untrackVersion1Key(key: string): void {
     const keys = this.#version1Keys;
     if (keys !== null && keys.size > 0 && keys.has(key) && this.items.get(key) === undefined) keys.delete(key);
   }
@@ -230,13 +248,14 @@ export class Keyspace {
     return removed;
   }
 
-  /** Ends a lease with many keys, tombstones them in O(log n), and returns them. `collect` frees them later. */
+  /** Ends a lease with many keys, marks them as deleted in O(log n), and returns them. `collect` frees them later. */
   *revokeLazily(id: Int64): Steps<RemovedItems> {
     const removed = this.items.hide(id, this.leases.take(id)?.keyList as SortedList<AttachedKey>);
     yield* this.#noteDeleted(removed);
     return removed;
   }
 
+  /** Does the part of a lazy delete that cannot wait: it updates `deletedVersion` and the wait queues. */
   *#noteDeleted(removed: RemovedItems): Steps {
     this.deletedVersion = Math.max(this.deletedVersion, removed.all.maxVersion);
     for (const root of QUEUE_ROOTS) {
@@ -248,29 +267,32 @@ export class Keyspace {
     }
   }
 
-  /** Undoes a refused transaction by its undo log, `steps`, and brings back the leases that it has ended. */
-  *rollBack(steps: readonly UndoEntry[], clusterVersion: number): Steps {
-    if (steps.some(isRemoval)) yield* this.collectAll();
-    // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1
-    // revives only the leases that ended before the rollback. So it loses such a dedicated lease, but all version 1
-    // replicas must behave alike.
+  /** Undoes a refused transaction by its undo log, and brings back the leases that it has ended. */
+  *rollBack(undoLog: readonly UndoEntry[], clusterVersion: number): Steps {
+    if (undoLog.some(isRemoval)) yield* this.collectAll();
+
+    // Undoing a write deletes the key and restores its old item. The delete ends a lease that is dedicated to the key,
+    // so the restore revives that lease. Cluster version 1 has a flaw here, which all its replicas must reproduce: it
+    // revives only the leases that had ended before the rollback, and so loses this lease. Null means that all are
+    // revived.
     const revivable = supports(clusterVersion, "leaseClock") ? null : this.leases.ended();
     const restore = (item: Item): void => {
       if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
       this.add(item);
     };
-    for (const step of steps.toReversed()) {
+
+    for (const entry of undoLog.toReversed()) {
       if (mustPause()) yield;
-      if (isRemoval(step)) {
-        for (const item of step.from()) {
+      if (isRemoval(entry)) {
+        for (const item of entry.from()) {
           restore(item);
           if (mustPause()) yield;
         }
         continue;
       }
-      const item = this.items.get(step.key);
+      const item = this.items.get(entry.key);
       if (item !== undefined) this.delete(item);
-      if (step.before !== null) restore(step.before);
+      if (entry.before !== null) restore(entry.before);
     }
   }
 
@@ -278,6 +300,7 @@ export class Keyspace {
   *countOthersIn(queue: string, key: string): Steps<number> {
     let length = this.queues.lengthOf(queue);
     if (length === undefined) {
+      // The index does not cover this prefix, so count its keys.
       length = 0;
       for (const item of this.items.from(queue)) {
         if (!item.key.startsWith(queue)) break;
@@ -302,21 +325,23 @@ export class Keyspace {
     return this.hasGarbage;
   }
 
-  /** Collects a block of a deleted range, and returns the number of its items. */
+  /** Collects a block of a deleted range, and returns the number of its items, or 0 if no range is left. */
   #collectBlock(): number {
     const range = this.#garbage.at(-1);
     if (range === undefined) return 0;
     const count = Math.min(range.left, BLOCK_ITEMS);
     range.left -= count;
     if (range.left === 0) this.#garbage.pop();
+
     for (let i = 0; i < count; i++) {
       const item = range.items.next().value as Item;
-      // A deleted key is not detached from its lease if it was put again with that lease, or if a new, empty lease
-      // reuses the id.
-      const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
-      if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detachStored(item.lease, item.key);
+      // Detach the key from its lease, unless a new, empty lease reuses the id, or the key was put again with that
+      // lease. If the lease no longer exists, `detachStored` does nothing.
+      const mayBeAttached = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
+      if (mayBeAttached && this.items.get(item.key)?.lease !== item.lease)
+        this.leases.detachStored(item.lease, item.key);
       this.items.purge(item);
-      this.#forget(item.key);
+      this.#untrackVersion1Key(item.key);
     }
     return count;
   }

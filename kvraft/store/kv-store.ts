@@ -1,14 +1,19 @@
-// The replicated state machine of the key/value store. `Keyspace` holds the current keys and leases, and `Writer`
-// applies commands to it. Each revision's undo log feeds the `History` (old revisions) and the `Fanout` (watches).
-// Replicas must agree, so behaviour that differs between cluster versions depends on `context.rules`, the cluster
-// version. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as they enter, and their
-// results as they leave.
+// The replicated state machine of the key/value store. It ties these parts together:
 //
-// An Append passes `apply`, and takes effect in writer.ts.
+//   command -> Writer -> Keyspace (the current keys and leases)
+//                 |
+//                 +-- each revision's undo log --> History (old revisions) and Fanout (watches)
 //
-// A Get ends in `query`, where it arrives as a bare string, its key. By then service/server/queries.ts has confirmed
-// that this server still leads, and the server has applied all that was committed before the Get. So a plain lookup is
-// linearizable. The reply carries the value and version, or null, and resolves the Clerk's promise.
+// A write, such as an Append, enters through `apply`, which hands it to the `Writer` (writer.ts).
+//
+// A Get enters through `query`, where it arrives as a bare string, its key. By then service/server/queries.ts has
+// confirmed that this server still leads, and the server has applied all that was committed before the Get. So a plain
+// lookup is linearizable. The reply carries the value and version, or null, and resolves the Clerk's promise.
+//
+// Replicas must agree even during a rolling upgrade, so new behaviour depends on the *cluster version*, which the
+// `StateMachine` interface calls `rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are
+// converted as they enter, and their results as they leave. A method that returns `Steps` is a generator, which yields
+// where the server may pause it.
 
 import { allowShadowing, Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";
@@ -54,9 +59,9 @@ export interface StoreListener {
 
 /** The callbacks and settings that a server installs on its store. */
 interface StoreHooks {
-  /** Called when there is deferred work for `work`. */
+  /** Called when the store has deferred work. The server must then call `KvStore.work` until none is left. */
   onWork?: () => void;
-  /** Called when a restore has left chunks for `History.decodeSaved`. */
+  /** Called when a restore has left some history undecoded. The server must then call `History.decodeSaved`. */
   onSavedHistory?: () => void;
   /** Called after a snapshot has replaced the state. */
   onRestore?: () => void;
@@ -65,11 +70,21 @@ interface StoreHooks {
   /** Gets the changes of each revision. */
   listener?: StoreListener | undefined;
   /**
-   * The last recall: a diverged replica's notice that ends the watches and scans which it has served. The store was
-   * then at `revision`. A diverged replica may have served wrong data up to `served`, which is higher if it has applied
-   * writes that the others refused. A later recall has a higher `index`.
+   * The last *recall*. If a replica's state turns out to differ from that of the others, it may have served wrong data.
+   * The recall is its notice of that, and ends the watches and scans that it has served.
    */
-  recall?: { readonly index: number; readonly revision: number; readonly served: number; readonly atMs: number };
+  recall?: {
+    /** Orders the recalls: a later recall has a higher index. */
+    readonly index: number;
+    /** This store's revision at the time of the recall. */
+    readonly revision: number;
+    /**
+     * The last revision for which wrong data may have been served. It is above `revision` if the faulty replica has
+     * applied writes that the others refused.
+     */
+    readonly served: number;
+    readonly atMs: number;
+  };
   /** Says how much history this replica keeps, and for how long. Set it before the first restore. */
   retention?: Retention | undefined;
 }
@@ -80,13 +95,17 @@ const SLICE_KEYS = 2048;
 /** The key-value state machine, with versioned keys, leases and a history of recent changes. */
 export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryResult> {
   readonly hasStableSnapshots = true;
-  /** @internal A subclass that overrides `restore` may read its chunks synchronously. */
+  /**
+   * @internal Whether `restore` can take chunks that arrive asynchronously. A subclass that overrides `restore` may
+   * read them synchronously, so for such a subclass this is false.
+   */
   readonly [Internal.streamsRestore]: boolean = this.restore === KvStore.prototype.restore;
   readonly followsClusterVersion = true;
   readonly #hooks: StoreHooks = {};
   /** @internal */
   readonly [Internal.hooks] = this.#hooks;
-  // This class uses its internal members by private names, because a subclass may have taken the public ones.
+  // A user's subclass may define members of its own that are named `fanout`, `watchers`, `history` and so on, and would
+  // then hide the getters below (see `allowShadowing` at the end). So this class always uses the #private names.
   readonly #fanout: Fanout;
   readonly #watchers: Watchers;
   #evictedRevisions = 0;
@@ -94,7 +113,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   #minHistoryBytes = Infinity;
   #keys = new Keyspace();
   #history = new History();
-  #writer = this.#writerAt(0);
+  #writer = this.#newWriterAt(0);
   /** The last revision that is completely applied. The writer's revision is ahead of it while a command is paused. */
   #revision = 0;
   readonly #savedHistoryBytes: number | (() => number);
@@ -182,7 +201,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#keys.leases;
   }
 
-  /** @internal Returns a lease, unless it has ended with its only key. */
+  /** @internal Returns a lease, unless it belonged to a single key that has been deleted. */
   leaseOf(id: Int64): Granted | undefined {
     return this.#keys.leaseOf(id);
   }
@@ -202,24 +221,29 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return [this.#fanout.work(), this.#workOnHistory(), this.#keys.collect(SLICE_KEYS)].includes(true);
   }
 
+  /** Builds deferred records, and frees the revisions that etcd's Compact has dropped. Returns whether more is left. */
   #workOnHistory(): boolean {
     const history = this.#history;
     const { oldest } = history;
     const isFilling = history.fill(SLICE_KEYS);
-    if (!this.#isHistoryLasting) return isFilling;
+    if (!this.#keepsHistoryUntilCompact) return isFilling;
+
     this.#countEvictions(oldest);
     return history.release(this.#keys.compacted, this.#minHistoryBytes, SLICE_KEYS) || isFilling;
   }
 
   /** Whether the history is kept until etcd's Compact. Below cluster version 2 there is no Compact. */
-  get #isHistoryLasting(): boolean {
+  get #keepsHistoryUntilCompact(): boolean {
     return this.#hooks.retention?.lastsUntilCompacted === true && supports(this.#clusterVersion, "etcdApi");
   }
 
-  /** Counts the revisions from `oldest` on that the history has lost although they were not compacted. */
+  /**
+   * Counts the revisions that the history has just dropped for lack of memory, although no client has compacted them.
+   * `oldest` was the history's oldest revision beforehand.
+   */
   #countEvictions(oldest: number): void {
     const evicted = this.#history.oldest - Math.max(oldest, this.#keys.compacted);
-    if (evicted <= 0 || !this.#isHistoryLasting) return;
+    if (evicted <= 0 || !this.#keepsHistoryUntilCompact) return;
     this.#evictedRevisions += evicted;
     this.#hooks.retention?.onEvicted(this.#history.oldest);
   }
@@ -234,10 +258,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#keys.collectAll();
   }
 
+  /** Returns the lowest cluster version at which a command can be applied. */
   minRules(op: WriteOp): number {
     return minClusterVersion(op);
   }
 
+  /** Sets the cluster version. When it first reaches 2, the store converts its keys to byte order. */
   onRules(clusterVersion: number): void {
     this.#clusterVersion = clusterVersion;
     if (supports(clusterVersion, "byteKeys") && !this.#keys.isUpgraded) {
@@ -245,7 +271,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
   }
 
-  /** @internal */
+  /** @internal Converts the keys for a new cluster version, with pauses. */
   *[Internal.prepareRules](clusterVersion: number): Steps {
     if (!supports(clusterVersion, "byteKeys") || this.#keys.isUpgraded) return;
     yield* this.#keys.upgradeInSteps();
@@ -272,9 +298,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
       case QueryKind.leaseTtl:
       case QueryKind.sizes:
       case QueryKind.leases:
-        // Only a server knows its log position, its leases' deadlines and the caller of a survey.
+        // The server answers these queries itself. They depend on what the store does not know: the log position, the
+        // deadlines of leases, or the user who asks.
         return null;
       case QueryKind.renewLease:
+        // The result is the lease's TTL, or 0 if the lease has ended.
         return this.#keys.leaseOf(query[RenewLeaseQueryAt.lease]) === undefined
           ? 0
           : this.leases.keep(query[RenewLeaseQueryAt.lease]);
@@ -286,6 +314,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
    * got.
    */
   isHistorical(query: Query): boolean {
+    // The logic stays under the old name, so that an existing subclass that overrides `isTimeless` keeps working.
     return this.isTimeless(query);
   }
 
@@ -311,7 +340,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return { items, leases, history, revision, compacted, clusterVersion, unknown, maxReplyBytes, encodeKey };
   }
 
+  /** Answers a watch's long poll with the changes from revision `from` on. If there are none yet, it waits for one. */
   #changes(prefix: string, from: number): QueryResult | Promise<QueryResult> {
+    // Revision 0 only asks where a new watch should start.
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.#watchers.wait(prefix, from);
     const page = changesFrom(this.#view, prefix, from);
@@ -329,7 +360,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return result;
   }
 
-  /** @internal A subclass that overrides `apply` must see every command, so its commands do not pause. */
+  /**
+   * @internal Returns a generator that applies a long command with pauses, or undefined if the server should simply
+   * call `apply`. A subclass that overrides `apply` must see every command, so its commands never pause.
+   */
   [Internal.stepsOf](op: WriteOp, context: WriteContext): Steps<WriteResult> | undefined {
     return this[Internal.isQuick](op) || this.apply !== KvStore.prototype.apply
       ? undefined
@@ -346,53 +380,59 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.onRules(context.rules);
     const result = yield* this.#writer.apply(op, context);
     this.#revision = this.#writer.revision;
-    if (op[0] === OpKind.compact && this.#isHistoryLasting) {
+
+    // After etcd's Compact, `work` frees the compacted revisions. The Clerk's reads ignore a Compact, so the history
+    // must keep the size that the limits promise them. Only a command's context tells that size.
+    if (op[0] === OpKind.compact && this.#keepsHistoryUntilCompact) {
       this.#minHistoryBytes = context.limits.historyBytes ?? 0;
       this.#hooks.onWork?.();
     }
     return result;
   }
 
-  #writerAt(revision: number): Writer {
+  #newWriterAt(revision: number): Writer {
     return new Writer(this.#keys, revision, {
       onValue: (item, operand) => {
         const { onDamagedCopy } = this.#hooks;
         if (onDamagedCopy !== undefined && isDamagedCopy(operand, item)) onDamagedCopy(fromByteString(item.key));
       },
       onGarbage: () => this.#hooks.onWork?.(),
-      onRevision: (steps, context) => this.#commit(steps, context),
+      onRevision: (undoLog, context) => this.#commit(undoLog, context),
     });
   }
 
   /**
-   * Hands a revision's undo log, `steps`, to the history and the watches, and empties it. If that may take long, it
+   * Hands a revision's undo log to the history and the watches, and empties it. If that may take long, it
    * returns a generator that does the work, and that yields where the server may pause it.
    */
-  #commit(steps: UndoEntry[], { limits }: WriteContext): Steps | undefined {
-    const retention = this.#isHistoryLasting ? this.#hooks.retention : undefined;
+  #commit(undoLog: UndoEntry[], { limits }: WriteContext): Steps | undefined {
+    const retention = this.#keepsHistoryUntilCompact ? this.#hooks.retention : undefined;
     const spare = retention ? spareBytes(retention, this.#keys, this.#clusterVersion, this.#history) : 0;
     const historyBytes = (limits.historyBytes ?? 0) + spare;
-    const first = steps[0] as UndoEntry;
-    if (steps.length > 1 || isRemoval(first) || this.#fanout.size > 0 || this.#hooks.listener !== undefined) {
-      return this.#commitAll(steps.splice(0), historyBytes);
+
+    const first = undoLog[0] as UndoEntry;
+    if (undoLog.length > 1 || isRemoval(first) || this.#fanout.size > 0 || this.#hooks.listener !== undefined) {
+      return this.#commitInSteps(undoLog.splice(0), historyBytes);
     }
-    // Most writes change one key that is not watched.
+
+    // This is the fast path: most writes change one key, and nothing watches the store.
     const { oldest } = this.#history;
     this.#history.add(first, historyBytes);
     this.#countEvictions(oldest);
-    steps.pop();
+    undoLog.pop();
     this.#endRevision();
     return undefined;
   }
 
-  *#commitAll(steps: readonly UndoEntry[], historyBytes: number): Steps {
+  *#commitInSteps(undoLog: readonly UndoEntry[], historyBytes: number): Steps {
     const fanout = this.#fanout;
     const view = this.#view;
     const changes = new Changeset(this.#writer.revision);
-    for (const step of steps) {
-      changes.add(step);
+    for (const entry of undoLog) {
+      changes.add(entry);
       if (mustPause()) yield;
     }
+
     const { oldest } = view.history;
     // The snapshots of cluster version 1 depend on when the history is compacted.
     yield* record(
@@ -402,9 +442,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
       supports(this.#clusterVersion, "boundedWork") && this.#hooks.onWork !== undefined,
     );
     this.#countEvictions(oldest);
+
     const rows = fanout.size === 0 ? undefined : yield* rowsOf(changes, fanout, view);
     if (this.#hooks.listener !== undefined) yield* this.#hooks.listener.onChanges(changes);
-    // No pause may come between these two, or a long poll that times out would skip the revision.
+
+    // No pause may come between ending the revision and publishing it, or a long poll that times out would skip the
+    // revision.
     this.#endRevision();
     if (rows !== undefined) fanout.publish(changes.revision, rows);
   }
@@ -452,21 +495,28 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     restored.retention = this.#hooks.retention;
     if (chunks instanceof SnapshotChunks && chunks.areMany) return this.#restoreInSlices(chunks, restored);
     for (const chunk of chunks) restored.add(chunk);
-    while (restored.finish());
+    while (restored.finish()) {
+      // Each call does one slice of the final clean-up, and returns true while more is left.
+    }
     this[Internal.adopt](restored);
   }
 
   async #restoreInSlices(chunks: SnapshotChunks, restored: RestoredState): Promise<void> {
-    // The heap may not hold two full stores. Nothing is read or written until the restore has ended.
-    const { listener } = this.leases;
+    // Drop the old state first, because the heap may not hold two full stores. Nothing is read or written until the
+    // restore has ended.
+    const { listener: leaseListener } = this.leases;
     this.#keys = new Keyspace();
     this.#history = new History();
-    this.#writer = this.#writerAt(this.#revision);
-    this.leases.listener = listener;
+    this.#writer = this.#newWriterAt(this.#revision);
+    this.leases.listener = leaseListener;
+
+    // A server that starts from its own snapshot can serve sooner if it decodes the history afterwards.
     restored.mayDeferHistory = chunks[Internal.isOwnSnapshot];
+    // The restore modifies no chunk, so it can borrow views of the snapshot's bytes instead of copies.
     chunks[Internal.lendsChunks] = true;
     for await (const chunk of chunks) restored.add(chunk);
     while (restored.finish()) await chunks[Internal.pauseIfLong]();
+
     this[Internal.adopt](restored);
     if (restored.hasDeferredHistory) this.#hooks.onSavedHistory?.();
   }
@@ -476,20 +526,26 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return new RestoredState();
   }
 
-  /** @internal `RestoredState.unpagedKeys` of the last restore. */
+  /**
+   * @internal The number of keys in the last restored snapshot if it had no pages, and so was slow to load. Otherwise
+   * 0.
+   */
   [Internal.unpagedKeys] = 0;
 
   /** @internal Replaces the state with one that has been read completely. */
   [Internal.adopt](restored: RestoredState): void {
-    const { listener } = this.leases;
+    const { listener: leaseListener } = this.leases;
     this.#keys = restored.keyspace;
     this.#history = restored.history;
-    this.#writer = this.#writerAt(restored.revision);
+    this.#writer = this.#newWriterAt(restored.revision);
     this.#revision = restored.revision;
     this.#clusterVersion = restored.clusterVersion;
     this[Internal.unpagedKeys] = restored.unpagedKeys;
-    this.leases.listener = listener;
-    listener?.onReplaced();
+    this.leases.listener = leaseListener;
+
+    // Notify all that depend on the old state: the listener of the leases, the server, the listener of the changes, and
+    // the waiting watches.
+    leaseListener?.onReplaced();
     this.#hooks.onRestore?.();
     this.#hooks.listener?.onReplaced();
     this.#watchers.askAgain((prefix, from) => this.#changes(prefix, from));

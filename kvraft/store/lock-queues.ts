@@ -24,8 +24,10 @@ function withoutKey(members: Members, key: string): Members {
 }
 
 /**
- * An index of the keys in each wait queue of a lock, semaphore or job, so that reading a queue skips those nested in
- * it. It is derived from the store's keys.
+ * An index of the keys in each wait queue of a lock, semaphore or job. It is derived from the store's keys.
+ *
+ * A queue is the keys directly below a prefix: "a/1" is in the queue "a/", but "a/b/1" is in the queue "a/b/". Without
+ * the index, reading "a/" would have to scan the keys of "a/b/" too.
  */
 export class LockQueues {
   /** The keys of each wait queue, by its prefix. A single key is stored without an array. */

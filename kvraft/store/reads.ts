@@ -1,5 +1,8 @@
 // Answers the Clerk's queries `entry`, `list` and `changes` from one replica, for kv-store.ts. A read at an earlier
 // revision combines the present keys with the history's undo log. Lists and changes come in pages of bounded size.
+//
+// The results are tuples, as they go on the wire (commands.ts). A tuple of one element always means that the requested
+// revision is compacted, and holds the oldest revision that is still available.
 
 import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -76,8 +79,8 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
 }
 
 /**
- * The id is left out if the lease is dedicated to one key, or if an etcd client has chosen one that the Clerk cannot
- * name.
+ * Returns a lease's TTL and id for a reply. The id is left out if the lease is dedicated to one key, or if an etcd
+ * client has chosen one that the Clerk cannot name.
  */
 function termsOf({ id, isOwn, ttlMs }: Granted): [ttlMs: number, lease?: number] {
   return isOwn || typeof id !== "number" || id < 0 ? [ttlMs] : [ttlMs, id];
@@ -94,6 +97,7 @@ function withTtl({ items, leases }: StoreView, item: Item, row: KeyValue): Timed
   return [...row, leases.listener?.timeLeft?.(lease) ?? lease.ttlMs, ...termsOf(lease)];
 }
 
+/** Returns a key as it was at `revision`, or null if it was absent. `now` is its present item. */
 function itemAt(view: StoreView, key: string, now: Item | undefined, revision: number): Item | null {
   const isUnchanged = revision === view.revision || (now !== undefined && now.modified <= revision);
   return isUnchanged ? (now ?? null) : view.history.itemAt(key, revision, () => now);
@@ -101,8 +105,8 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
 
 /**
  * A page must have a row, or the client could not continue behind it. But a list at an earlier revision may first have
- * to skip any number of newer keys. This skips them for one slice, and returns the list that remains, or null if it has
- * reached the first row.
+ * to skip any number of keys that were created later. This skips them for one time slice, and returns the query for the
+ * rest of the list. It returns null if there is nothing more to skip.
  */
 export function skipNewerKeys(view: StoreView, query: ListQuery): ListQuery | null {
   const at = query[ListQueryAt.at];
@@ -128,7 +132,10 @@ function storedBounds({ encodeKey }: StoreView, [, prefix, from, to]: ListQuery)
   return boundsOf([encodeKey(prefix), encodeKey(from), encodeKey(to)]);
 }
 
-/** Reads one page of the keys in a span. `maxPageBytes` makes the page smaller than usual. */
+/**
+ * Reads one page of the keys in a span. `maxPageBytes` makes the page smaller than usual. The result is
+ * [revision, rows, hasMore], sometimes followed by the total number of keys in the span.
+ */
 export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity): QueryResult {
   const [, , , , limit, keysOnly, at] = query;
   const hasTtl = hasFlag(query, ListFlag.withTtl);
@@ -138,33 +145,41 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
   const rows: TimedKeyValue[] = [];
   let bytes = 0;
   const bounds = storedBounds(view, query);
-  // A server has built the history's index in slices. For any other caller, building it must not shorten the page.
+
+  // A read at an earlier revision may need the history's index by key. A server builds that index before it calls this
+  // function. For any other caller it is built here, before the page's budget of work starts, so that it does not
+  // shorten the page.
   if (revision < view.revision && view.history.unindexedFor(revision + 1) > 0) view.history.index();
   const maxWork = workDone() + SLICE_WORK;
+
   const [from, to] = bounds;
   const isReverse = hasFlag(query, ListFlag.reverse);
   // Most lists are of the present keys, and merging those with no changes would take a tenth of their time.
-  const isPlain = revision === view.revision && !isReverse;
-  for (const item of isPlain ? view.items.from(from) : itemsAt(view, revision, from, to, isReverse)) {
-    // Tombstones and newer keys take time, but fill no page. At the limit the search goes on, because `more` must then
-    // be exact.
-    const isLate = rows.length > 0 && rows.length !== limit && workDone() >= maxWork;
+  const isPresentAscending = revision === view.revision && !isReverse;
+  for (const item of isPresentAscending ? view.items.from(from) : itemsAt(view, revision, from, to, isReverse)) {
+    // Skipping deleted and newer keys takes time without filling the page, so a page also ends when its budget of work
+    // is spent. But once it has `limit` rows, the search goes on, because the client must learn whether another key
+    // exists.
+    const isOutOfTime = rows.length > 0 && rows.length !== limit && workDone() >= maxWork;
+    // In place of a key that did not exist at this revision, `itemsAt` yields only its name.
     if (typeof item === "string") {
-      if (isLate) return [revision, rows, true];
+      if (isOutOfTime) return [revision, rows, true];
       continue;
     }
     if (to !== "" && item.key >= to) break;
+
     const row = rowOf(item, view.unknown, keysOnly);
     // Only an ASCII key is the same string as text and as bytes.
     const keyBytes = row[KeyValueAt.key] === item.key ? item.key.length : utf8Length(row[KeyValueAt.key]);
     const rowBytes = ITEM_BYTES + keyBytes + (keysOnly ? 0 : item.bytes);
-    const isFull = isLate || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
+    const isFull = isOutOfTime || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
     // `countKeys` asks for one key without its value, which is a query that older nodes accept too.
     const hasTotal = isFull || (keysOnly && limit === 1 && rows.length === 1);
     if (hasTotal && revision === view.revision && supports(view.clusterVersion, "streams")) {
       return [revision, rows, true, view.items.countIn(...bounds)];
     }
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
+
     rows.push(hasTtl ? withTtl(view, item, row) : row);
     bytes += rowBytes;
   }
@@ -173,7 +188,7 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
 
 /**
  * Yields the items of a range as they were at `revision`, by merging the present keys with those that have changed
- * since. For one that did not exist then, it yields the key.
+ * since. For a key that did not exist at `revision`, it yields just the key, as a string.
  */
 function* itemsAt(
   view: StoreView,
@@ -186,15 +201,16 @@ function* itemsAt(
   const start = isReverse ? to : from;
   const changed = revision < view.revision ? view.history.keysChangedAfter(revision, start, isReverse) : undefined;
   let item = present.next().value ?? undefined;
-  let other = changed?.next().value as string | undefined;
+  let changedKey = changed?.next().value as string | undefined;
   for (;;) {
-    const isNext = item !== undefined && (other === undefined || (isReverse ? item.key >= other : item.key <= other));
-    const key = isNext ? item?.key : other;
+    const isNext =
+      item !== undefined && (changedKey === undefined || (isReverse ? item.key >= changedKey : item.key <= changedKey));
+    const key = isNext ? item?.key : changedKey;
     if (key === undefined || (isReverse ? key < from : to !== "" && key >= to)) return;
     const now = item?.key === key ? item : undefined;
     yield itemAt(view, key, now, revision) ?? key;
     if (now !== undefined) item = present.next().value ?? undefined;
-    if (other === key) other = changed?.next().value as string | undefined;
+    if (changedKey === key) changedKey = changed?.next().value as string | undefined;
   }
 }
 
@@ -227,7 +243,10 @@ export function storedChangesFrom(
     last.push(row);
     bytes += bytesOfRow(row);
     count++;
+
+    // If the page is full, it ends before the current revision, with which the next page begins.
     if (page.length > 1 && bytes + count * ITEM_BYTES > pageBytes) return [revision, page.slice(0, -1)];
+    // If one revision alone is too large for a reply, report it as compacted.
     if (bytes > maxReplyBytes || count > MAX_REVISION_CHANGES) return [revision + 1];
   }
   return [view.revision + 1, page];
