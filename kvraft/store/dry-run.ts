@@ -22,7 +22,11 @@ export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<
       MAX_EAGER_DELETES;
   // A lease that is dedicated to one key ends when that key is deleted, which a dry run misses if the key is not named.
   const usesOwnLease = (op: TransactionOp): boolean => keys.leaseOf(leaseOfPut(op) ?? 0)?.isOwn === true;
-  return !(yield* someInSteps(ops, isLarge)) || (yield* someInSteps(ops, usesOwnLease)) ? null : dryOpsOf(ops);
+
+  const needsDryRun = yield* someInSteps(ops, isLarge);
+  if (!needsDryRun) return null;
+  const wouldBeInexact = yield* someInSteps(ops, usesOwnLease);
+  return wouldBeInexact ? null : dryOpsOf(ops);
 }
 
 /**

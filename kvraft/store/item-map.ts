@@ -88,14 +88,19 @@ export class VisibleItems {
   /** Like `from`, for the visible items with keys < `to`, in descending order. An empty `to` means unbounded. */
   *below(to: string): Generator<Item, void, undefined> {
     let items = this.all.below(to);
-    for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
-      run = this.isHidden(item) ? run + 1 : 0;
-      if (run === 0) yield item;
-      if (run < MAX_RUN) continue;
+    let hiddenInARow = 0;
+    for (;;) {
+      const item = items.next().value;
+      if (item === undefined) return;
+      hiddenInARow = this.isHidden(item) ? hiddenInARow + 1 : 0;
+      if (hiddenInARow === 0) yield item;
+      if (hiddenInARow < MAX_RUN) continue;
+
+      // After a long run of hidden items, jump over the rest of it, and continue with a new iterator.
       const next = this.#skipHiddenBlocksBelow(item.key);
       if (next === "") return;
       items = this.all.below(next);
-      run = 0;
+      hiddenInARow = 0;
     }
   }
 
@@ -123,18 +128,23 @@ export class VisibleItems {
 
   *#visibleFrom(key: string, yieldsNulls: boolean): Generator<Item | null, void, undefined> {
     let items = this.all.fromWith(key, this.#read);
-    for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
-      run = this.isHidden(item) ? run + 1 : 0;
-      if (run === 0) {
+    let hiddenInARow = 0;
+    for (;;) {
+      const item = items.next().value;
+      if (item === undefined) return;
+      hiddenInARow = this.isHidden(item) ? hiddenInARow + 1 : 0;
+      if (hiddenInARow === 0) {
         yield item;
       } else if (yieldsNulls) {
         yield null;
       }
-      if (run < MAX_RUN) continue;
+      if (hiddenInARow < MAX_RUN) continue;
+
+      // After a long run of hidden items, jump over the rest of it.
       const next = this.#skipHiddenBlocks(item.key);
       if (next === null) return;
       if (next !== item.key) items = this.all.fromWith(next, this.#read);
-      run = 0;
+      hiddenInARow = 0;
     }
   }
 
@@ -268,15 +278,17 @@ export class ItemMap extends VisibleItems {
 
   /** Frees one block of tombstoned items, and returns how many it held. The map must have at least one tombstone. */
   purgeHidden(): number {
-    const [lease, [list]] = this.#lists.entries().next().value as [Int64, [SortedList<AttachedKey>]];
+    // Any list will do, so take the first list of the first lease.
+    const lease = this.#lists.keys().next().value as Int64;
+    const list = this.#lists.get(lease)?.[0] as SortedList<AttachedKey>;
     const items = list.pop().map(({ key }) => this.#map.find(key) as Item);
     this.#deleteHidden(lease, items);
     return items.length;
   }
 
   /**
-   * Deletes a non-empty key range in O(log n). The caller must later `purge` each removed item (`all` of the result) to
-   * free it.
+   * Deletes a non-empty key range in O(log n). The caller must later call `noteFreed` for each removed item (`all` of
+   * the result).
    */
   cut(from: string, to: string): VisibleItems {
     const hidden: Hidden = new Map();
@@ -290,7 +302,7 @@ export class ItemMap extends VisibleItems {
   }
 
   /** Accounts for the freeing of an item that `cut` has already taken out of the tree. */
-  purge(item: Item): void {
+  noteFreed(item: Item): void {
     this.#onPurged(item);
   }
 

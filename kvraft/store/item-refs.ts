@@ -132,11 +132,17 @@ export function lazyItemAt({ slots, bytes }: Page<Item>, index: number, key?: st
 export function lazyItemBefore(changes: PastChanges, index: number, laterItem?: () => Item): Item | null {
   const { before, appendedAt } = changes.at(index);
   if (before === null) return null;
-  if (appendedAt < 0) return isShort(before.key, before.bytes) ? new PastItem(before, changes, index) : before;
+  const isAppend = appendedAt >= 0;
+  if (!isAppend) return isShort(before.key, before.bytes) ? new PastItem(before, changes, index) : before;
+
   const later = laterItem?.() as Item;
   const item = itemBeforeAppend(before, appendedAt, later.value);
   if (!isShort(later.key, later.bytes)) return item;
-  return new PastItem(item, changes, index, later instanceof PastItem ? (later.whole ?? later) : later);
+
+  // The later item may itself be only a prefix of a still later text. Refer to that text directly, so that no chain
+  // forms.
+  const laterWhole = later instanceof PastItem ? later.whole : undefined;
+  return new PastItem(item, changes, index, laterWhole ?? later);
 }
 
 /**

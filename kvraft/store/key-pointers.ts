@@ -59,7 +59,10 @@ export class KeyPointers {
     if (previous < 0) {
       pointers.push(pointer);
     } else {
-      pointers.splice(previous, 1, pointer)[0]?.copyKey();
+      // The record's previous pointer is no longer tracked from now on, so it needs its own copy of the key.
+      const replaced = pointers[previous];
+      pointers[previous] = pointer;
+      replaced?.copyKey();
     }
     pointer.holder = bytes;
     pointer.offset = slot;

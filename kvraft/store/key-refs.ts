@@ -21,9 +21,11 @@ import type { SortedItems } from "./tree/sorted-items.js";
 const MAX_COPIED_KEY = 160;
 
 /**
- * Whether a key needs a pointer. A key that is too long for a page needs none: its item and its lease share one string.
+ * Whether a lease refers to a key of this length instead of copying it. This file calls such a key *long*. An even
+ * longer key, which does not fit into a page, needs no reference: its item is an object, and shares its string with the
+ * lease.
  */
-export const isLongKey = (length: number): boolean => length > MAX_COPIED_KEY && length <= MAX_PACKED_KEY;
+export const needsKeyRef = (length: number): boolean => length > MAX_COPIED_KEY && length <= MAX_PACKED_KEY;
 
 /** The record at `offset` in a page, or the key of an item that has no record. */
 interface KeyRef {
@@ -43,7 +45,7 @@ function pointAt(ref: KeyRef, { slots, bytes }: Page<Item>, index: number): void
 function leaseOfLongKey(page: Page<Item>, index: number): Int64 {
   const slot = page.slots[index] as number | Item;
   const length = typeof slot === "number" ? keyLengthAt(page.bytes, slot) : slot.key.length;
-  return isLongKey(length) ? lazyItemAt(page, index).lease : 0;
+  return needsKeyRef(length) ? lazyItemAt(page, index).lease : 0;
 }
 
 /**
@@ -74,7 +76,7 @@ export class KeyRefs {
    * delete the pointer before it deletes that item or changes its lease.
    */
   add(lease: Int64, key: string): boolean {
-    if (!isLongKey(key.length)) return false;
+    if (!needsKeyRef(key.length)) return false;
     const ref: KeyRef = { holder: key, offset: 0 };
     // The callback is the only place that sees the item's leaf, so it also aims the reference.
     const item = this.#items().findWith(key, (leaf, index) => {
@@ -95,7 +97,7 @@ export class KeyRefs {
    * a lease that is an object.
    */
   pointerTo(item: Item): KeyPointer | undefined {
-    if (!isLongKey(item.key.length)) return undefined;
+    if (!needsKeyRef(item.key.length)) return undefined;
     const pointer = new KeyPointer(item);
     const found = this.#items().findWith(item.key, (leaf, index) => {
       this.#pointersOfObjectLeases.point(pointer, leaf, index);

@@ -18,9 +18,9 @@ import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
 import { countsTheSame, Footprint } from "./items/footprint.js";
 import type { AttachedKey } from "./leases/granted.js";
-import { ItemMap, type RemovedItems } from "./item-map.js";
+import { ItemMap, type RemovedItems, type VisibleItems } from "./item-map.js";
 import type { Item } from "./items/items.js";
-import { isLongKey } from "./key-refs.js";
+import { needsKeyRef } from "./key-refs.js";
 import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases/leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import { readItems } from "./saved-items.js";
@@ -121,7 +121,10 @@ export class Keyspace {
    * is collected. This collects no more than it takes to find out.
    */
   hasCapacity(bytes: () => number, limit: number): boolean {
-    while (bytes() > limit) if (!this.collect(1)) return bytes() <= limit;
+    while (bytes() > limit) {
+      const hasMoreGarbage = this.collect(1);
+      if (!hasMoreGarbage) return bytes() <= limit;
+    }
     return true;
   }
 
@@ -143,10 +146,14 @@ export class Keyspace {
   leaseOf(id: Int64): Granted | undefined {
     let lease = this.leases.get(id);
     if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
-    for (; lease !== undefined; lease = this.leases.get(id)) {
+
+    // The lease's keys may be garbage. Detach such keys now, as `collect` would later, until a live key turns up or the
+    // lease ends with its last key.
+    while (lease !== undefined) {
       const key = lease.keyFrom("") as string;
       if (this.items.get(key)?.lease === id) return lease;
       this.leases.detachStored(id, key);
+      lease = this.leases.get(id);
     }
     return undefined;
   }
@@ -172,14 +179,14 @@ export class Keyspace {
    */
   addPage(records: unknown, hasTtlPages: boolean): void {
     const mustAttach = (keyLength: number, lease: Int64): boolean =>
-      lease !== 0 && (!hasTtlPages || isLongKey(keyLength) || this.leases.objectOf(lease) !== undefined);
+      lease !== 0 && (!hasTtlPages || needsKeyRef(keyLength) || this.leases.objectOf(lease) !== undefined);
     const { page, samples } = readItems(records, mustAttach);
     this.items.append(page);
 
     // To save time, `readItems` decodes only one sample for `count` items of the same size. An item that must be
     // attached or is in a wait queue is always a sample of its own.
     for (const { item, count } of samples) {
-      this.queues.count(item.key, 1);
+      this.queues.add(item.key);
       this.#footprint.count(item, count);
       if (mustAttach(item.key.length, item.lease)) this.attach(item);
     }
@@ -188,7 +195,7 @@ export class Keyspace {
   #insert(item: Item): void {
     if (this.#version1Keys !== null && isVersion1Key(item.key)) this.#version1Keys.add(item.key);
     this.items.add(item);
-    this.queues.count(item.key, 1);
+    this.queues.add(item.key);
     this.#footprint.count(item, 1);
   }
 
@@ -216,7 +223,7 @@ export class Keyspace {
 
   delete(item: Item): void {
     this.leases.detachStored(item.lease, item.key);
-    this.queues.count(item.key, -1);
+    this.queues.remove(item.key);
     this.#footprint.count(item, -1);
     this.items.delete(item);
     this.#untrackVersion1Key(item.key);
@@ -233,11 +240,16 @@ export class Keyspace {
     this.leases.detachRange(from, to);
     yield* this.#noteDeleted(removed);
     this.#garbage.push({ items: removed.all.from(), left: removed.all.size });
+
     // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on
     // that.
-    for (const { lease } of supports(clusterVersion, "boundedWork") || this.leases.size === 0
-      ? []
-      : removed.all.from()) {
+    if (!supports(clusterVersion, "boundedWork") && this.leases.size > 0) yield* this.#collectIfLeased(removed);
+    return removed;
+  }
+
+  /** Collects all garbage if any of the removed items has a lease. */
+  *#collectIfLeased(removed: VisibleItems): Steps {
+    for (const { lease } of removed.all.from()) {
       if (!this.hasGarbage) break;
       if (lease !== 0) {
         yield* this.collectAll();
@@ -245,7 +257,6 @@ export class Keyspace {
         yield;
       }
     }
-    return removed;
   }
 
   /** Ends a lease with many keys, marks them as deleted in O(log n), and returns them. `collect` frees them later. */
@@ -261,7 +272,7 @@ export class Keyspace {
     for (const root of QUEUE_ROOTS) {
       for (const item of removed.from(root)) {
         if (!item.key.startsWith(root)) break;
-        this.queues.count(item.key, -1);
+        this.queues.remove(item.key);
         if (mustPause()) yield;
       }
     }
@@ -277,7 +288,7 @@ export class Keyspace {
     // revived.
     const revivable = supports(clusterVersion, "leaseClock") ? null : this.leases.ended();
     const restore = (item: Item): void => {
-      if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
+      if (revivable === null || revivable.has(item.lease)) this.leases.revive(item.lease);
       this.add(item);
     };
 
@@ -321,7 +332,12 @@ export class Keyspace {
 
   /** Garbage-collects about `count` deleted items, in whole blocks. Returns whether more are left. */
   collect(count: number): boolean {
-    for (let left = count; left > 0 && this.hasGarbage;) left -= this.#collectBlock() || this.items.purgeHidden();
+    let left = count;
+    while (left > 0 && this.hasGarbage) {
+      // The deleted ranges come first, and then the keys of revoked leases.
+      const collected = this.#collectBlock();
+      left -= collected > 0 ? collected : this.items.purgeHidden();
+    }
     return this.hasGarbage;
   }
 
@@ -338,9 +354,10 @@ export class Keyspace {
       // Detach the key from its lease, unless a new, empty lease reuses the id, or the key was put again with that
       // lease. If the lease no longer exists, `detachStored` does nothing.
       const mayBeAttached = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
-      if (mayBeAttached && this.items.get(item.key)?.lease !== item.lease)
+      if (mayBeAttached && this.items.get(item.key)?.lease !== item.lease) {
         this.leases.detachStored(item.lease, item.key);
-      this.items.purge(item);
+      }
+      this.items.noteFreed(item);
       this.#untrackVersion1Key(item.key);
     }
     return count;

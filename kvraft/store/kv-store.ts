@@ -35,7 +35,7 @@ import { Changeset, isRemoval, type UndoEntry } from "./history/changeset.js";
 import { isDamagedCopy } from "./items/damaged-text.js";
 import { Fanout } from "./watches/fanout.js";
 import { History } from "./history/history.js";
-import type { PublicItem } from "./items/items.js";
+import { unknownRevisionIn, type PublicItem } from "./items/items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, Leases } from "./leases/leases.js";
 import type { LockQueues } from "./lock-queues.js";
@@ -218,7 +218,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** @internal Does one slice of deferred work, which changes no result. Returns whether more is left. */
   work(): boolean {
-    return [this.#fanout.work(), this.#workOnHistory(), this.#keys.collect(SLICE_KEYS)].includes(true);
+    const hasWatchWork = this.#fanout.work();
+    const hasHistoryWork = this.#workOnHistory();
+    const hasGarbage = this.#keys.collect(SLICE_KEYS);
+    return hasWatchWork || hasHistoryWork || hasGarbage;
   }
 
   /** Builds deferred records, and frees the revisions that etcd's Compact has dropped. Returns whether more is left. */
@@ -335,8 +338,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     const maxReplyBytes = this.#maxReplyBytes;
     const { items, leases, compacted, encodeKey } = this.#keys;
     const clusterVersion = this.#clusterVersion;
-    // The revision that readers see for a key of release 0.1, which stored no revisions.
-    const unknown = supports(clusterVersion, "etcdApi") ? 1 : 0;
+    const unknown = unknownRevisionIn(clusterVersion);
     return { items, leases, history, revision, compacted, clusterVersion, unknown, maxReplyBytes, encodeKey };
   }
 
@@ -345,8 +347,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     // Revision 0 only asks where a new watch should start.
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.#watchers.wait(prefix, from);
+
     const page = changesFrom(this.#view, prefix, from);
-    return page[ChangesResultAt.changes]?.length === 0 ? this.#watchers.wait(prefix, page[0]) : page;
+    const isCompacted = page.length === 1;
+    if (isCompacted || page[ChangesResultAt.changes].length > 0) return page;
+    return this.#watchers.wait(prefix, page[ChangesResultAt.next]);
   }
 
   // ---- commands -----------------------------------------------------------------------------------------------------
@@ -434,13 +439,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
 
     const { oldest } = view.history;
-    // The snapshots of cluster version 1 depend on when the history is compacted.
-    yield* record(
-      changes,
-      view,
-      historyBytes,
-      supports(this.#clusterVersion, "boundedWork") && this.#hooks.onWork !== undefined,
-    );
+    // The records of a bulk delete can be deferred only if a server calls `work`. Cluster version 1 never defers them,
+    // because that would delay the history's compaction, and so change what its snapshots hold.
+    const mayDefer = supports(this.#clusterVersion, "boundedWork") && this.#hooks.onWork !== undefined;
+    yield* record(changes, view, historyBytes, mayDefer);
     this.#countEvictions(oldest);
 
     const rows = fanout.size === 0 ? undefined : yield* rowsOf(changes, fanout, view);

@@ -33,14 +33,23 @@ export class LockQueues {
   /** The keys of each wait queue, by its prefix. A single key is stored without an array. */
   readonly #members = new KeyMap<Members | string>();
 
-  /** Updates the index. `change` is 1 if the key was created, and -1 if it was deleted. */
-  count(key: string, change: number): void {
+  /** Adds a new key of the store to its queue, if it belongs to one. */
+  add(key: string): void {
+    this.#update(key, withKey);
+  }
+
+  /** Removes a deleted key from its queue, if it belongs to one. */
+  remove(key: string): void {
+    this.#update(key, withoutKey);
+  }
+
+  #update(key: string, change: (members: Members, key: string) => Members): void {
     if (!isQueueKey(key)) return;
     chargeBytes(key.length);
     const queue = key.slice(0, key.lastIndexOf("/") + 1);
     if (!isInQueue(queue, key)) return;
-    const members = this.#membersOf(queue);
-    const next = change > 0 ? withKey(members, key) : withoutKey(members, key);
+
+    const next = change(this.#membersOf(queue), key);
     if (sizeOf(next) === 0) {
       this.#members.delete(queue);
     } else if (sizeOf(next) === 1) {

@@ -62,20 +62,33 @@ export function boundsOf([prefix, from, to]: Span): [from: string, to: string] {
 }
 
 /**
+ * Whether the state at `revision` can no longer be read. The history can undo the changes from `oldest` on, which leads
+ * back to the state at `oldest - 1`.
+ */
+function isCompacted({ history }: StoreView, revision: number): boolean {
+  return revision < history.oldest - 1;
+}
+
+/**
  * Reads one key at revision `at`, or at the latest revision if `at` is 0 or in the future. The result names the
  * revision used.
  */
 export function entryAt(view: StoreView, text: string, at: number): QueryResult {
   const key = view.encodeKey(text);
   const revision = Math.min(at || view.revision, view.revision);
-  if (revision < view.history.oldest - 1) return [view.history.oldest];
+  if (isCompacted(view, revision)) return [view.history.oldest];
+
   const item = itemAt(view, key, view.items.get(key), revision);
   const row = item && rowOf(item, view.unknown);
   const showsLease = item !== null && item.lease !== 0 && supports(view.clusterVersion, "leaseClock");
   const lease = showsLease ? view.leases.get(item.lease) : undefined;
   if (lease === undefined) return [revision, row];
+
+  // A key with a lease also reports the time that it has left, if the server knows it, and the lease's TTL and id.
   const remainingMs = view.leases.listener?.timeLeft?.(lease);
-  return [revision, remainingMs === undefined ? row : [...(row as KeyValue), remainingMs], ...termsOf(lease)];
+  if (remainingMs === undefined) return [revision, row, ...termsOf(lease)];
+  const timedRow: TimedKeyValue = [...(row as KeyValue), remainingMs];
+  return [revision, timedRow, ...termsOf(lease)];
 }
 
 /**
@@ -111,13 +124,19 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
 export function skipNewerKeys(view: StoreView, query: ListQuery): ListQuery | null {
   const at = query[ListQueryAt.at];
   const isReverse = hasFlag(query, ListFlag.reverse);
-  if (at === 0 || at >= view.revision || at < view.history.oldest - 1) return null;
+  if (at === 0 || at >= view.revision || isCompacted(view, at)) return null;
+
   const before = workDone();
   let skipped = 0;
   for (const item of itemsAt(view, at, ...storedBounds(view, query), isReverse)) {
+    // `itemsAt` yields a string for a key that did not exist yet. Anything else is the first row.
     if (typeof item !== "string") break;
+    skipped++;
+
+    // Skip more than one key, so that the remaining query makes progress.
+    const isOutOfTime = skipped > 1 && workDone() - before >= SLICE_WORK;
     // The empty key is the last of a reverse list, and as a bound it would mean "unbounded".
-    if (++skipped > 1 && workDone() - before >= SLICE_WORK && item !== "") {
+    if (isOutOfTime && item !== "") {
       return query.with(isReverse ? ListQueryAt.to : ListQueryAt.from, fromByteString(item)) as unknown as ListQuery;
     }
   }
@@ -137,10 +156,13 @@ function storedBounds({ encodeKey }: StoreView, [, prefix, from, to]: ListQuery)
  * [revision, rows, hasMore], sometimes followed by the total number of keys in the span.
  */
 export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity): QueryResult {
-  const [, , , , limit, keysOnly, at] = query;
+  const limit = query[ListQueryAt.limit];
+  const keysOnly = query[ListQueryAt.keysOnly];
+  const at = query[ListQueryAt.at];
   const hasTtl = hasFlag(query, ListFlag.withTtl);
   const revision = Math.min(at || view.revision, view.revision);
-  if (revision < view.history.oldest - 1) return [view.history.oldest];
+  if (isCompacted(view, revision)) return [view.history.oldest];
+
   const pageBytes = Math.min(maxPageBytes, pageBytesOf(view.maxReplyBytes));
   const rows: TimedKeyValue[] = [];
   let bytes = 0;
@@ -173,8 +195,11 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
     const keyBytes = row[KeyValueAt.key] === item.key ? item.key.length : utf8Length(row[KeyValueAt.key]);
     const rowBytes = ITEM_BYTES + keyBytes + (keysOnly ? 0 : item.bytes);
     const isFull = isOutOfTime || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
-    // `countKeys` asks for one key without its value, which is a query that older nodes accept too.
-    const hasTotal = isFull || (keysOnly && limit === 1 && rows.length === 1);
+
+    // A page that ends early also reports the total number of keys. So does the list with which `Clerk.countKeys`
+    // counts: it asks for one key without its value, because older nodes accept that query too.
+    const isCountQuery = keysOnly && limit === 1;
+    const hasTotal = isFull || (isCountQuery && rows.length === 1);
     if (hasTotal && revision === view.revision && supports(view.clusterVersion, "streams")) {
       return [revision, rows, true, view.items.countIn(...bounds)];
     }
@@ -203,15 +228,24 @@ function* itemsAt(
   let item = present.next().value ?? undefined;
   let changedKey = changed?.next().value as string | undefined;
   for (;;) {
-    const isNext =
-      item !== undefined && (changedKey === undefined || (isReverse ? item.key >= changedKey : item.key <= changedKey));
-    const key = isNext ? item?.key : changedKey;
-    if (key === undefined || (isReverse ? key < from : to !== "" && key >= to)) return;
+    // Take the next key of either sequence. If both have the same key, both advance.
+    const key = firstOf(item?.key, changedKey, isReverse);
+    if (key === undefined) return;
+    const isPastRange = isReverse ? key < from : to !== "" && key >= to;
+    if (isPastRange) return;
+
     const now = item?.key === key ? item : undefined;
     yield itemAt(view, key, now, revision) ?? key;
     if (now !== undefined) item = present.next().value ?? undefined;
     if (changedKey === key) changedKey = changed?.next().value as string | undefined;
   }
+}
+
+/** Returns the key that comes first in the direction of a list. Undefined stands for a sequence that has ended. */
+function firstOf(a: string | undefined, b: string | undefined, isReverse: boolean): string | undefined {
+  if (a === undefined || b === undefined) return a ?? b;
+  if (isReverse) return a >= b ? a : b;
+  return a <= b ? a : b;
 }
 
 /** Reads one page of the changes to keys with this prefix, from revision `from` on. A revision is never split. */
@@ -238,7 +272,10 @@ export function storedChangesFrom(
   let bytes = 0;
   let count = 0;
   for (const [{ key, revision }, after] of history.changesFrom(from, view.encodeKey(prefix), now)) {
-    if (revision !== last[0]) page.push((last = [revision]));
+    if (revision !== last[0]) {
+      last = [revision];
+      page.push(last);
+    }
     const row: StoredRow = after === null ? [fromByteString(key)] : storedRowOf(after, unknown);
     last.push(row);
     bytes += bytesOfRow(row);
