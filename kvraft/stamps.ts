@@ -13,7 +13,7 @@ export type Stamp = readonly [
   wallMs: number,
   /**
    * Only a checkpoint has this field, from cluster version 4 on. (A checkpoint is the entry by which a leader logs its
-   * clocks.) It is null if the leader is configured to ignore downtime, and missing if there is nothing new to report.
+   * clocks.) It is null if the leader ignores downtime, and missing if there is nothing new to report.
    */
   confirmed?: ConfirmedTime | null,
 ];

@@ -134,8 +134,8 @@ export class LeaderTime {
 
   /**
    * Counts downtime again, after a suspend or a correction of the wall clocks. Poll the wall clocks first. A suspend
-   * shortens all TTLs. A correction shortens only the TTLs of earlier terms, because this leader's own began after the
-   * downtime.
+   * shortens all TTLs. A correction shortens only the TTLs of earlier terms. This leader has stamped its own with the
+   * wrong wall-clock time, so for those the correction would only look like downtime.
    */
   recount(nowMs: number, wasSuspended: boolean): void {
     if (this.isCorrected(nowMs)) this.#awaitedWallMs = undefined;

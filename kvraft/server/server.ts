@@ -94,7 +94,7 @@ export interface KVServerStatus {
   /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
   readonly heapBytes: number;
   /**
-   * Long text values can take extension memory than `bytes` counts for them. This is the difference. A node lowers its
+   * Long text values can take more memory than `bytes` counts for them. This is the difference. A node lowers its
    * default limit by it.
    */
   readonly uncountedBytes?: number;

@@ -1,18 +1,15 @@
 // The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and
 // deferred work. A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
 //
-// A Get passes `answer` on its way from service/server/queries.ts to store/kv-store.ts.
+// The service (service/server/host.ts) calls these methods on the leader, in this order:
+//
+//     writes:   throttle → admit → annotate → the log
+//     queries:  read barrier → prepare → answer → `KvStore.query`
 //
 // A query can wait in two places. If `prepare` returns a promise, the whole request waits. If `answer` does, only that
 // query waits, because the client resends it as a long poll. For example, a request gets "config" and "session", whose
 // expiry is stuck on a stalled disk. The reply has the value of "config", and the poll for "session" ends when that key
 // is deleted.
-//
-// If a read is at an earlier revision and the key's TTL has been replaced since, `remainingMs` is that of the present
-// TTL.
-//
-// A *probe* is a `changes` query from revision 0, by which a client learns the next revision and whether there are
-// watch streams. A *dedicated* lease (`isOwn`) belongs to one key, such as a key with a TTL.
 
 import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
@@ -65,14 +62,14 @@ const RECALL_MS = 3000;
 
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
-/** The replicated log, as the host of a store needs it. */
+/** What a `StoreHost` needs from its server: the replicated log, its leadership, and the clocks. */
 export interface HostLog extends Omit<LeaseExpiryOptions, "leases"> {
   readonly throttle: TtlThrottle;
   /** Whether the leader records the caller as the owner of each lease. */
   readonly hasOwners: boolean;
   /** Returns a promise unless this leader has applied all entries of earlier leaders. */
   readonly catchUp: () => Promise<unknown> | null;
-  /** See `Handlers.beginLog`. */
+  /** Tries to write a new log's first entry, which sets the cluster version. Returns null if the log has that entry. */
   readonly begin: () => Promise<void> | null;
   /** Undefined for a shard, whose followers serve no reads. */
   readonly readIndex: (() => number) | undefined;
@@ -86,8 +83,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #idleTimer: TimerHandle | undefined;
   #decodeTimer: TimerHandle | undefined;
   #isClosed = false;
-  /** The store counts its own work, so each job here is a whole slice. */
+  /**
+   * Only defers `#work` to a later turn of the event loop. The store itself limits how much one call of `work` does.
+   */
   readonly #slicer: TimeSlicer;
+  /** Set while the history is being indexed for reads at earlier revisions, which wait for it. */
   #indexing: Promise<void> | undefined;
   /**
    * The lists at earlier revisions that `prepare` has seen: what remains of each, and whether that is near its first
@@ -169,10 +169,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * Holds the read of a key whose TTL is overdue, and returns null for any other key. The read takes effect right after
-   * the deletion, so it does not see a write that its client has sent meanwhile. The read waits on an internal watch of
-   * the key. If that watch ends without the deletion, as it does after a few seconds and on a change of leader, the
-   * client asks again.
+   * Delays the read of a key whose TTL is overdue until the key is deleted. Returns null for any other key. `missingAt`
+   * builds the result "no such key" for the revision of the deletion.
+   *
+   * The read takes effect right after the deletion, so it does not see a write that its client has sent meanwhile. It
+   * waits on an internal watch of the key. If that watch ends without the deletion, as it does after a few seconds and
+   * on a change of leader, the client asks again.
    */
   #awaitExpiry(key: string, missingAt: (revision: number) => QueryResult): Promise<QueryResult> | null {
     if (!this.#expiry.holdsReads) return null;
@@ -217,8 +219,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   /**
-   * Returns a promise if the queries have to wait: a read for a new leader to expire the overdue keys, a keep-alive for
-   * its log entry, a historical read for the history's index, or a list for its next slice of skipping newer keys.
+   * Returns null if the queries can be answered now. Otherwise the service calls it again when the promise resolves.
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
     // The client learns from the reply to a probe whether the cluster version allows streams.
@@ -243,6 +244,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return this.#skipNewerKeys(queries) ? null : this.log.clock.sleep(0);
   }
 
+  /** Backpressure: returns a promise if writes that add TTLs have to wait, because expiry is late (ttl-throttle.ts). */
   throttle(ops: readonly (WriteOp | null)[]): Promise<Permit> | null {
     return this.log.throttle.admit(ops);
   }
@@ -266,7 +268,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return hasSmallResult(op);
   }
 
-  /** See `LeaseExpiry.stamped`. */
+  /** Returns the write with the leader's timestamp, if it sets a TTL. `admit` must have just returned null for it. */
   stamped<T extends WriteOp | null>(op: T): T {
     return this.#expiry.stamped(op);
   }
@@ -357,18 +359,25 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #startIdleTimer(): void {
     this.#idleTimer ??= this.log.clock.setTimeout(() => {
       this.#idleTimer = undefined;
+      // `turn` gives an empty reply to each poll that was already waiting at its previous call.
       this.store.watchers.turn(this.store.revision + 1);
       if (this.store.watchers.size > 0) this.#startIdleTimer();
     }, IDLE_POLL_MS);
   }
 }
 
-/** Keep-alives and watch streams show no overdue key, and must not wait: a lock would be lost meanwhile. */
+/**
+ * Whether a query could show a key whose TTL has run out. Keep-alives and watch streams cannot. They must not wait for
+ * expiry either, because a lock could be lost meanwhile.
+ */
 function readsKeys(query: Query | StreamQuery): boolean {
   return typeof query === "string" || !(isForStream(query) || query[0] === QueryKind.renewLease);
 }
 
-/** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */
+/**
+ * Sets `isByteOrder` in a page, if the order of keys matters for its bounds or for those of the next page. Cluster
+ * version 1 has another order (kvraft/keys.ts), so the client must notice an upgrade between two pages.
+ */
 function withOrder(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
   // A result of one element means that the revision is compacted.
   if (page.length === 1) return page;
@@ -377,7 +386,10 @@ function withOrder(page: ListResult | Compacted, query: ListQuery): ListResult |
   return bounds.some(dependsOnOrder) ? [revision, rows, hasMore, total ?? 0, true] : page;
 }
 
-/** Whether a query asks for the revision at which a watch begins. */
+/**
+ * Whether a query is a *probe*: `changes` from revision 0, by which a client learns where a new watch begins, and
+ * whether the server has watch streams.
+ */
 function isProbe(query: Query): boolean {
   return query[0] === QueryKind.changes && query[ChangesQueryAt.from] === 0;
 }

@@ -5,8 +5,7 @@
 // yields to the event loop after each slice. One timer answers idle polls and closes the streams that no client polls
 // any more.
 //
-// A stream's `epoch` is a random id, by which a client notices that its stream was lost and created again. `Shares`
-// counts what each user holds of a limit. Watches that resume after a failover may fill twice `maxWatches`.
+// server-stream.ts has one stream and its watches, and lock-waiters.ts has its lock waiters.
 
 import {
   fitsReserve,
@@ -83,8 +82,8 @@ export interface StreamHubOptions {
 
 export interface StreamTotals {
   /**
-   * The number of watches that each user's subscriptions count as toward `maxWatches`, those of closed streams
-   * included.
+   * Each user's count toward `maxWatches`: the total weight of its subscriptions. Those of a closed stream count until
+   * they are detached.
    */
   readonly watches: Shares;
   queuedBytes: number;
@@ -108,16 +107,17 @@ export class StreamHub implements StreamHost {
   readonly #guard: KvGuard | undefined;
   readonly #maxWatches: number;
   readonly #streams = new Map<string, ServerStream>();
+  /** Counts each user's open streams, and limits them. */
   readonly #streamShares: Shares;
   readonly #polls = new Map<ServerStream, Poll>();
   /** The streams that have work, served round-robin, and those among them that go first. */
   readonly #ready = new Set<ServerStream>();
   readonly #urgent = new Set<ServerStream>();
   /**
-   * Whether the urgent streams have used up the last slice. The next slice then follows the order of `#ready`, so that
-   * no stream starves.
+   * Whether the next slice gives urgent streams no priority, and follows the order of `#ready`. That happens after they
+   * have used up a whole slice, so that no stream starves.
    */
-  #hasBypassedAll = false;
+  #skipsUrgentOnce = false;
   /** Closed streams whose subscriptions are not all detached yet. */
   readonly #closed = new Queue<ServerStream>();
   readonly #queues: QueueIndexes;
@@ -164,6 +164,7 @@ export class StreamHub implements StreamHost {
     return query[0] !== StreamKind.awaitPermit || query[AwaitPermitQueryAt.created] <= this.store.revision;
   }
 
+  /** Answers a subscription, a poll or an unsubscribe. */
   query(query: StreamQuery, caller: Caller | undefined): SubscribeResult | PollResult | Promise<PollResult> {
     // One user cannot reach another's stream, even with its token.
     const user = caller?.name ?? "";
@@ -172,6 +173,7 @@ export class StreamHub implements StreamHost {
     if (stream !== undefined) stream.usedAt = this.#clock.now();
     switch (query[0]) {
       case StreamKind.poll:
+        // Another epoch means that the client's stream was lost, and a new one has been created under its token.
         return stream?.epoch === query[PollQueryAt.epoch]
           ? this.#poll(stream, query[PollQueryAt.received], caller)
           : null;
@@ -189,8 +191,8 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * Answers each waiting poll with an event `compacted` for as many of its watches as a reply holds. Closes all
-   * streams, and returns the results.
+   * Ends all watches and closes all streams. Each waiting poll gets an event `compacted` for as many of its watches as
+   * a reply holds. Returns the results of those polls.
    */
   endWatches(): object[] {
     const { revision, view } = this.store;
@@ -237,6 +239,7 @@ export class StreamHub implements StreamHost {
   #subscribe(user: string, key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
     const id = query[SubscribeQueryAt.id];
     if (known?.has(id) === true) return [known.epoch];
+
     // A result with epoch 0 is a refusal, and names the limit that was reached.
     if (known === undefined && !this.#streamShares.fits(user, 1)) return [0, this.#streamShares.limit];
     const stream = known ?? new ServerStream(this, user, key, this.#newEpoch());
@@ -252,6 +255,7 @@ export class StreamHub implements StreamHost {
             query[AwaitPermitQueryAt.permits],
           );
     if (!this.#hasRoom(user, subscription.weight, query.at(-1) === true)) return [0, this.#maxWatches];
+
     if (known === undefined) this.#open(stream);
     this.totals.watches.change(user, subscription.weight);
     stream.subscriptions.set(id, subscription);
@@ -303,6 +307,7 @@ export class StreamHub implements StreamHost {
   }
 
   #unsubscribe(stream: ServerStream, ids: readonly number[]): void {
+    // In the protocol, an empty list of ids asks to close the whole stream.
     if (ids.length === 0) this.#close(stream);
     for (const id of ids) {
       const subscription = stream.subscriptions.get(id);
@@ -320,6 +325,7 @@ export class StreamHub implements StreamHost {
     });
   }
 
+  /** How long an idle poll is held: a millisecond for each open stream, within bounds. */
   get #holdMs(): number {
     return Math.min(Math.max(this.#streams.size, MIN_HOLD_MS), MAX_HOLD_MS);
   }
@@ -365,8 +371,8 @@ export class StreamHub implements StreamHost {
     if (this.#isStopped) return;
     if (this.replica?.isReadable === false) return this.replica.whenReadable(this.#work);
     this.#detachClosed();
-    if (!this.#hasBypassedAll) this.#serveUrgent();
-    this.#hasBypassedAll = !this.#hasBypassedAll && this.#slicer.isSpent;
+    if (!this.#skipsUrgentOnce) this.#serveUrgent();
+    this.#skipsUrgentOnce = !this.#skipsUrgentOnce && this.#slicer.isSpent;
     for (const stream of this.#ready) {
       if (this.#slicer.isSpent) break;
       this.#serve(stream);
@@ -398,6 +404,7 @@ export class StreamHub implements StreamHost {
     }
   }
 
+  /** Lets a stream's subscriptions catch up, and answers its poll if there are events or the poll is due. */
   #serve(stream: ServerStream): void {
     const poll = this.#polls.get(stream);
     this.#slicer.spend(stream.catchUp(this.#slicer.left));
@@ -422,6 +429,7 @@ export class StreamHub implements StreamHost {
  * none, because the hub checks each event when it sends it.
  */
 export function withStreams(guard: KvGuard): KvGuard {
+  // `Guard.question` is the permission check for a query.
   const checkStream = (caller: Caller, query: StreamQuery): string | null =>
     query[0] === StreamKind.poll || query[0] === StreamKind.unsubscribe
       ? null

@@ -1,11 +1,14 @@
 // The events of one watch stream that its client has not acknowledged, and the order in which they are sent.
 //
-// Priority queuing with three FIFO lanes: the results of lock waiters (permits), the first events of each watch, and
-// the backlog. The events of one subscription never overtake each other. If a reply has left out the oldest event, the
-// next one goes by age, so that no lane starves. An event gets its number when it enters a reply, and that reply is
-// repeated until the client acknowledges it.
+// This is priority queuing with three FIFO lanes. In the order of their priority, they hold:
+// 1. `#permits`: the results of lock waiters.
+// 2. `#fresh`: the events of watches that have little waiting.
+// 3. `#backlog`: the events of busy watches.
+// So a lock waiter or a quiet watch waits only for the reply that is already on its way, which has a few MiB at most.
 //
-// So lock waiters and quiet watches wait only for the few MiB that are already on their way.
+// The events of one subscription never overtake each other. If a reply has left out the oldest event, the next reply is
+// filled by age instead of priority, so that no lane starves. An event gets its number when it enters a reply, and that
+// reply is repeated until the client acknowledges it.
 
 import { Queue } from "../../runtime/index.js";
 import { decodedRevision, type StoredRevision } from "../store/items/stored-rows.js";
@@ -40,7 +43,7 @@ interface QueuedEvent {
   readonly event: StoredEvent;
   readonly sender: Sender;
   readonly bytes: number;
-  /** When the event was queued, the watches had been handed every revision before this one. */
+  /** The first revision that the store had not yet handed to all watches when the event was queued. */
   readonly next: number;
   /** The number of events that were queued before this one. */
   readonly serial: number;
@@ -60,8 +63,8 @@ export class StreamOutbox {
   readonly #backlog: Lane = new Queue();
   readonly #lanes = [this.#permits, this.#fresh, this.#backlog];
   /** The events of the last reply, and the bytes that it counts as. */
-  readonly #sent: Lane = new Queue();
-  #sentBytes = 0;
+  readonly #currentReply: Lane = new Queue();
+  #replyBytes = 0;
   #pushed = 0;
   #acknowledged = 0;
   #goesByAge = false;
@@ -79,7 +82,10 @@ export class StreamOutbox {
     return this.#permits.length > 0;
   }
 
-  /** The events that are in no reply yet have no change before this revision. Undefined if there are none. */
+  /**
+   * A revision such that all earlier changes of synced watches have entered a reply. It is undefined if no event is
+   * waiting for a reply.
+   */
   get next(): number | undefined {
     return this.#oldestLane()?.at(0)?.next;
   }
@@ -94,10 +100,13 @@ export class StreamOutbox {
     this.bytes += bytes;
   }
 
-  /** Drops the events that the client has. Returns false for a delayed duplicate of an earlier poll. */
+  /**
+   * Drops the events that the client has, and calls `onEmptied` for each subscription that has none left. Returns false
+   * for a delayed duplicate of an earlier poll.
+   */
   acknowledge(received: number, onEmptied: (sender: Sender) => void): boolean {
-    for (; this.#acknowledged < received && this.#sent.length > 0; this.#acknowledged++) {
-      const { sender, bytes } = this.#sent.shift() as QueuedEvent;
+    for (; this.#acknowledged < received && this.#currentReply.length > 0; this.#acknowledged++) {
+      const { sender, bytes } = this.#currentReply.shift() as QueuedEvent;
       sender.queuedBytes -= bytes;
       this.bytes -= bytes;
       if (sender.queuedBytes === 0) onEmptied(sender);
@@ -106,41 +115,46 @@ export class StreamOutbox {
   }
 
   /**
-   * Returns the events of the next reply, and the bytes that they count as: those that fit into `maxBytes`, but at
-   * least one.
+   * Returns the events of the current reply, and the bytes that they count as. If the client has acknowledged the last
+   * reply, this begins a new one with the events that fit into `maxBytes`, but at least one.
    */
   peek(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; bytes: number } {
-    if (this.#sent.length === 0) this.#beginReply(maxBytes);
+    if (this.#currentReply.length === 0) this.#beginReply(maxBytes);
+
     const positions = new Map<string, number>();
-    const events = Array.from(this.#sent, (queued, position): StreamEvent => {
+    const events = Array.from(this.#currentReply, (queued, position): StreamEvent => {
       const { id, prefix } = queued.sender;
       const why = check(prefix);
       if (why !== null) return [id, EventKind.denied, why];
-      const content = this.#contentOf(queued);
-      if (content === undefined) return decodedEvent(queued.event);
-      const earlier = positions.get(content);
+
+      const dedupKey = this.#dedupKeyOf(queued);
+      if (dedupKey === undefined) return decodedEvent(queued.event);
+      const earlier = positions.get(dedupKey);
       if (earlier !== undefined) return [id, EventKind.repeated, earlier];
-      positions.set(content, position);
+      positions.set(dedupKey, position);
       return decodedEvent(queued.event);
     });
-    return { events, bytes: this.#sentBytes };
+    return { events, bytes: this.#replyBytes };
   }
 
   #beginReply(maxBytes: number): void {
     const oldest = this.#oldestLane()?.at(0);
-    const contents = new Set<string | undefined>();
-    this.#sentBytes = 0;
+    const dedupKeys = new Set<string | undefined>();
+    this.#replyBytes = 0;
     for (let lane = this.#nextLane(); lane !== undefined; lane = this.#nextLane()) {
       const queued = lane.at(0) as QueuedEvent;
-      const content = this.#contentOf(queued);
-      const bytes = contents.has(content) ? queued.bytes * REPEATED_FRACTION : queued.bytes;
-      if (this.#sent.length > 0 && this.#sentBytes + bytes > maxBytes) break;
-      if (content !== undefined) contents.add(content);
+      const dedupKey = this.#dedupKeyOf(queued);
+      const bytes = dedupKeys.has(dedupKey) ? queued.bytes * REPEATED_FRACTION : queued.bytes;
+      if (this.#currentReply.length > 0 && this.#replyBytes + bytes > maxBytes) break;
+
+      if (dedupKey !== undefined) dedupKeys.add(dedupKey);
       lane.shift();
-      this.#sent.push(queued);
-      this.#sentBytes += bytes;
+      this.#currentReply.push(queued);
+      this.#replyBytes += bytes;
       queued.sender.unsentBytes -= queued.bytes;
     }
+
+    // If the oldest event is still waiting, the next reply goes by age.
     this.#goesByAge = oldest !== undefined && this.#oldestLane()?.at(0) === oldest;
   }
 
@@ -154,8 +168,8 @@ export class StreamOutbox {
     return oldest;
   }
 
-  /** Returns a name that events with the same changes share, or undefined if the event is always sent in full. */
-  #contentOf({ event, sender, bytes }: QueuedEvent): string | undefined {
+  /** Returns a key that events with the same changes share, or undefined if the event is always sent in full. */
+  #dedupKeyOf({ event, sender, bytes }: QueuedEvent): string | undefined {
     if (!this.#sendsRepeats || bytes < MIN_REPEATED_BYTES || event[EVENT_KIND_AT] !== EventKind.changes) return;
     const [revision] = event[ChangesEventAt.changes];
     return `${revision} ${sender.prefix}`;

@@ -20,6 +20,8 @@ const ROW_BYTES = 128;
 export function sizesPage(view: StoreView, prefix: string, cursor: string): SurveyPage<SizeRow> {
   return keysPage(view, prefix, cursor, (item) => {
     const surcharge = surchargeOf(item.value, item.bytes) + (item.lease === 0 ? 0 : Surcharge.leasedKey);
+    // The first size is that of the key and the value. The second is the memory that counts toward the store's limit:
+    // the basic cost of an item, plus the surcharges for its kind of value and for a lease.
     return [fromByteString(item.key), item.key.length + item.bytes, costOf(item) + surcharge];
   });
 }
@@ -32,9 +34,12 @@ export interface LeaseSurvey {
 }
 
 /**
- * A lease is found at its first key within the prefix, so the right to read the prefix is enough to see it. A numeric
- * cursor walks the leases without keys instead. Those are shown to their owner, and to a caller that may read every
- * key.
+ * Returns a page of the shared leases: those that are not dedicated to one key. The cursor's type selects one of two
+ * walks:
+ * - A string walks the keys with the prefix, and reports each lease once, when it reaches the lease's first such key.
+ *   So the right to read the prefix is enough to see the lease.
+ * - A number walks the lease table, for the leases without keys. Those are shown to their owner, and to a caller that
+ *   may read every key, which it shows by asking for the empty prefix.
  */
 export function leasesPage(
   view: StoreView,
@@ -44,16 +49,19 @@ export function leasesPage(
 ): SurveyPage<SharedLeaseRow> {
   const { leases } = view;
   if (leases.sharedCount === 0) return [null, []];
-  const isCallers = ({ owner }: Granted): boolean => owner !== undefined && owner === caller?.name;
+
+  const isOwnedByCaller = ({ owner }: Granted): boolean => owner !== undefined && owner === caller?.name;
   const rowOf = (lease: Granted, keys: number, firstKey: string | null): SharedLeaseRow => {
-    // Only operators may learn the names of other users.
-    const owner = caller?.role !== "client" || isCallers(lease) ? lease.owner : undefined;
+    // An ordinary client must not learn the names of other users. Operators, nodes and this process itself may.
+    const owner = caller?.role !== "client" || isOwnedByCaller(lease) ? lease.owner : undefined;
     return [lease.id, lease.ttlMs, Math.ceil(remainingMs(lease)), keys, firstKey, owner ?? null];
   };
+
   if (typeof cursor === "number") {
-    const isShown = (lease: Granted): boolean => lease.keyCount === 0 && (prefix === "" || isCallers(lease));
+    const isShown = (lease: Granted): boolean => lease.keyCount === 0 && (prefix === "" || isOwnedByCaller(lease));
     return tablePage(view, cursor, (lease) => (isShown(lease) ? rowOf(lease, 0, null) : null));
   }
+
   const start = view.encodeKey(prefix);
   const end = prefixEnd(start);
   return keysPage(view, prefix, cursor, ({ key, lease: id }) => {

@@ -1,33 +1,28 @@
-// Expires leases and keys with a TTL during one term of leadership. The leader keeps their deadlines on its monotonic
-// clock, and proposes a log entry that deletes those that are due. lease-expiry.ts creates a `TermExpiry` for each
-// term.
+// Expires leases, and keys with a TTL, during one term of leadership. lease-expiry.ts creates a `TermExpiry` for each
+// term. It has three jobs, which share one timer.
 //
-// Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
-// million equal TTLs delay neither heartbeats nor clients. If that makes expiry late, new TTLs are throttled
-// (ttl-throttle.ts).
+// **Expiring.** The leader keeps each lease's deadline on its monotonic clock. When leases are due, it proposes a log
+// entry that deletes them.
 //
-// From cluster version 2 on the leader also writes checkpoints of the lease clock (store/leases/leases.ts), from which
-// the next leader learns the remaining times. In version 1 each leader restarts every TTL.
+// **Checkpoints**, from cluster version 2 on. The next leader must learn how much time each lease has left. So the
+// store has a replicated *lease clock*, the time for which the cluster has had a leader, and this leader advances it
+// with *checkpoint* entries. A checkpoint also logs *renewals*: each lease's first keep-alive in this term. The next
+// leader gives a renewed lease its full TTL. In cluster version 1, it does so for every lease.
 //
-// From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the
-// TTL clock (store/leases/ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and
-// writes wait until then. From version 4 on, it catches up again whenever it finds more downtime (leader-time.ts), and
-// after its process was paused.
-//
-// The *lease clock* is the replicated time for which the cluster has had a leader, and a *checkpoint* is a log entry
-// that advances it. The *TTL clock* also counts the time without a leader (*downtime*). A *stamp* is a reading of the
-// TTL clock together with the wall-clock time. A *renewal* is a lease's first keep-alive in a term, which is logged.
-// `deadlines.ending` has the leases whose expiry has been proposed.
+// **Catching up**, from cluster version 3 on. A key's TTL must also run during *downtime*, while there is no leader. So
+// it counts by a second replicated clock, the *TTL clock* (leader-time.ts). Before a new leader serves reads and
+// writes, it
+//   1. asks a majority's wall clocks how long the downtime was, and sets the deadlines by that (`#areDeadlinesSet`),
+//   2. commits a checkpoint with a *stamp*, which is its reading of the TTL clock (`#isDowntimeCommitted`),
+//   3. and expires the keys that are overdue by that reading (`isCaughtUp`).
+// From version 4 on, it goes back to step 1 whenever it finds more downtime, as after a suspend of its machine. After a
+// *pause*, in which its process was frozen, it repeats only step 3.
 //
 // For example, a key is due at 10 s. The timer fires then and proposes its expiry, which deletes the key one sync
 // later.
 // - If the disks stall, the timer is still on time, so calls go on. From 12 s on, reads of that key wait (`isOverdue`).
 // - If the process is frozen from 9 s to 15 s, the timer is late. The leader then catches up: all calls wait until the
 //   keys that were due by 15 s are gone.
-//
-// The first failover after a renewal restores a lease's full TTL. The leader logs the remaining times at intervals, and
-// each later failover adds up to three intervals. An interval is a tenth of the shortest remaining time, between 250 ms
-// and 30 s.
 
 import { ignoreExpected, Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";
@@ -53,13 +48,14 @@ export interface LeaseExpiryOptions {
   /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
   readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
   /**
-   * Whether no expiry that an earlier leader has proposed can take effect after this leader's read barrier. It is
-   * called once a leader has leases. Default: false.
+   * Whether this leader is *fenced*: once it has passed its read barrier, an expiry that an earlier leader has proposed
+   * can no longer take effect. Raft guarantees that, but Paxos may still choose such an entry later. It is called once
+   * a leader has leases. Default: false.
    */
   readonly isFenced?: () => boolean;
   /**
-   * Says when no entry is half applied. During a paused transaction a lease may be missing, and yet return with a
-   * rollback.
+   * Says when the store may be read. A long transaction is applied in slices, and between two of them a lease may be
+   * missing and yet return with a rollback. So expiry waits until no entry is half applied.
    */
   readonly replica: ReadableState;
   /** Undefined if the store has no users. */
@@ -92,10 +88,11 @@ const RETRY_MS = 100;
  */
 const SLICE_LEASES = 16_384;
 const PAGE_LEASES = 64;
+/** The most renewals that one checkpoint logs. */
 const MAX_RENEWALS = 4096;
 /**
- * The checkpoint interval of the lease clock is this fraction of the shortest remaining TTL, within bounds. A change of
- * leader extends a TTL by up to three such intervals.
+ * The interval between checkpoints is this fraction of the shortest remaining TTL, within the bounds below. The first
+ * failover after a renewal restores a lease's full TTL, and each later failover extends it by up to three intervals.
  */
 const CHECKPOINT_FRACTION = 1 / 10;
 const MIN_CHECKPOINT_MS = 250;
@@ -121,9 +118,7 @@ export class TermExpiry {
     () => this.#options.leases().ttls,
     () => this.#ttlOrigin,
   );
-  /**
-   * Whether this leader has committed its reading of the TTL clock, and the expiry of all keys that were overdue by it.
-   */
+  /** Whether all three steps of catching up are done, so that reads and writes need not wait. */
   isCaughtUp = false;
   readonly #options: LeaseExpiryOptions;
   /** Null until this leader has applied all entries of earlier terms. */
@@ -133,14 +128,15 @@ export class TermExpiry {
   /** When the last pause of this process ended. */
   #resumedAt = -Infinity;
   /** Whether the deadlines of all inherited leases are set, and include the latest count of downtime. */
-  #isScheduled = false;
-  /** Set once a call has had to wait for this leader to catch up. */
-  #catchingUp: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
+  #areDeadlinesSet = false;
+  /** The promise on which calls wait for `isCaughtUp`. Catching up is lazy: step 2 begins only once this is set. */
+  #catchUpWait: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
   /** Whether a checkpoint has committed the latest count of downtime. */
-  #hasStamped = false;
+  #isDowntimeCommitted = false;
   #isClosed = false;
   readonly #closing = new AbortController();
   #timer: TimerHandle | undefined;
+  /** When the timer is due, or Infinity if it is not armed. */
   #timerAt = Infinity;
   /** The earliest deadline in each batch in flight, oldest batch first. */
   readonly #batches: number[] = [];
@@ -198,13 +194,13 @@ export class TermExpiry {
     // A test may have advanced its fake timers between the first grant and the end of the read barrier.
     const atMs = clock[Internal.fake]?.isInUse === true ? this.#createdAt : clock.now();
     const time = (this.#time = new LeaderTime(leases, wallClocks, atMs, earliestMs));
-    this.#schedule(this.#inherit(time, leases.ttls.all(time.firstTtlClockMs)));
+    this.#runScan(this.#inherit(time, leases.ttls.all(time.firstTtlClockMs)));
   }
 
   /** Schedules the leases of earlier terms. Each step yields its work, as a number of leases. */
   *#inherit(time: LeaderTime, ttlsWithLostClock: Iterable<Granted>): Generator<number> {
     for (const lease of this.#options.leases().objects.slice()) {
-      if (this.#isRunning(lease) && this.deadlines.get(lease) === undefined) {
+      if (this.#isLive(lease) && this.deadlines.get(lease) === undefined) {
         const latest = this.#options.clock.now() + (this.#options.maxRemainingMs?.(lease) ?? Infinity);
         this.deadlines.set(lease, Math.min(time.inheritedDeadlineOf(lease), latest));
         if (time.hasLostClock(lease)) this.#renewals.add(lease.id);
@@ -224,7 +220,7 @@ export class TermExpiry {
   *#countDowntime(time: LeaderTime): Generator<number> {
     for (const lease of this.#options.leases().objects.slice()) {
       const deadline = time.countedDeadlineOf(lease);
-      if (this.#isRunning(lease) && deadline < (this.deadlines.get(lease) ?? Infinity)) {
+      if (this.#isLive(lease) && deadline < (this.deadlines.get(lease) ?? Infinity)) {
         this.deadlines.set(lease, deadline);
       }
       yield 1;
@@ -237,19 +233,19 @@ export class TermExpiry {
   }
 
   /** Whether a lease still exists (its `slot` in the lease table is not -1), and its expiry has not been proposed. */
-  #isRunning({ id, slot }: Granted): boolean {
+  #isLive({ id, slot }: Granted): boolean {
     return slot >= 0 && !this.deadlines.ending.has(id);
   }
 
   /** Runs the steps in slices, and then goes on catching up. */
-  #schedule(steps: Generator<number>): void {
-    if (this.#isClosed || this.#defers(() => this.#schedule(steps))) return;
+  #runScan(steps: Generator<number>): void {
+    if (this.#isClosed || this.#defers(() => this.#runScan(steps))) return;
     for (let work = 0, step = steps.next(); step.done !== true; step = steps.next()) {
       work += step.value;
-      if (work >= SLICE_LEASES) return void this.#options.clock.setTimeout(() => this.#schedule(steps), 0);
+      if (work >= SLICE_LEASES) return void this.#options.clock.setTimeout(() => this.#runScan(steps), 0);
     }
-    this.#isScheduled = true;
-    this.#goOn();
+    this.#areDeadlinesSet = true;
+    this.#advance();
   }
 
   /** A stamp is rounded up, but a test that advances its fake timers by exactly the TTL expects the key to be gone. */
@@ -258,7 +254,10 @@ export class TermExpiry {
     return this.#time === null ? Infinity : this.#time.ttlOrigin - roundingMs;
   }
 
-  /** A call that has waited through a pause may run before the timer does, so each call checks the timer too. */
+  /**
+   * Detects a pause of this process by the timer being late. After a pause, a waiting call may run before the timer
+   * does, so each call checks this too.
+   */
   #checkPause(): void {
     const now = this.#options.clock.now();
     if (now - Math.max(this.#timerAt, this.#resumedAt) <= PAUSE_MS) return;
@@ -269,7 +268,7 @@ export class TermExpiry {
   /** Makes calls wait again if a lease was due by the end of the last pause or downtime. */
   #holdIfOverdue(): void {
     if (!this.isCaughtUp || !this.#hasOverdue) return;
-    this.#catchingUp = undefined;
+    this.#catchUpWait = undefined;
     this.isCaughtUp = false;
   }
 
@@ -281,13 +280,13 @@ export class TermExpiry {
     this.#checkPause();
     const { clock, wallClocks } = this.#options;
     const time = this.#time;
-    if (wallClocks === undefined || time === null || !this.#isScheduled || !this.#hasDeadlines) return;
+    if (wallClocks === undefined || time === null || !this.#areDeadlinesSet || !this.#supportsRecount) return;
     const { suspendedMs } = wallClocks;
     const wasSuspended = suspendedMs > this.#suspendedMs;
     if (!wasSuspended && !time.isCorrected(clock.now())) return;
     this.#suspendedMs = suspendedMs;
-    if (this.isCaughtUp) this.#catchingUp = undefined;
-    this.isCaughtUp = this.#isScheduled = false;
+    if (this.isCaughtUp) this.#catchUpWait = undefined;
+    this.isCaughtUp = this.#areDeadlinesSet = false;
     void this.catchUp();
     void this.#recount(time, wallClocks, wasSuspended);
   }
@@ -298,24 +297,26 @@ export class TermExpiry {
     if (!this.#isClosed) await wallClocks.poll();
     if (this.#isClosed) return;
     time.recount(this.#options.clock.now(), wasSuspended);
-    this.#hasStamped = false;
-    this.#schedule(this.#countDowntime(time));
+    this.#isDowntimeCommitted = false;
+    this.#runScan(this.#countDowntime(time));
   }
 
-  get #hasDeadlines(): boolean {
+  /** From cluster version 4 on, each TTL has a wall-clock deadline, so that downtime can be counted more than once. */
+  get #supportsRecount(): boolean {
     return supports(this.#options.clusterVersion(), "ttlDeadlines");
   }
 
   /** Resolves once `isCaughtUp` is true, or the term has ended. */
   catchUp(): Promise<void> {
-    if (this.#catchingUp !== undefined) return this.#catchingUp.done;
+    if (this.#catchUpWait !== undefined) return this.#catchUpWait.done;
     let resolve = (): void => {};
     const done = new Promise<void>((settle) => (resolve = settle));
-    this.#catchingUp = { done, resolve };
-    this.#goOn();
+    this.#catchUpWait = { done, resolve };
+    this.#advance();
     return done;
   }
 
+  /** Returns the stamp for a write that sets a TTL, or undefined if this leader has not read its clocks yet. */
   stamp(): Stamp | undefined {
     return this.#time?.stamp(this.term, this.#options.clock.now());
   }
@@ -323,11 +324,11 @@ export class TermExpiry {
   /** Returns the stamp of a checkpoint, if it needs one. The first after a count of downtime carries the result. */
   #checkpointStamp(time: LeaderTime): Stamp | undefined {
     const { clock, clusterVersion, leases, wallClocks } = this.#options;
-    const isNeeded = leases().ttlClock.leases > 0 || (this.#catchingUp !== undefined && !this.#hasStamped);
+    const isNeeded = leases().ttlClock.leases > 0 || (this.#catchUpWait !== undefined && !this.#isDowntimeCommitted);
     if (!isNeeded || !supports(clusterVersion(), "ttlDowntime")) return undefined;
     const stamp = time.stamp(this.term, clock.now());
     const confirmed = wallClocks === undefined ? null : time.confirmed;
-    if (this.#hasStamped || !this.#hasDeadlines || confirmed === undefined) return stamp;
+    if (this.#isDowntimeCommitted || !this.#supportsRecount || confirmed === undefined) return stamp;
     const [term, clockMs, wallMs] = stamp;
     return [term, clockMs, wallMs, confirmed];
   }
@@ -347,7 +348,8 @@ export class TermExpiry {
   }
 
   /**
-   * Whether reads must check `isOverdue`. During a mass expiry they do not, because a read could wait for all of it.
+   * Whether expiry is so late that reads must check `isOverdue`. During a mass expiry they need not, because one read
+   * could have to wait for all the batches.
    */
   get holdsReads(): boolean {
     return !this.#hasBacklog && this.lagMs > READ_GRACE_MS;
@@ -359,18 +361,19 @@ export class TermExpiry {
     return this.#options.clock.now() - deadline > READ_GRACE_MS;
   }
 
+  /** Tells the throttle of new TTLs whether expiry is late, and how many leases it has just ended. */
   #reportLag(expired = 0): void {
     this.#options.throttle?.report(this, !this.#isClosed && this.#hasBacklog && this.lagMs > LATE_MS, expired);
   }
 
   /** Takes the next step of catching up, if calls wait for that, and arms the timer. */
-  #goOn(): void {
-    if (this.#catchingUp !== undefined && this.#isScheduled && !this.#isClosed && !this.isCaughtUp) {
-      if (!this.#hasStamped && !this.#isCheckpointing) void this.#checkpoint(this.#options.clock.now());
-      this.isCaughtUp = this.#hasStamped && !this.#hasOverdue;
-      if (this.isCaughtUp) this.#catchingUp.resolve();
+  #advance(): void {
+    if (this.#catchUpWait !== undefined && this.#areDeadlinesSet && !this.#isClosed && !this.isCaughtUp) {
+      if (!this.#isDowntimeCommitted && !this.#isCheckpointing) void this.#checkpoint(this.#options.clock.now());
+      this.isCaughtUp = this.#isDowntimeCommitted && !this.#hasOverdue;
+      if (this.isCaughtUp) this.#catchUpWait.resolve();
     }
-    this.#arm();
+    this.#armTimer();
   }
 
   /** Catching up must expire the leases that were due by this time: the end of the last pause or downtime. */
@@ -398,7 +401,7 @@ export class TermExpiry {
     const countedDeadline = this.#time.countedDeadlineOf(lease);
     this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, countedDeadline));
     if (countedDeadline <= this.#resumedAt) this.#holdIfOverdue();
-    this.#arm();
+    this.#armTimer();
   }
 
   /**
@@ -424,7 +427,7 @@ export class TermExpiry {
     this.#removeAlarm?.();
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
-    this.#catchingUp?.resolve();
+    this.#catchUpWait?.resolve();
   }
 
   get #maxIds(): number {
@@ -439,6 +442,7 @@ export class TermExpiry {
     return this.#batches.length < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
   }
 
+  /** Returns when the next checkpoint is due, or Infinity if none is needed or possible now. */
   #checkpointAt(nowMs: number): number {
     const leases = this.#options.leases();
     if (this.#time === null || this.#isCheckpointing) return Infinity;
@@ -458,16 +462,17 @@ export class TermExpiry {
     );
   }
 
+  /** Returns when to look for a suspend or corrected wall clocks next, or Infinity if no TTL depends on that. */
   #clockCheckAt(nowMs: number): number {
     const { leases, wallClocks } = this.#options;
-    const isNeeded = wallClocks !== undefined && leases().ttlClock.leases > 0 && this.#hasDeadlines;
+    const isNeeded = wallClocks !== undefined && leases().ttlClock.leases > 0 && this.#supportsRecount;
     return isNeeded ? nowMs + CLOCK_CHECK_MS : Infinity;
   }
 
   /** Arms the single timer, which only ever moves earlier. If it fires too early, it is armed again. */
-  #arm(): void {
+  #armTimer(): void {
     const { clock } = this.#options;
-    if (this.#options.leases().size === 0 && this.#defers(() => this.#arm())) return;
+    if (this.#options.leases().size === 0 && this.#defers(() => this.#armTimer())) return;
     const now = clock.now();
     // Work may be long due because it has waited for the disk. A time in the past would look like a pause.
     const at = Math.max(now, Math.min(this.#batchAt, this.#checkpointAt(now), this.#clockCheckAt(now)));
@@ -486,7 +491,7 @@ export class TermExpiry {
     if (this.#checkpointAt(now) <= now) void this.#checkpoint(now);
     if (this.#batchAt <= now) void this.#expire(now);
     this.#reportLag();
-    this.#arm();
+    this.#armTimer();
   };
 
   /**
@@ -503,6 +508,7 @@ export class TermExpiry {
     return applied;
   }
 
+  /** Proposes the expiry of one batch of due leases. */
   async #expire(nowMs: number): Promise<void> {
     const { clusterVersion } = this.#options;
     const isBatched = supports(clusterVersion(), "leaseClock");
@@ -510,7 +516,7 @@ export class TermExpiry {
     const maxKeys = isBatched ? this.#batchKeys : V1_BATCH_KEYS;
     const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
     this.#hasBacklog = this.deadlines.next <= nowMs;
-    if (ids.length === 0) return this.#goOn();
+    if (ids.length === 0) return this.#advance();
     this.#batches.push(dueAt);
     // Fake time would never reach the end of a pause.
     this.#nextBatchAt = nowMs + (this.#options.clock[Internal.fake]?.isInUse === true ? 0 : BATCH_PAUSE_MS);
@@ -521,6 +527,7 @@ export class TermExpiry {
     this.#endBatch(ids, isBatched && applied[0] === true, dueAt);
   }
 
+  /** Finishes a batch after its entries were applied or refused. */
   #endBatch(ids: readonly Int64[], wasApplied: boolean, dueAt: number): void {
     const { clock, leases, throttle } = this.#options;
     if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, dueAt))) return;
@@ -543,7 +550,7 @@ export class TermExpiry {
     }
     this.#reportLag(expired);
     if (expired === 0) throttle?.onStalled();
-    this.#goOn();
+    this.#advance();
   }
 
   async #checkpoint(nowMs: number): Promise<void> {
@@ -558,7 +565,7 @@ export class TermExpiry {
     const { confirmed } = time;
     try {
       await this.#propose(stamp === undefined ? op : withStamp(op, stamp));
-      this.#hasStamped ||= stamp !== undefined && confirmed === time.confirmed;
+      this.#isDowntimeCommitted ||= stamp !== undefined && confirmed === time.confirmed;
       for (const id of renewed) this.#renewals.delete(id);
     } catch (error) {
       ignoreExpected(error);
@@ -566,6 +573,6 @@ export class TermExpiry {
     }
     this.#isCheckpointing = false;
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
-    this.#goOn();
+    this.#advance();
   }
 }

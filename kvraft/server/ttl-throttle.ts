@@ -5,7 +5,8 @@
 // ones. A request that a lock may depend on never waits. All shards of a group share one throttle, because they share
 // one log.
 //
-// Writes that add no TTL wait only behind a throttled write of their own client.
+// This class never holds a request that adds no TTL. Such a request can still be delayed, because the service keeps
+// each client's writes in order, and an earlier one may be waiting here.
 
 import type { Permit } from "../../service/internal.js";
 import { servesLock, ttlsIn } from "../command-table.js";
@@ -19,16 +20,20 @@ interface Waiter {
   readonly ttls: number;
   /** The virtual time at which its request would end. */
   readonly finish: number;
+  /** Lets the request go. The `Permit` is a callback, which the request calls once it has its reply. */
   readonly resolve: (permit: Permit) => void;
 }
 
 export class TtlThrottle {
-  /** The expiries, one for each store, that are late. */
+  /** The `TermExpiry` objects, one for each store, that have reported being late. Only their identity matters. */
   readonly #late = new Set<object>();
   /** Ordered by `finish`. */
   readonly #waiters: Waiter[] = [];
   #virtualTime = 0;
-  /** The tokens in the bucket: the number of new TTLs that may be added while expiry is late. */
+  /**
+   * The tokens in the bucket: the number of new TTLs that may be added while expiry is late. Any positive credit admits
+   * a whole request, so the credit can become negative, and later requests wait until expiry has paid that back.
+   */
   #credit = 0;
   #ttlsInFlight = 0;
   readonly #window: number;
