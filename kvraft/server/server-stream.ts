@@ -17,7 +17,7 @@ import type { KvStore } from "../store/kv-store.js";
 import { bytesOfRow, storedChangesFrom } from "../store/reads.js";
 import type { StoredRevision } from "../store/items/stored-rows.js";
 import { EventKind, REPEATS_SUFFIX, type StreamEvent } from "../stream-protocol.js";
-import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type Sender, type StoredEvent } from "./stream-outbox.js";
+import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type EventOwner, type StoredEvent } from "./stream-outbox.js";
 
 /**
  * The overhead in bytes that is counted for each event and each changed key.
@@ -56,7 +56,7 @@ export interface StreamHost {
 }
 
 /** A watch or a lock waiter. */
-export interface Subscription extends Sender {
+export interface Subscription extends EventOwner {
   /** The number of watches that the subscription counts as, toward `maxWatches`. */
   readonly weight: number;
   /**
@@ -184,9 +184,9 @@ export class ServerStream {
    * Returns the next reply, whose events stay queued until they are acknowledged. With that reply, the synced watches
    * have all their changes before the revision `next`.
    */
-  peek(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; next: number; bytes: number } {
-    const { events, bytes } = this.#outbox.peek(maxBytes, check);
-    return { events, next: this.#outbox.next ?? this.#firstUndispatchedRevision(), bytes };
+  reply(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; next: number; bytes: number } {
+    const { events, bytes } = this.#outbox.reply(maxBytes, check);
+    return { events, next: this.#outbox.nextRevision ?? this.#firstUndispatchedRevision(), bytes };
   }
 
   /**

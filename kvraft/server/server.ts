@@ -168,7 +168,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const { size: keys, bytes, heapBytes, historyBytes, revision, leases, watchers } = this.store;
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
-    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.host.streams.size };
+    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.host.streams.watchCount };
     const sizes = { keys, bytes, heapBytes, uncountedBytes: this.store[Internal.uncountedBytes], historyBytes };
     const { expiryLagMs } = this.host;
     return { ...sizes, limits, revision, ...counts, expiryLagMs, lastApplied, pendingEntries, pendingBytes };

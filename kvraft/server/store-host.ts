@@ -11,7 +11,7 @@
 // expiry is stuck on a stalled disk. The reply has the value of "config", and the poll for "session" ends when that key
 // is deleted.
 
-import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
+import { Internal, TimeSlicer, turnsOf, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { ASK_AGAIN, supports, type Host, type Permit } from "../../service/internal.js";
 import { hasSmallResult, setsTtl } from "../command-table.js";
@@ -37,9 +37,11 @@ import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
-import { list, skipNewerKeys } from "../store/reads.js";
+import { list } from "../store/reads.js";
 import { LeaseExpiry, type LeaseExpiryOptions, type RenewalRecord } from "./lease-expiry.js";
 import { withOwners } from "./lease-guard.js";
+import { ListSeeker } from "./list-seeker.js";
+import { recalledPoll, withRecall } from "./recalls.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
 import { leasesPage, sizesPage } from "./survey-pages.js";
@@ -54,12 +56,10 @@ import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.j
 const IDLE_POLL_MS = 2000;
 /** The history from a snapshot is decoded this long after a start, so that a short-lived program never pays for it. */
 const DECODE_DELAY_MS = 100;
-/**
- * After a recall (a diverged replica's notice that it may have served wrong data), the long polls of the diverged
- * leader have this long to arrive.
- */
-const RECALL_MS = 3000;
+/** The lease id of a key that has no lease. */
+const NO_LEASE = 0;
 
+type ChangesQuery = Extract<Query, readonly [typeof QueryKind.changes, ...unknown[]]>;
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
 /** What a `StoreHost` needs from its server: the replicated log, its leadership, and the clocks. */
@@ -89,11 +89,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   readonly #slicer: TimeSlicer;
   /** Set while the history is being indexed for reads at earlier revisions, which wait for it. */
   #indexing: Promise<void> | undefined;
-  /**
-   * The lists at earlier revisions that `prepare` has seen: what remains of each, and whether that is near its first
-   * row.
-   */
-  readonly #skipped = new WeakMap<ListQuery, { readonly rest: ListQuery; readonly isReady: boolean }>();
+  readonly #seeker: ListSeeker;
 
   constructor(streams: StreamHub, log: HostLog) {
     const { store } = streams;
@@ -101,13 +97,20 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.streams = streams;
     this.log = log;
     this.#slicer = new TimeSlicer(1, turnsOf(log.clock));
+    this.#seeker = new ListSeeker(store);
+
     this.#expiry = new LeaseExpiry({ ...log, leases: () => store.leases });
     store.leases.listener = this.#expiry;
     this.#expiry.check();
+
     store.watchers.onFirst = () => this.#startIdleTimer();
     streams.replica = log.replica;
     store[Internal.hooks].onRestore = () => streams.reset();
-    store[Internal.hooks].onWork = store.fanout.onBacklog = () => this.#slicer.defer(this.#work);
+
+    // The store has no timers, so it asks its host to run the work that it has put off.
+    const deferWork = (): void => this.#slicer.defer(this.#work);
+    store.fanout.onBacklog = deferWork;
+    store[Internal.hooks].onWork = deferWork;
     store[Internal.hooks].onSavedHistory = () => this.#decodeHistoryIn(DECODE_DELAY_MS);
   }
 
@@ -147,25 +150,67 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.#slicer.clear();
   }
 
+  /** `mayHold` says whether the read of one key may wait for that key's expiry. An older client does not allow it. */
   answer(query: Query | StreamQuery, caller: Caller | undefined, mayHold = true): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") {
-      return (mayHold ? this.#awaitExpiry(query, () => null) : null) ?? this.store.query(query);
+      const held = mayHold ? this.#awaitExpiry(query, () => null) : null;
+      return held ?? this.store.query(query);
     }
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
-    if (mayHold && query[0] === QueryKind.entry && !this.store.isHistorical(query)) {
-      return this.#awaitExpiry(query[EntryQueryAt.key], (revision) => [revision, null]) ?? this.store.query(query);
+
+    switch (query[0]) {
+      case QueryKind.entry: {
+        // A read at an earlier revision never waits. If the key's TTL has been replaced since that revision, the result
+        // has the `remainingMs` of the present TTL.
+        if (!mayHold || this.store.isHistorical(query)) return this.store.query(query);
+        const held = this.#awaitExpiry(query[EntryQueryAt.key], (revision) => [revision, null]);
+        return held ?? this.store.query(query);
+      }
+      case QueryKind.list:
+        return this.#list(query);
+      case QueryKind.changes:
+        return this.#changes(query);
+      case QueryKind.readIndex:
+        return this.log.readIndex ? this.log.readIndex() : this.store.query(query);
+      case QueryKind.leaseTtl:
+        return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
+      case QueryKind.sizes:
+      case QueryKind.leases:
+        // The public type `QueryResult` does not include these pages.
+        return this.#survey(query, caller) as never;
+      default:
+        return this.store.query(query);
     }
-    if (query[0] === QueryKind.readIndex && this.log.readIndex) return this.log.readIndex();
-    if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
-    if (query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return this.#survey(query, caller) as never;
-    const recalled = query[0] === QueryKind.changes ? this.#recalledPoll(query[ChangesQueryAt.from]) : undefined;
+  }
+
+  #list(query: ListQuery): QueryResult {
+    const page = this.store.query(this.#seeker.restOf(query)) as ListResult | Compacted;
+    // The further fields of a page came with streams, in cluster version 2.
+    return supports(this.log.clusterVersion(), "streams") ? this.#completePage(page, query) : page;
+  }
+
+  /** Adds the fields by which a client notices that the order of keys has changed, or a recall (recalls.ts). */
+  #completePage(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
+    if (isCompacted(page)) return page;
+    const ordered = withOrder(page, query);
+    const { recall } = this.store[Internal.hooks];
+    return recall === undefined ? ordered : withRecall(ordered, recall);
+  }
+
+  /** Answers the long poll of a watch that uses no stream, or a probe (see `isProbe`). */
+  #changes(query: ChangesQuery): QueryResult | Promise<QueryResult> {
+    const { recall } = this.store[Internal.hooks];
+    const recalled = recall && recalledPoll(recall, query[ChangesQueryAt.from], this.log.clock);
     if (recalled !== undefined) return recalled;
-    const result = this.store.query(query[0] === QueryKind.list ? this.#shortened(query) : query);
+
+    const result = this.store.query(query);
     const version = this.log.clusterVersion();
-    if (!supports(version, "streams")) return result;
-    if (query[0] === QueryKind.list) return this.#withRecall(withOrder(result as ListResult | Compacted, query));
-    if (!isProbe(query)) return result;
-    return [...(result as ChangesResult), HAS_STREAMS, ...(supports(version, "ttlCalls") ? [version] : [])] as never;
+    if (!isProbe(query) || !supports(version, "streams")) return result;
+
+    // The reply to a probe also says that streams exist, and from cluster version 3 on it names that version. The
+    // public type `QueryResult` does not include those fields.
+    const features = supports(version, "ttlCalls") ? [HAS_STREAMS, version] : [HAS_STREAMS];
+    return [...(result as ChangesResult), ...features] as never;
   }
 
   /**
@@ -179,8 +224,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #awaitExpiry(key: string, missingAt: (revision: number) => QueryResult): Promise<QueryResult> | null {
     if (!this.#expiry.holdsReads) return null;
     const { encodeKey, items, leases, revision } = this.store.view;
-    const lease = leases.get(items.get(encodeKey(key))?.lease ?? 0);
-    if (lease?.isOwn !== true || !this.#expiry.isOverdue(lease)) return null;
+    const item = items.get(encodeKey(key));
+    const lease = leases.get(item?.lease ?? NO_LEASE);
+    // A key's TTL is a lease that is dedicated to the key, which is what `isOwn` means.
+    const hasTtl = lease?.isOwn === true;
+    if (!hasTtl || !this.#expiry.isOverdue(lease)) return null;
+
     const watch = this.store.query([QueryKind.changes, key, revision + 1]) as Promise<ChangesResult | Compacted>;
     return watch.then(([, changes = []]) => {
       for (const [changedAt, ...rows] of changes) {
@@ -203,15 +252,20 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const { items, leases } = this.store.view;
     const lease = leases.get(query[RenewLeaseQueryAt.lease]);
     if (lease === undefined || !this.#expiry.isRenewing(lease)) return undefined;
-    // A dedicated lease has ended with its key, unless a rollback brings that back.
-    if (lease.isOwn && items.get(lease.keyFrom("") ?? "")?.lease !== lease.id) return undefined;
+
+    // A dedicated lease ends with its only key, which a half-applied entry may have removed. A rollback could still
+    // bring the key back, so that keep-alive has to wait.
+    if (lease.isOwn) {
+      const onlyKey = lease.keyFrom("") ?? "";
+      if (items.get(onlyKey)?.lease !== lease.id) return undefined;
+    }
     return leases.keep(lease.id);
   }
 
   /** Answers a list with a page of about `maxPageBytes` at most. */
   listPage(query: ListQuery, maxPageBytes: number): QueryResult {
-    const page = list(this.store.view, this.#shortened(query), maxPageBytes);
-    return this.#withRecall(withOrder(page as ListResult | Compacted, query));
+    const page = list(this.store.view, this.#seeker.restOf(query), maxPageBytes);
+    return this.#completePage(page as ListResult | Compacted, query);
   }
 
   isHistorical(query: Query | StreamQuery): boolean {
@@ -222,11 +276,15 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    * Returns null if the queries can be answered now. Otherwise the service calls it again when the promise resolves.
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
-    // The client learns from the reply to a probe whether the cluster version allows streams.
+    // The reply to a probe says whether the cluster version allows streams, so a new log must first get its version.
     const beginning = queries.some(isProbe) ? this.log.begin() : null;
     if (beginning !== null) return beginning;
+
+    // Reads wait for a new leader to expire the overdue keys.
     const catchingUp = this.#expiry.untilCaughtUp();
     if (catchingUp !== null && queries.some(readsKeys)) return catchingUp;
+
+    // Collect the leases to renew, and the oldest revision that any query names.
     let oldest = Infinity;
     const leases: Int64[] = [];
     for (const query of queries) {
@@ -237,11 +295,20 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
         oldest = Math.min(oldest, revisionOf(query) || Infinity);
       }
     }
+
+    // A lease's first keep-alive in a term may have to wait for its log entry.
     const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
-    const isIndexed = oldest === Infinity || this.store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
-    if (renewing !== null || oldest === Infinity) return renewing;
-    if (!isIndexed) return (this.#indexing ??= this.#indexHistory());
-    return this.#skipNewerKeys(queries) ? null : this.log.clock.sleep(0);
+    if (oldest === Infinity) return renewing;
+
+    // Reads at earlier revisions wait for the history's index, and lists also for the search for their first row.
+    const isIndexed = this.store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
+    if (renewing !== null) return renewing;
+    if (!isIndexed) {
+      this.#indexing ??= this.#indexHistory();
+      return this.#indexing;
+    }
+    const areListsReady = this.#seeker.seek(queries);
+    return areListsReady ? null : this.log.clock.sleep(0);
   }
 
   /** Backpressure: returns a promise if writes that add TTLs have to wait, because expiry is late (ttl-throttle.ts). */
@@ -254,7 +321,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    * knows those keys only once it has applied all earlier entries.
    */
   admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
-    return this.log.wallClocks === undefined ? null : (this.log.catchUp() ?? this.#expiry.untilCaughtUp(ops));
+    // Without wall clocks, TTLs stand still while there is no leader, so none has run out meanwhile.
+    if (this.log.wallClocks === undefined) return null;
+    return this.log.catchUp() ?? this.#expiry.untilCaughtUp(ops);
   }
 
   /** Adds the leader's timestamp to each write that sets a TTL, and the caller as the owner of each new lease. */
@@ -273,47 +342,6 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return this.#expiry.stamped(op);
   }
 
-  /**
-   * Ends a long poll that a diverged replica may have fed. A poll that starts right after the recalled revisions may
-   * belong to such a watch or to a new one. So for `RECALL_MS`, all those polls end as compacted. Their replies wait
-   * until that time is over, or their clients would list in a tight loop.
-   */
-  #recalledPoll(from: number): Compacted | Promise<Compacted> | undefined {
-    const { recall } = this.store[Internal.hooks];
-    if (recall === undefined || from === 0 || from > recall.served + 1) return undefined;
-    const compacted: Compacted = [recall.revision + 1];
-    if (from <= recall.revision) return compacted;
-    const leftMs = recall.atMs + RECALL_MS - this.log.clock.now();
-    return leftMs > 0 ? this.log.clock.sleep(leftMs).then(() => compacted) : undefined;
-  }
-
-  /** Adds the last recall to a page, so that the client notices one between two pages. */
-  #withRecall(page: ListResult | Compacted): ListResult | Compacted {
-    const { recall } = this.store[Internal.hooks];
-    if (recall === undefined || page.length === 1) return page;
-    const [revision, rows, hasMore, total = 0] = page;
-    return [revision, rows, hasMore, total, true, [recall.index, recall.served]];
-  }
-
-  /** Does one slice of `skipNewerKeys`, and returns whether all lists have reached their first rows. */
-  #skipNewerKeys(queries: readonly Query[]): boolean {
-    const maxWork = workDone() + SLICE_WORK;
-    for (const query of queries) {
-      if (typeof query === "string" || query[0] !== QueryKind.list || this.#skipped.get(query)?.isReady) continue;
-      if (workDone() >= maxWork) return false;
-      const rest = this.#shortened(query);
-      const next = skipNewerKeys(this.store.view, rest);
-      this.#skipped.set(query, { rest: next ?? rest, isReady: next === null });
-      if (next !== null) return false;
-    }
-    return true;
-  }
-
-  /** Returns a list without the keys that it has skipped. */
-  #shortened(query: ListQuery): ListQuery {
-    return this.#skipped.get(query)?.rest ?? query;
-  }
-
   #survey([kind, prefix, cursor]: SurveyQuery, caller: Caller | undefined): SurveyPage<unknown> {
     const { view } = this.store;
     if (kind === QueryKind.sizes) return sizesPage(view, prefix, cursor);
@@ -329,7 +357,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return new Promise((resolve) => {
       const index = (): void => {
         if (!this.log.replica.isReadable) return this.log.replica.whenReadable(index);
-        if (this.store.history.index(MAX_INDEXED_AT_ONCE)) return void this.log.clock.setTimeout(index, 0);
+        const hasMore = this.store.history.index(MAX_INDEXED_AT_ONCE);
+        if (hasMore) return void this.log.clock.setTimeout(index, 0);
         this.#indexing = undefined;
         resolve();
       };
@@ -340,14 +369,16 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Runs the store's deferred work in slices, and yields to the event loop between them. */
   readonly #work = (): void => {
     if (!this.log.replica.isReadable) return this.log.replica.whenReadable(this.#work);
-    if (this.store.work()) this.#slicer.defer(this.#work);
+    const hasMore = this.store.work();
+    if (hasMore) this.#slicer.defer(this.#work);
   };
 
   /** Decodes the saved history, one chunk in each turn of the event loop. */
   #decodeHistoryIn(ms: number): void {
     const decode = (): void => {
       if (!this.log.replica.isReadable) return this.log.replica.whenReadable(decode);
-      if (this.store.history.decodeSaved()) this.#decodeHistoryIn(0);
+      const hasMore = this.store.history.decodeSaved();
+      if (hasMore) this.#decodeHistoryIn(0);
     };
     if (!this.#isClosed) this.#decodeTimer = this.log.clock.setTimeout(decode, ms);
   }
@@ -378,12 +409,16 @@ function readsKeys(query: Query | StreamQuery): boolean {
  * Sets `isByteOrder` in a page, if the order of keys matters for its bounds or for those of the next page. Cluster
  * version 1 has another order (kvraft/keys.ts), so the client must notice an upgrade between two pages.
  */
-function withOrder(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
-  // A result of one element means that the revision is compacted.
-  if (page.length === 1) return page;
+function withOrder(page: ListResult, query: ListQuery): ListResult {
   const [revision, rows, hasMore, total] = page;
   const bounds = [query[ListQueryAt.from], query[ListQueryAt.to], rows.at(-1)?.[0] ?? ""];
-  return bounds.some(dependsOnOrder) ? [revision, rows, hasMore, total ?? 0, true] : page;
+  const isByteOrder = true;
+  return bounds.some(dependsOnOrder) ? [revision, rows, hasMore, total ?? 0, isByteOrder] : page;
+}
+
+/** The result for a compacted revision has only one element: the oldest revision that is available. */
+function isCompacted(page: ListResult | Compacted): page is Compacted {
+  return page.length === 1;
 }
 
 /**

@@ -28,6 +28,7 @@ import type { Caller } from "../../labrpc/internal.js";
 import { QueryKind, type Query, type WriteOp } from "../commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { LockWaiter, QueueIndexes } from "./lock-waiters.js";
+import { recallEventFor } from "./recalls.js";
 import { pageBytesOf } from "../store/reads.js";
 import { ServerStream, STEP_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
 import {
@@ -68,6 +69,9 @@ export const STREAM_TIMEOUT_MS = 10_000;
 const SLICE_BYTES = 1 << 20;
 /** The most bytes that an event `compacted` takes in a reply. */
 const COMPACTED_EVENT_BYTES = 32;
+
+/** As the revision `next` of a poll's result, this says nothing about how far the watches have got. */
+const NO_PROGRESS = 0;
 
 type KvGuard = Guard<WriteOp, Query>;
 
@@ -130,21 +134,24 @@ export class StreamHub implements StreamHost {
 
   /** @throws InvalidArgumentError */
   constructor({ store, runtime, guard, maxWatches, totals = emptyTotals() }: StreamHubOptions) {
-    if (maxWatches !== undefined) integer(1)(maxWatches, "maxWatches");
-    const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
+    const checkPositiveInteger = integer(1);
+    if (maxWatches !== undefined) checkPositiveInteger(maxWatches, "maxWatches");
+
+    const fittingWatches = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
     this.store = store;
     this.totals = totals;
     this.#runtime = runtime;
     this.#clock = realClockOf(runtime.clock);
     this.#slicer = new TimeSlicer(SLICE_BYTES, turnsOf(runtime.clock));
     this.#guard = guard;
-    this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fitting);
+    this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fittingWatches);
     const fittingStreams = Math.ceil((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_STREAM);
     this.#streamShares = new Shares(Math.min(MAX_STREAMS, fittingStreams));
     this.#queues = new QueueIndexes(store, () => this.#schedule());
   }
 
-  get size(): number {
+  /** The watches and lock waiters that count toward `maxWatches`, in all hubs that share `totals`. */
+  get watchCount(): number {
     return this.totals.watches.total;
   }
 
@@ -201,7 +208,7 @@ export class StreamHub implements StreamHost {
         .filter((subscription) => subscription instanceof StreamWatch)
         .slice(0, pageBytesOf(view.maxReplyBytes) / COMPACTED_EVENT_BYTES)
         .map(({ id }): StreamEvent => [id, EventKind.compacted, revision, revision + 1]);
-      const result = [0, events] as const;
+      const result = [NO_PROGRESS, events] as const;
       poll.resolve(result);
       return result;
     });
@@ -243,60 +250,57 @@ export class StreamHub implements StreamHost {
     // A result with epoch 0 is a refusal, and names the limit that was reached.
     if (known === undefined && !this.#streamShares.fits(user, 1)) return [0, this.#streamShares.limit];
     const stream = known ?? new ServerStream(this, user, key, this.#newEpoch());
-    const subscription =
-      query[0] === StreamKind.watch
-        ? new StreamWatch(stream, id, query[WatchQueryAt.prefix], query[WatchQueryAt.from])
-        : new LockWaiter(
-            stream,
-            this.#queues,
-            id,
-            prefixOf(query),
-            query[AwaitPermitQueryAt.key],
-            query[AwaitPermitQueryAt.permits],
-          );
-    if (!this.#hasRoom(user, subscription.weight, query.at(-1) === true)) return [0, this.#maxWatches];
+    const subscription = this.#newSubscription(stream, query);
+    const isResumed =
+      query[0] === StreamKind.watch ? query[WatchQueryAt.isResumed] : query[AwaitPermitQueryAt.isResumed];
+    if (!this.#hasRoom(user, subscription.weight, isResumed)) return [0, this.#maxWatches];
 
     if (known === undefined) this.#open(stream);
     this.totals.watches.change(user, subscription.weight);
     stream.subscriptions.set(id, subscription);
     stream.newcomers.add(subscription);
-    if (query[0] === StreamKind.watch) {
-      this.#endIfRecalled(stream, subscription, query[WatchQueryAt.from], query[WatchQueryAt.isResumed]);
-    }
+    if (query[0] === StreamKind.watch) this.#endIfRecalled(stream, subscription, query[WatchQueryAt.from], isResumed);
     this.onReady(stream);
     return [stream.epoch];
   }
 
-  /**
-   * Ends a watch that a diverged replica may have fed. Such a replica issues a *recall*, which names the revisions that
-   * are in doubt. A new watch may begin right after those revisions, because a client that has just listed an idle
-   * store starts there. A resumed watch may not.
-   */
+  #newSubscription(stream: ServerStream, query: SubscribeQuery): Subscription {
+    const id = query[SubscribeQueryAt.id];
+    if (query[0] === StreamKind.watch) {
+      return new StreamWatch(stream, id, query[WatchQueryAt.prefix], query[WatchQueryAt.from]);
+    }
+    const key = query[AwaitPermitQueryAt.key];
+    return new LockWaiter(stream, this.#queues, id, prefixOf(query), key, query[AwaitPermitQueryAt.permits]);
+  }
+
+  /** Ends a watch that may have got wrong data from a diverged replica (recalls.ts). */
   #endIfRecalled(stream: ServerStream, watch: Subscription, from: number, isResumed: boolean): void {
     const { recall } = this.store[Internal.hooks];
     if (recall === undefined) return;
-    const oldest = recall.revision + 1;
-    if (from < oldest) {
-      stream.end(watch, [watch.id, EventKind.compacted, from, oldest]);
-    } else if (isResumed && from <= recall.served + 1) {
-      stream.end(watch, [watch.id, EventKind.compacted, recall.revision, oldest, recall.index]);
-    }
+    const event = recallEventFor(recall, watch.id, from, isResumed);
+    if (event !== undefined) stream.end(watch, event);
   }
 
   /**
-   * A resumed subscription may fill twice `maxWatches`, because new subscriptions may have used up the limit during a
-   * failover. Users with few watches have a further reserve. Any client can claim to be resuming, so resumed
-   * subscriptions must not use up that reserve.
+   * Whether a subscription fits the limits. A new one may fill `maxWatches`. A resumed one may fill twice that, because
+   * new subscriptions may have used up the limit during a failover. Beyond these limits, users with few watches have a
+   * reserve.
    */
   #hasRoom(user: string, weight: number, isResumed: boolean): boolean {
     const { watches } = this.totals;
     const max = this.#maxWatches;
     if (watches.total + weight <= (isResumed ? 2 * max : max)) return true;
-    return fitsReserve(max, watches.total - max, watches.heldBy(user), weight);
+
+    // Any client can claim to be resuming, so resumed subscriptions must not use up the reserve. Leaving out their
+    // extra `max` means that only the watches beyond twice the limit count against it.
+    const totalWithoutResumed = watches.total - max;
+    const heldByUser = watches.heldBy(user);
+    return fitsReserve(max, totalWithoutResumed, heldByUser, weight);
   }
 
   #newEpoch(): number {
-    return (this.#random ??= forkRandom(this.#runtime.random, "watch streams")).int(1, 2 ** 31 - 1);
+    this.#random ??= forkRandom(this.#runtime.random, "watch streams");
+    return this.#random.int(1, 2 ** 31 - 1);
   }
 
   #open(stream: ServerStream): void {
@@ -316,9 +320,11 @@ export class StreamHub implements StreamHost {
   }
 
   #poll(stream: ServerStream, received: number, caller: Caller | undefined): PollResult | Promise<PollResult> {
-    if (!stream.acknowledge(received)) return [0, []];
+    const isCurrent = stream.acknowledge(received);
+    if (!isCurrent) return [NO_PROGRESS, []];
+
     // A stream has at most one long poll, so a client's retry completes the earlier one with an empty reply.
-    this.#polls.get(stream)?.resolve([0, []]);
+    this.#polls.get(stream)?.resolve([NO_PROGRESS, []]);
     return new Promise((resolve) => {
       this.#polls.set(stream, { resolve, caller, dueAt: stream.usedAt + this.#holdMs - TICK_MS });
       if (stream.hasEvents || stream.isBehind) this.onReady(stream);
@@ -371,13 +377,23 @@ export class StreamHub implements StreamHost {
     if (this.#isStopped) return;
     if (this.replica?.isReadable === false) return this.replica.whenReadable(this.#work);
     this.#detachClosed();
-    if (!this.#skipsUrgentOnce) this.#serveUrgent();
-    this.#skipsUrgentOnce = !this.#skipsUrgentOnce && this.#slicer.isSpent;
+
+    if (this.#skipsUrgentOnce) {
+      this.#skipsUrgentOnce = false;
+    } else {
+      this.#serveUrgent();
+      this.#skipsUrgentOnce = this.#slicer.isSpent;
+    }
     for (const stream of this.#ready) {
       if (this.#slicer.isSpent) break;
       this.#serve(stream);
     }
-    if (this.#queues.work()) this.#slicer.spend(Math.max(0, this.#slicer.left));
+
+    // Reading one slice of a long wait queue counts as all the rest of this turn's budget.
+    const hasReadQueue = this.#queues.work();
+    if (hasReadQueue) this.#slicer.spend(Math.max(0, this.#slicer.left));
+
+    // If the budget is spent, work may remain, so continue in a later turn of the event loop.
     this.#isScheduled = this.#slicer.isSpent;
     if (this.#isScheduled) this.#slicer.defer(this.#work);
   };
@@ -412,10 +428,19 @@ export class StreamHub implements StreamHost {
     this.#urgent.delete(stream);
     // A stream whose watches are still catching up when the work budget runs out goes to the back of the queue.
     if (this.#slicer.isSpent && stream.isBehind) this.onReady(stream);
-    if (poll === undefined || !(stream.hasEvents || this.#clock.now() >= poll.dueAt)) return;
-    const { events, next, bytes } = stream.peek(pageBytesOf(this.store.view.maxReplyBytes), (prefix) =>
-      poll.caller === undefined ? null : (this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null),
-    );
+
+    if (poll === undefined) return;
+    if (stream.hasEvents || this.#clock.now() >= poll.dueAt) this.#reply(stream, poll);
+  }
+
+  #reply(stream: ServerStream, poll: Poll): void {
+    // The client may have lost its rights since it subscribed, so each event is checked like a new watch of its prefix.
+    const checkRead = (prefix: string): string | null => {
+      if (poll.caller === undefined) return null;
+      return this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null;
+    };
+    const { events, next, bytes } = stream.reply(pageBytesOf(this.store.view.maxReplyBytes), checkRead);
+
     this.#polls.delete(stream);
     // Sending a reply costs as much as some ten events.
     this.#slicer.spend(bytes + 10 * STEP_BYTES);

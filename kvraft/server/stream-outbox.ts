@@ -25,7 +25,7 @@ const MIN_REPEATED_BYTES = 512;
 const REPEATED_FRACTION = 1 / 16;
 
 /** The subscription that an event belongs to. */
-export interface Sender {
+export interface EventOwner {
   readonly id: number;
   /** The subscription's events are sent only to a caller that may read this prefix. */
   readonly prefix: string;
@@ -41,10 +41,10 @@ export type StoredEvent = StreamEvent | readonly [id: number, kind: typeof Event
 
 interface QueuedEvent {
   readonly event: StoredEvent;
-  readonly sender: Sender;
+  readonly subscription: EventOwner;
   readonly bytes: number;
   /** The first revision that the store had not yet handed to all watches when the event was queued. */
-  readonly next: number;
+  readonly nextRevision: number;
   /** The number of events that were queued before this one. */
   readonly serial: number;
 }
@@ -86,17 +86,22 @@ export class StreamOutbox {
    * A revision such that all earlier changes of synced watches have entered a reply. It is undefined if no event is
    * waiting for a reply.
    */
-  get next(): number | undefined {
-    return this.#oldestLane()?.at(0)?.next;
+  get nextRevision(): number | undefined {
+    return this.#oldestLane()?.at(0)?.nextRevision;
   }
 
-  push(sender: Sender, event: StoredEvent, bytes: number, next: number): void {
-    sender.isBacklogged = sender.unsentBytes >= (sender.isBacklogged ? 1 : GUARANTEED_BYTES);
-    const isPermit = event[EVENT_KIND_AT] === EventKind.permit;
-    const lane = isPermit ? this.#permits : sender.isBacklogged ? this.#backlog : this.#fresh;
-    lane.push({ event, sender, bytes, next, serial: this.#pushed++ });
-    sender.unsentBytes += bytes;
-    sender.queuedBytes += bytes;
+  push(subscription: EventOwner, event: StoredEvent, bytes: number, nextRevision: number): void {
+    if (subscription.isBacklogged) {
+      // It stays in the backlog while it has events there, because a new event must not overtake them.
+      subscription.isBacklogged = subscription.unsentBytes > 0;
+    } else {
+      subscription.isBacklogged = subscription.unsentBytes >= GUARANTEED_BYTES;
+    }
+
+    this.#laneFor(subscription, event).push({ event, subscription, bytes, nextRevision, serial: this.#pushed });
+    this.#pushed++;
+    subscription.unsentBytes += bytes;
+    subscription.queuedBytes += bytes;
     this.bytes += bytes;
   }
 
@@ -104,12 +109,12 @@ export class StreamOutbox {
    * Drops the events that the client has, and calls `onEmptied` for each subscription that has none left. Returns false
    * for a delayed duplicate of an earlier poll.
    */
-  acknowledge(received: number, onEmptied: (sender: Sender) => void): boolean {
+  acknowledge(received: number, onEmptied: (subscription: EventOwner) => void): boolean {
     for (; this.#acknowledged < received && this.#currentReply.length > 0; this.#acknowledged++) {
-      const { sender, bytes } = this.#currentReply.shift() as QueuedEvent;
-      sender.queuedBytes -= bytes;
+      const { subscription, bytes } = this.#currentReply.shift() as QueuedEvent;
+      subscription.queuedBytes -= bytes;
       this.bytes -= bytes;
-      if (sender.queuedBytes === 0) onEmptied(sender);
+      if (subscription.queuedBytes === 0) onEmptied(subscription);
     }
     return received === this.#acknowledged;
   }
@@ -118,12 +123,12 @@ export class StreamOutbox {
    * Returns the events of the current reply, and the bytes that they count as. If the client has acknowledged the last
    * reply, this begins a new one with the events that fit into `maxBytes`, but at least one.
    */
-  peek(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; bytes: number } {
+  reply(maxBytes: number, check: ReadCheck): { events: StreamEvent[]; bytes: number } {
     if (this.#currentReply.length === 0) this.#beginReply(maxBytes);
 
     const positions = new Map<string, number>();
     const events = Array.from(this.#currentReply, (queued, position): StreamEvent => {
-      const { id, prefix } = queued.sender;
+      const { id, prefix } = queued.subscription;
       const why = check(prefix);
       if (why !== null) return [id, EventKind.denied, why];
 
@@ -151,11 +156,16 @@ export class StreamOutbox {
       lane.shift();
       this.#currentReply.push(queued);
       this.#replyBytes += bytes;
-      queued.sender.unsentBytes -= queued.bytes;
+      queued.subscription.unsentBytes -= queued.bytes;
     }
 
     // If the oldest event is still waiting, the next reply goes by age.
     this.#goesByAge = oldest !== undefined && this.#oldestLane()?.at(0) === oldest;
+  }
+
+  #laneFor(subscription: EventOwner, event: StoredEvent): Lane {
+    if (event[EVENT_KIND_AT] === EventKind.permit) return this.#permits;
+    return subscription.isBacklogged ? this.#backlog : this.#fresh;
   }
 
   #nextLane(): Lane | undefined {
@@ -169,10 +179,10 @@ export class StreamOutbox {
   }
 
   /** Returns a key that events with the same changes share, or undefined if the event is always sent in full. */
-  #dedupKeyOf({ event, sender, bytes }: QueuedEvent): string | undefined {
+  #dedupKeyOf({ event, subscription, bytes }: QueuedEvent): string | undefined {
     if (!this.#sendsRepeats || bytes < MIN_REPEATED_BYTES || event[EVENT_KIND_AT] !== EventKind.changes) return;
     const [revision] = event[ChangesEventAt.changes];
-    return `${revision} ${sender.prefix}`;
+    return `${revision} ${subscription.prefix}`;
   }
 }
 

@@ -66,7 +66,10 @@ export function leasesPage(
   const end = prefixEnd(start);
   return keysPage(view, prefix, cursor, ({ key, lease: id }) => {
     const lease = id === 0 ? undefined : leases.get(id);
-    if (lease === undefined || lease.isOwn || lease.keyFrom(start) !== key) return null;
+    const isShared = lease !== undefined && !lease.isOwn;
+    if (!isShared) return null;
+    const firstKeyWithPrefix = lease.keyFrom(start);
+    if (key !== firstKeyWithPrefix) return null;
     return rowOf(lease, lease.countIn(start, end), fromByteString(key));
   });
 }

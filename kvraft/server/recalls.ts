@@ -1,0 +1,63 @@
+// Ends the watches and lists that may have got wrong data from a diverged replica.
+//
+// A replica that finds that its state differs from the others' issues a *recall*. A watch that it has fed may continue
+// on a healthy leader, which then ends the watch as "compacted", so that its client lists the keys again. The leader
+// can tell such a watch only by the revision `from` at which it continues:
+//
+//     from ≤ revision                  It is ended.
+//     revision < from ≤ served + 1     It may have been fed, but a client that has just listed the keys starts here too.
+//     served + 1 < from                It is safe.
+
+import type { Clock } from "../../runtime/index.js";
+import type { Compacted, ListResult } from "../commands.js";
+import { EventKind, type StreamEvent } from "../stream-protocol.js";
+
+/** The last recall, as a store keeps it. */
+interface Recall {
+  /** A later recall has a higher index. */
+  readonly index: number;
+  /** The revision of this healthy store at the time of the recall. */
+  readonly revision: number;
+  /** The last revision that the diverged replica may have served. It exceeds `revision` if that replica was ahead. */
+  readonly served: number;
+  /** When this server learned of the recall, on its monotonic clock. */
+  readonly atMs: number;
+}
+
+/** The clients of a diverged leader have this long after a recall to send their next long poll to this server. */
+const RECALL_MS = 3000;
+
+/**
+ * Returns the event that ends a watch on a stream, or undefined if the watch may go on. In the doubtful range, only a
+ * resumed watch is ended, because a new one has got no data yet.
+ */
+export function recallEventFor(recall: Recall, id: number, from: number, isResumed: boolean): StreamEvent | undefined {
+  const oldest = recall.revision + 1;
+  if (from < oldest) return [id, EventKind.compacted, from, oldest];
+
+  // This event names the recall, so a client whose watch began after the recall can subscribe it again as a new one.
+  if (isResumed && from <= recall.served + 1) return [id, EventKind.compacted, recall.revision, oldest, recall.index];
+  return undefined;
+}
+
+/**
+ * Returns the result that ends a watch's long poll (the query `changes`), or undefined if the watch may go on. A poll
+ * does not say whether its watch is new, so for `RECALL_MS` all polls in the doubtful range are ended. Their replies
+ * wait until that time is over, or their clients would list in a tight loop.
+ */
+export function recalledPoll(recall: Recall, from: number, clock: Clock): Compacted | Promise<Compacted> | undefined {
+  // A poll from 0 only asks where a new watch begins.
+  if (from === 0 || from > recall.served + 1) return undefined;
+  const compacted: Compacted = [recall.revision + 1];
+  if (from <= recall.revision) return compacted;
+
+  const leftMs = recall.atMs + RECALL_MS - clock.now();
+  return leftMs > 0 ? clock.sleep(leftMs).then(() => compacted) : undefined;
+}
+
+/** Adds the last recall to a page of a list, so that the client notices a recall between two pages. */
+export function withRecall(page: ListResult, recall: Recall): ListResult {
+  const [revision, rows, hasMore, total = 0] = page;
+  const isByteOrder = true;
+  return [revision, rows, hasMore, total, isByteOrder, [recall.index, recall.served]];
+}
