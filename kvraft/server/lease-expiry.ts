@@ -9,7 +9,8 @@ import type { Int64 } from "../etcd-commands.js";
 import { withStamp } from "../stamps.js";
 import type { Granted, LeaseListener } from "../store/leases/leases.js";
 import { isTtlLease } from "../store/leases/ttl-leases.js";
-import { TermExpiry, type LeaseExpiryOptions } from "./term-expiry.js";
+import type { LeaseExpiryOptions } from "./expiry-options.js";
+import { TermExpiry } from "./term-expiry.js";
 
 export type { LeaseExpiryOptions };
 

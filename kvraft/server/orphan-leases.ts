@@ -76,7 +76,7 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
 
   for (let at = 0; at < orphans.length; at += maxIds) {
     // A long transaction is applied in slices. Between two of them a lease may seem empty, and yet get its keys back by
-    // a rollback. So wait until no entry is half applied. `{}` means that the wait has no limits.
+    // a rollback. So wait until no entry is half applied. `{}` means that the wait may reject, and has no limits.
     await replica.whenReadable(() => expire(orphans.slice(at, at + maxIds)), {});
   }
 }

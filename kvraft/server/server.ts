@@ -31,7 +31,7 @@ import type { Retention } from "../store/history/retention.js";
 import { StoreHost, type HostLog } from "./store-host.js";
 import { emptyTotals, StreamHub, withStreams } from "./stream-hub.js";
 import type { RenewalRecord } from "./lease-expiry.js";
-import { expiryWindowOf } from "./term-expiry.js";
+import { expiryWindowOf } from "./expiry-batches.js";
 import { TtlThrottle } from "./ttl-throttle.js";
 import { isStreamQuery } from "../stream-protocol.js";
 import { KV_SERVICE } from "../service-name.js";

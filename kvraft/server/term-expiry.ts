@@ -2,7 +2,7 @@
 // term. It has three jobs, which share one timer.
 //
 // **Expiring.** The leader keeps each lease's deadline on its monotonic clock. When leases are due, it proposes a log
-// entry that deletes them.
+// entry that deletes them. expiry-batches.ts paces those entries.
 //
 // **Checkpoints**, from cluster version 2 on. The next leader must learn how much time each lease has left. So the
 // store has a replicated *lease clock*, the time for which the cluster has had a leader, and this leader advances it
@@ -24,70 +24,28 @@
 // - If the process is frozen from 9 s to 15 s, the timer is late. The leader then catches up: all calls wait until the
 //   keys that were due by 15 s are gone.
 
-import { ignoreExpected, Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
-import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";
+import { ignoreExpected, Internal, type TimerHandle } from "../../runtime/index.js";
+import { supports, type WallClocks } from "../../service/internal.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { withStamp, type Stamp } from "../stamps.js";
+import { DeadlineScans, type Scan } from "./deadline-scans.js";
 import { Deadlines } from "./deadlines.js";
+import { BATCH_KEYS, ExpiryBatches, maxIdsIn } from "./expiry-batches.js";
+import type { LeaseExpiryOptions } from "./expiry-options.js";
 import { LeaderTime } from "./leader-time.js";
-import { endOrphanLeases, type Writers } from "./orphan-leases.js";
-import { LATE_MS, type TtlThrottle } from "./ttl-throttle.js";
-import type { Granted, Leases } from "../store/leases/leases.js";
+import { endOrphanLeases } from "./orphan-leases.js";
+import { LATE_MS } from "./ttl-throttle.js";
+import type { Granted } from "../store/leases/leases.js";
 
-export interface LeaseExpiryOptions {
-  readonly clock: Clock;
-  readonly leases: () => Leases;
-  /** The largest entry of the log. Default: no limit. */
-  readonly maxEntryBytes?: number;
-  /** The term that this server leads; 0 if it does not. */
-  readonly leadingTerm: () => number;
-  readonly clusterVersion: () => number;
-  /** Resolves once everything that is committed is applied here. Rejects if this server stops leading. */
-  readonly readBarrier: () => Promise<unknown>;
-  /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
-  readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
-  /**
-   * Whether this leader is *fenced*: once it has passed its read barrier, an expiry that an earlier leader has proposed
-   * can no longer take effect. Raft guarantees that, but Paxos may still choose such an entry later. It is called once
-   * a leader has leases. Default: false.
-   */
-  readonly isFenced?: () => boolean;
-  /**
-   * Says when the store may be read. A long transaction is applied in slices, and between two of them a lease may be
-   * missing and yet return with a rollback. So expiry waits until no entry is half applied.
-   */
-  readonly replica: ReadableState;
-  /** Undefined if the store has no users. */
-  readonly writers?: Writers | undefined;
-  /** Undefined if this server does not count downtime. */
-  readonly wallClocks?: WallClocks | undefined;
-  readonly throttle?: TtlThrottle;
-  /** Returns an upper bound for what an inherited lease has left, from a source outside the log. */
-  readonly maxRemainingMs?: (lease: Granted) => number;
-}
-
-/**
- * One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller.
- */
-const BATCH_KEYS = 1000;
+/** Cluster version 1 needs an entry for each lease, so its batches expire only about this many keys. */
 const V1_BATCH_KEYS = 100;
-/** Batches grow up to this size if writers add leases faster than the batches in flight can expire them. */
-const MAX_BATCH_KEYS = 16_000;
-const BATCH_PAUSE_MS = 5;
-const MAX_BATCHES_IN_FLIGHT = 4;
-/**
- * The budget per lease id in an expiry entry of the log: nine bytes for the id, and the rest for the entry's other
- * fields.
- */
-const BYTES_PER_ID = 12;
+/** The delay between two batches. */
+const BATCH_DELAY_MS = 5;
+/** The delay after the log has refused an entry. */
 const RETRY_MS = 100;
-/**
- * A new leader schedules this many leases at a time. The TTLs of keys are stored in pages, and one page counts as
- * `PAGE_LEASES` leases.
- */
+/** A scan sets the deadlines of this many leases in one turn of the event loop. */
 const SLICE_LEASES = 16_384;
-const PAGE_LEASES = 64;
 /** The most renewals that one checkpoint logs. */
 const MAX_RENEWALS = 4096;
 /**
@@ -104,319 +62,141 @@ const PAUSE_MS = 1000;
 /** A key can be read for this long after its deadline, so that an ordinary expiry delays no read. */
 const READ_GRACE_MS = 2000;
 
-const maxIdsIn = (maxEntryBytes = Infinity): number => Math.max(1, Math.floor(maxEntryBytes / BYTES_PER_ID));
-
-/** Returns the number of leases that expiry may have in flight. */
-export function expiryWindowOf(maxEntryBytes: number): number {
-  return MAX_BATCHES_IN_FLIGHT * Math.min(BATCH_KEYS, maxIdsIn(maxEntryBytes));
-}
-
-/** The deadlines of one term of leadership. */
 export class TermExpiry {
   readonly term: number;
+  /** The deadline of each lease. `deadlines.ending` has the leases whose expiry has been proposed. */
   readonly deadlines = new Deadlines(
     () => this.#options.leases().ttls,
     () => this.#ttlOrigin,
   );
-  /** Whether all three steps of catching up are done, so that reads and writes need not wait. */
-  isCaughtUp = false;
   readonly #options: LeaseExpiryOptions;
+  readonly #scans: DeadlineScans;
   /** Null until this leader has applied all entries of earlier terms. */
   #time: LeaderTime | null = null;
-  /** The machine's total suspended time when this leader last began to count downtime. */
-  #suspendedMs: number;
-  /** When the last pause of this process ended. */
-  #resumedAt = -Infinity;
-  /** Whether the deadlines of all inherited leases are set, and include the latest count of downtime. */
-  #areDeadlinesSet = false;
-  /** The promise on which calls wait for `isCaughtUp`. Catching up is lazy: step 2 begins only once this is set. */
-  #catchUpWait: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
-  /** Whether a checkpoint has committed the latest count of downtime. */
-  #isDowntimeCommitted = false;
   #isClosed = false;
   readonly #closing = new AbortController();
   #timer: TimerHandle | undefined;
   /** When the timer is due, or Infinity if it is not armed. */
   #timerAt = Infinity;
-  /** The earliest deadline in each batch in flight, oldest batch first. */
-  readonly #batches: number[] = [];
-  #batchKeys = BATCH_KEYS;
+
+  // Expiring.
+  readonly #batches = new ExpiryBatches();
+  /** How often `restart` has set a deadline. Its rate determines the size of batches. */
+  #deadlinesSet = 0;
+
+  // Checkpoints.
   /**
-   * Whether the last batch had no room for all due leases. If all of them did fit, any lag comes from the log, not from
-   * writers.
-   */
-  #hasBacklog = false;
-  /** Counts the deadlines that were set. */
-  #restarts = 0;
-  #nextBatchAt = 0;
-  /**
-   * At most one lease clock checkpoint is in flight. store/leases/leases.ts relies on that, so that no TTL starts
-   * before its grant.
+   * Only one checkpoint may be in flight. store/leases/leases.ts relies on that, so that no TTL starts before its
+   * grant.
    */
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;
-  readonly #createdAt: number;
   /** If false, an earlier leader's expiry can undo a keep-alive until this term's first checkpoint is applied. */
   readonly #beganFenced: boolean;
-  readonly #removeAlarm: (() => void) | undefined;
   /** The leases whose renewal is not applied yet, oldest first. Each checkpoint carries the first `#maxRenewals`. */
   readonly #renewals = new Set<Int64>();
+  /** The keep-alives that wait for the next checkpoint to finish. */
   readonly #renewalWaiters: (() => void)[] = [];
+
+  // Catching up, in the three steps that the header describes.
+  /** Step 1: whether the deadlines of all inherited leases are set, and include the latest count of downtime. */
+  #areDeadlinesSet = false;
+  /** Step 2: whether a checkpoint has committed the latest count of downtime. */
+  #isDowntimeCommitted = false;
+  /** Step 3: whether the overdue keys are gone too, so that reads and writes need not wait. */
+  isCaughtUp = false;
+  /** The promise on which calls wait for `isCaughtUp`. Catching up is lazy, and goes on only while this is set. */
+  #catchUpWait: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
+  /** The machine's total suspended time when this leader last began to count downtime. */
+  #suspendedMs: number;
+  /** When the last pause of this process ended. */
+  #resumedAt = -Infinity;
+
+  // Only for fake timers; see the last section.
+  readonly #createdAt: number;
+  readonly #removeAlarm: (() => void) | undefined;
 
   constructor(options: LeaseExpiryOptions, term: number) {
     this.#options = options;
     this.term = term;
+    this.#scans = new DeadlineScans(options, this.deadlines);
     this.#suspendedMs = options.wallClocks?.suspendedMs ?? 0;
     this.#createdAt = options.clock.now();
     this.#beganFenced = options.isFenced?.() === true;
-    // A test's fake timers need not stop for a lease that is being renewed, because it will not expire.
-    const willExpire = (lease: Granted): boolean => !options.leases().isRenewing(lease, term);
-    this.#removeAlarm = options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
+    this.#removeAlarm = this.#addFakeAlarm();
+
     // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in
     // the log.
     options.readBarrier().then(() => this.#begin(), ignoreExpected);
   }
 
+  /**
+   * Reads the clocks, and starts to set the deadlines. `hasPolled` says whether it has just asked for the wall clocks.
+   */
   #begin(hasPolled = false): void {
-    const { clock, clusterVersion, wallClocks, writers } = this.#options;
-    if (this.#isClosed || this.#defers(() => this.#begin(hasPolled))) return;
-    const leases = this.#options.leases();
-    const hasStampedTtls = leases.ttlClock.leases > 0 && supports(clusterVersion(), "ttlDowntime");
-    if (!hasPolled && wallClocks !== undefined && hasStampedTtls) {
-      return void wallClocks.poll().then(() => this.#begin(true));
+    const { clusterVersion, replica, wallClocks, writers } = this.#options;
+    if (this.#isClosed) return;
+    if (!replica.isReadable) {
+      replica.whenReadable(() => this.#begin(hasPolled));
+      return;
     }
-    // Leases without keys are ended if their owners may no longer write.
+
+    // If any TTL counts downtime, first ask the other servers for their wall clocks, and then start over.
+    const leases = this.#options.leases();
+    const mustCountDowntime = leases.ttlClock.leases > 0 && supports(clusterVersion(), "ttlDowntime");
+    if (mustCountDowntime && wallClocks !== undefined && !hasPolled) {
+      void wallClocks.poll().then(() => this.#begin(true));
+      return;
+    }
+
+    // For the rest of the term, a background task ends the leases without keys whose owners may no longer write.
     if (writers !== undefined) {
       const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
       void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
     }
-    const earliestMs = hasPolled ? (wallClocks as WallClocks).earliestMs() : 0;
-    // A test may have advanced its fake timers between the first grant and the end of the read barrier.
-    const atMs = clock[Internal.fake]?.isInUse === true ? this.#createdAt : clock.now();
-    const time = (this.#time = new LeaderTime(leases, wallClocks, atMs, earliestMs));
-    this.#runScan(this.#inherit(time, leases.ttls.all(time.firstTtlClockMs)));
+
+    // A majority's wall clocks have reached this time. 0 means that it is unknown.
+    const majorityWallMs = hasPolled ? (wallClocks as WallClocks).earliestMs() : 0;
+    const time = new LeaderTime(leases, wallClocks, this.#startTime(), majorityWallMs);
+    this.#time = time;
+    const ttlsStartingInFuture = leases.ttls.all(time.firstTtlClockMs);
+    this.#runScan(this.#scans.inherit(time, ttlsStartingInFuture, this.#renewals));
   }
 
-  /** Schedules the leases of earlier terms. Each step yields its work, as a number of leases. */
-  *#inherit(time: LeaderTime, ttlsWithLostClock: Iterable<Granted>): Generator<number> {
-    for (const lease of this.#options.leases().objects.slice()) {
-      if (this.#isLive(lease) && this.deadlines.get(lease) === undefined) {
-        const latest = this.#options.clock.now() + (this.#options.maxRemainingMs?.(lease) ?? Infinity);
-        this.deadlines.set(lease, Math.min(time.inheritedDeadlineOf(lease), latest));
-        if (time.hasLostClock(lease)) this.#renewals.add(lease.id);
-      }
-      yield 1;
-    }
-    // These TTLs seem to start in the future, because their shard has lost its TTL clock in a group below cluster
-    // version 3. A renewal makes them count by the lease clock instead.
-    for (const { id } of ttlsWithLostClock) {
-      this.#renewals.add(id);
-      yield 1;
-    }
-    yield* this.#reorderTtls();
-  }
+  /** Runs a scan in slices, and then goes on catching up. */
+  #runScan(scan: Scan): void {
+    const { clock, replica } = this.#options;
+    if (this.#isClosed) return;
+    if (!replica.isReadable) return replica.whenReadable(() => this.#runScan(scan));
 
-  /** Moves deadlines earlier by the downtime that was just counted. It yields its work as `#inherit` does. */
-  *#countDowntime(time: LeaderTime): Generator<number> {
-    for (const lease of this.#options.leases().objects.slice()) {
-      const deadline = time.countedDeadlineOf(lease);
-      if (this.#isLive(lease) && deadline < (this.deadlines.get(lease) ?? Infinity)) {
-        this.deadlines.set(lease, deadline);
-      }
-      yield 1;
-    }
-    yield* this.#reorderTtls();
-  }
-
-  *#reorderTtls(): Generator<number> {
-    for (const _ of this.#options.leases().ttls.reorder()) yield PAGE_LEASES;
-  }
-
-  /** Whether a lease still exists (its `slot` in the lease table is not -1), and its expiry has not been proposed. */
-  #isLive({ id, slot }: Granted): boolean {
-    return slot >= 0 && !this.deadlines.ending.has(id);
-  }
-
-  /** Runs the steps in slices, and then goes on catching up. */
-  #runScan(steps: Generator<number>): void {
-    if (this.#isClosed || this.#defers(() => this.#runScan(steps))) return;
-    for (let work = 0, step = steps.next(); step.done !== true; step = steps.next()) {
+    let work = 0;
+    for (let step = scan.next(); step.done !== true; step = scan.next()) {
       work += step.value;
-      if (work >= SLICE_LEASES) return void this.#options.clock.setTimeout(() => this.#runScan(steps), 0);
+      if (work >= SLICE_LEASES) {
+        clock.setTimeout(() => this.#runScan(scan), 0);
+        return;
+      }
     }
     this.#areDeadlinesSet = true;
     this.#advance();
   }
 
-  /** A stamp is rounded up, but a test that advances its fake timers by exactly the TTL expects the key to be gone. */
-  get #ttlOrigin(): number {
-    const roundingMs = this.#options.clock[Internal.fake]?.isInUse === true ? 1 : 0;
-    return this.#time === null ? Infinity : this.#time.ttlOrigin - roundingMs;
-  }
-
-  /**
-   * Detects a pause of this process by the timer being late. After a pause, a waiting call may run before the timer
-   * does, so each call checks this too.
-   */
-  #checkPause(): void {
-    const now = this.#options.clock.now();
-    if (now - Math.max(this.#timerAt, this.#resumedAt) <= PAUSE_MS) return;
-    this.#resumedAt = now;
-    this.#holdIfOverdue();
-  }
-
-  /** Makes calls wait again if a lease was due by the end of the last pause or downtime. */
-  #holdIfOverdue(): void {
-    if (!this.isCaughtUp || !this.#hasOverdue) return;
-    this.#catchUpWait = undefined;
-    this.isCaughtUp = false;
-  }
-
-  /**
-   * Starts to catch up again after a pause, if the machine was suspended, or if wall clocks that were behind have been
-   * corrected.
-   */
-  checkClocks(): void {
-    this.#checkPause();
-    const { clock, wallClocks } = this.#options;
-    const time = this.#time;
-    if (wallClocks === undefined || time === null || !this.#areDeadlinesSet || !this.#supportsRecount) return;
-    const { suspendedMs } = wallClocks;
-    const wasSuspended = suspendedMs > this.#suspendedMs;
-    if (!wasSuspended && !time.isCorrected(clock.now())) return;
-    this.#suspendedMs = suspendedMs;
-    if (this.isCaughtUp) this.#catchUpWait = undefined;
-    this.isCaughtUp = this.#areDeadlinesSet = false;
-    void this.catchUp();
-    void this.#recount(time, wallClocks, wasSuspended);
-  }
-
-  async #recount(time: LeaderTime, wallClocks: WallClocks, wasSuspended: boolean): Promise<void> {
-    // The first call may join a poll whose answers are from before the suspend.
-    await wallClocks.poll();
-    if (!this.#isClosed) await wallClocks.poll();
-    if (this.#isClosed) return;
-    time.recount(this.#options.clock.now(), wasSuspended);
-    this.#isDowntimeCommitted = false;
-    this.#runScan(this.#countDowntime(time));
-  }
-
-  /** From cluster version 4 on, each TTL has a wall-clock deadline, so that downtime can be counted more than once. */
-  get #supportsRecount(): boolean {
-    return supports(this.#options.clusterVersion(), "ttlDeadlines");
-  }
-
-  /** Resolves once `isCaughtUp` is true, or the term has ended. */
-  catchUp(): Promise<void> {
-    if (this.#catchUpWait !== undefined) return this.#catchUpWait.done;
-    let resolve = (): void => {};
-    const done = new Promise<void>((settle) => (resolve = settle));
-    this.#catchUpWait = { done, resolve };
-    this.#advance();
-    return done;
-  }
-
-  /** Returns the stamp for a write that sets a TTL, or undefined if this leader has not read its clocks yet. */
-  stamp(): Stamp | undefined {
-    return this.#time?.stamp(this.term, this.#options.clock.now());
-  }
-
-  /** Returns the stamp of a checkpoint, if it needs one. The first after a count of downtime carries the result. */
-  #checkpointStamp(time: LeaderTime): Stamp | undefined {
-    const { clock, clusterVersion, leases, wallClocks } = this.#options;
-    const isNeeded = leases().ttlClock.leases > 0 || (this.#catchUpWait !== undefined && !this.#isDowntimeCommitted);
-    if (!isNeeded || !supports(clusterVersion(), "ttlDowntime")) return undefined;
-    const stamp = time.stamp(this.term, clock.now());
-    const confirmed = wallClocks === undefined ? null : time.confirmed;
-    if (this.#isDowntimeCommitted || !this.#supportsRecount || confirmed === undefined) return stamp;
-    const [term, clockMs, wallMs] = stamp;
-    return [term, clockMs, wallMs, confirmed];
-  }
-
-  /**
-   * How long the earliest lease that still exists is overdue. The time before this leader could expire it does not
-   * count.
-   */
-  get lagMs(): number {
-    const dueAt = Math.max(this.#earliestDeadline, this.#time?.countedAt ?? Infinity);
-    return Math.max(0, this.#options.clock.now() - dueAt);
-  }
-
-  /** Includes the leases whose expiry is in flight. */
-  get #earliestDeadline(): number {
-    return Math.min(this.deadlines.next, ...this.#batches);
-  }
-
-  /**
-   * Whether expiry is so late that reads must check `isOverdue`. During a mass expiry they need not, because one read
-   * could have to wait for all the batches.
-   */
-  get holdsReads(): boolean {
-    return !this.#hasBacklog && this.lagMs > READ_GRACE_MS;
-  }
-
-  /** Whether a lease's deadline is so long past that its key must not be read. */
-  isOverdue(lease: Granted): boolean {
-    const deadline = this.deadlines.ending.get(lease.id) ?? this.deadlines.get(lease) ?? Infinity;
-    return this.#options.clock.now() - deadline > READ_GRACE_MS;
-  }
-
-  /** Tells the throttle of new TTLs whether expiry is late, and how many leases it has just ended. */
-  #reportLag(expired = 0): void {
-    this.#options.throttle?.report(this, !this.#isClosed && this.#hasBacklog && this.lagMs > LATE_MS, expired);
-  }
-
-  /** Takes the next step of catching up, if calls wait for that, and arms the timer. */
-  #advance(): void {
-    if (this.#catchUpWait !== undefined && this.#areDeadlinesSet && !this.#isClosed && !this.isCaughtUp) {
-      if (!this.#isDowntimeCommitted && !this.#isCheckpointing) void this.#checkpoint(this.#options.clock.now());
-      this.isCaughtUp = this.#isDowntimeCommitted && !this.#hasOverdue;
-      if (this.isCaughtUp) this.#catchUpWait.resolve();
-    }
-    this.#armTimer();
-  }
-
-  /** Catching up must expire the leases that were due by this time: the end of the last pause or downtime. */
-  get #catchUpTo(): number {
-    return Math.max(this.#resumedAt, this.#time?.countedAt ?? -Infinity);
-  }
-
-  get #hasOverdue(): boolean {
-    return this.#earliestDeadline <= this.#catchUpTo;
-  }
-
-  /** If an entry is half applied, returns true and calls `resume` once the state is readable. */
-  #defers(resume: () => void): boolean {
-    const { replica } = this.#options;
-    if (replica.isReadable) return false;
-    replica.whenReadable(resume);
-    return true;
-  }
-
-  /** Resets a lease's deadline to its full TTL from now. */
+  /** Resets a lease's deadline to its full TTL from now, after a grant or a keep-alive. */
   restart(lease: Granted): void {
     if (this.#time === null || this.deadlines.ending.has(lease.id)) return;
-    this.#restarts++;
-    // A write that was in flight during a suspend has already used some of its TTL.
+    this.#deadlinesSet++;
+
+    // A write that was in flight during a suspend has already used some of its TTL, and may even be overdue. For any
+    // other lease, this is Infinity.
     const countedDeadline = this.#time.countedDeadlineOf(lease);
     this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, countedDeadline));
     if (countedDeadline <= this.#resumedAt) this.#holdIfOverdue();
     this.#armTimer();
   }
 
-  /**
-   * Logs renewals. Returns null if their keep-alives need not wait for that: the checkpoint in flight takes no time
-   * from these leases, and the next one renews them. Otherwise it resolves when the caller should check again.
-   */
-  renew(leases: readonly Granted[]): Promise<void> | null {
-    for (const lease of leases) {
-      this.#renewals.add(lease.id);
-      this.restart(lease);
-    }
-    const keepFullTtl = leases.every((lease) => this.#options.leases().keepsFullTtl(lease, this.term));
-    const isFenced = this.#beganFenced || this.#options.leases().term === this.term;
-    if (isFenced && keepFullTtl && this.#renewals.size <= this.#maxRenewals) return null;
-    return new Promise((resolve) => this.#renewalWaiters.push(resolve));
+  /** Returns the stamp for a write that sets a TTL, or undefined if this leader has not read its clocks yet. */
+  stamp(): Stamp | undefined {
+    return this.#time?.stamp(this.term, this.#options.clock.now());
   }
 
   close(): void {
@@ -430,16 +210,177 @@ export class TermExpiry {
     this.#catchUpWait?.resolve();
   }
 
+  /** The most lease ids that one log entry may name. */
   get #maxIds(): number {
     return maxIdsIn(this.#options.maxEntryBytes);
   }
 
-  get #maxRenewals(): number {
-    return Math.min(MAX_RENEWALS, this.#maxIds);
+  // ---- the timer ----------------------------------------------------------------------------------------------------
+
+  /** Arms the single timer, which only ever moves earlier. If it fires too early, it is armed again. */
+  #armTimer(): void {
+    const { clock, leases, replica } = this.#options;
+    // The store may only seem to have no leases, because an entry is half applied.
+    if (leases().size === 0 && !replica.isReadable) return replica.whenReadable(() => this.#armTimer());
+
+    const now = clock.now();
+    const nextWorkAt = Math.min(this.#batchAt, this.#checkpointAt(now), this.#clockCheckAt(now));
+    // Work may be long due because it has waited for the disk. A time in the past would look like a pause.
+    const at = Math.max(now, nextWorkAt);
+    if (this.#isClosed || at >= this.#timerAt) return;
+
+    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+    this.#timerAt = at;
+    this.#timer = clock.setTimeout(this.#onTimer, at - now);
   }
 
+  readonly #onTimer = (): void => {
+    const { clock, replica } = this.#options;
+    this.#timer = undefined;
+    if (this.#isClosed) return;
+    if (!replica.isReadable) return replica.whenReadable(this.#onTimer);
+
+    // This needs `#timerAt` to see whether the timer is late.
+    this.checkClocks();
+    this.#timerAt = Infinity;
+
+    const now = clock.now();
+    if (this.#checkpointAt(now) <= now) void this.#checkpoint(now);
+    if (this.#batchAt <= now) void this.#expire(now);
+    this.#reportLag();
+    this.#armTimer();
+  };
+
+  // ---- expiring -----------------------------------------------------------------------------------------------------
+
+  /** When the next batch is due, or Infinity if too many are in flight. */
   get #batchAt(): number {
-    return this.#batches.length < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
+    return this.#batches.hasRoom ? Math.max(this.deadlines.next, this.#batches.notBefore) : Infinity;
+  }
+
+  /** Proposes the expiry of one batch of due leases. */
+  async #expire(nowMs: number): Promise<void> {
+    // Cluster version 1 lacks the lease clock, and also the command that expires many leases.
+    const hasExpireCommand = supports(this.#options.clusterVersion(), "leaseClock");
+    const dueAt = this.deadlines.next;
+    const maxKeys = hasExpireCommand ? this.#batches.maxKeys : V1_BATCH_KEYS;
+    const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
+    this.#batches.hasBacklog = this.deadlines.next <= nowMs;
+    if (ids.length === 0) return this.#advance();
+
+    this.#batches.add(dueAt);
+    this.#batches.notBefore = nowMs + this.#batchDelayMs;
+    const ops = hasExpireCommand
+      ? [[OpKind.expire, this.term, ids] as const]
+      : ids.map((id) => [OpKind.revoke, id as number] as const);
+    const applied = await Promise.all(ops.map((op) => this.#propose(op).then(() => true, ignoreExpected)));
+    const wasExpireApplied = hasExpireCommand && applied[0] === true;
+    this.#endBatch(ids, wasExpireApplied, dueAt);
+  }
+
+  /** Finishes a batch after its entries were applied or refused. */
+  #endBatch(ids: readonly Int64[], wasExpireApplied: boolean, dueAt: number): void {
+    const { clock, leases, replica, throttle } = this.#options;
+    if (this.#isClosed) return;
+    if (!replica.isReadable) return replica.whenReadable(() => this.#endBatch(ids, wasExpireApplied, dueAt));
+
+    this.#batches.remove(dueAt);
+    let expired = 0;
+    for (const id of ids) {
+      const deadline = this.deadlines.ending.get(id) as number;
+      this.deadlines.release(id);
+      const lease = leases().get(id);
+      if (lease === undefined) {
+        expired++;
+      } else if (wasExpireApplied) {
+        // This is a new lease with the same id, which is possible because etcd's clients choose their ids.
+        this.restart(lease);
+      } else {
+        // The expiry was refused, for example during a leadership transfer, and is retried.
+        this.deadlines.set(lease, deadline);
+        this.#batches.notBefore = clock.now() + RETRY_MS;
+      }
+    }
+
+    this.#reportLag(expired);
+    if (expired === 0) throttle?.onStalled();
+    this.#advance();
+  }
+
+  /**
+   * Proposes an entry. It also measures how many deadlines are set during one commit, so that batches can keep pace.
+   */
+  #propose(op: WriteOp | LeaderOp): Promise<unknown> {
+    const setBefore = this.#deadlinesSet;
+    const applied = this.#options.propose(op);
+    const growBatches = (): void => this.#batches.growFor(this.#deadlinesSet - setBefore);
+    applied.then(growBatches, () => {});
+    return applied;
+  }
+
+  // ---- how late expiry is -------------------------------------------------------------------------------------------
+
+  /**
+   * How long the earliest lease that still exists is overdue. The time before this leader could expire it does not
+   * count.
+   */
+  get lagMs(): number {
+    const dueAt = Math.max(this.#earliestDeadline, this.#time?.countedAt ?? Infinity);
+    return Math.max(0, this.#options.clock.now() - dueAt);
+  }
+
+  /** Includes the leases whose expiry is in flight. */
+  get #earliestDeadline(): number {
+    return Math.min(this.deadlines.next, this.#batches.earliestDeadline);
+  }
+
+  /**
+   * Whether expiry is so late that reads must check `isOverdue`. During a mass expiry they need not, because one read
+   * could have to wait for all the batches.
+   */
+  get holdsReads(): boolean {
+    return !this.#batches.hasBacklog && this.lagMs > READ_GRACE_MS;
+  }
+
+  /** Whether a lease's deadline is so long past that its key must not be read. */
+  isOverdue(lease: Granted): boolean {
+    const deadline = this.deadlines.ending.get(lease.id) ?? this.deadlines.get(lease) ?? Infinity;
+    return this.#options.clock.now() - deadline > READ_GRACE_MS;
+  }
+
+  /** Tells the throttle of new TTLs whether expiry is late, and how many leases it has just ended. */
+  #reportLag(expired = 0): void {
+    const { throttle } = this.#options;
+    if (throttle === undefined) return;
+    const isLate = !this.#isClosed && this.#batches.hasBacklog && this.lagMs > LATE_MS;
+    throttle.report(this, isLate, expired);
+  }
+
+  // ---- checkpoints --------------------------------------------------------------------------------------------------
+
+  /**
+   * Queues renewals for the next checkpoint. Returns null if their keep-alives may be answered before that checkpoint
+   * commits. Otherwise it resolves when the caller should check again.
+   */
+  renew(leases: readonly Granted[]): Promise<void> | null {
+    for (const lease of leases) {
+      this.#renewals.add(lease.id);
+      this.restart(lease);
+    }
+
+    // A reply promises the full TTL, so it may go ahead of the log only if all of these hold.
+    // - The next leader would give these leases their full TTL, even if the checkpoint in flight commits.
+    const keepFullTtl = leases.every((lease) => this.#options.leases().keepsFullTtl(lease, this.term));
+    // - No earlier leader's expiry can still end them. The store ignores those once it has a checkpoint of this term.
+    const isFenced = this.#beganFenced || this.#options.leases().term === this.term;
+    // - The next checkpoint has room for all waiting renewals.
+    const fitNextCheckpoint = this.#renewals.size <= this.#maxRenewals;
+    if (keepFullTtl && isFenced && fitNextCheckpoint) return null;
+    return new Promise((resolve) => this.#renewalWaiters.push(resolve));
+  }
+
+  get #maxRenewals(): number {
+    return Math.min(MAX_RENEWALS, this.#maxIds);
   }
 
   /** Returns when the next checkpoint is due, or Infinity if none is needed or possible now. */
@@ -448,18 +389,163 @@ export class TermExpiry {
     if (this.#time === null || this.#isCheckpointing) return Infinity;
     if (this.#renewals.size > 0) return nowMs;
     if (leases.size === 0) return Infinity;
-    // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this
-    // term.
+
+    // Cluster version 1 has no checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
     if (!supports(this.#options.clusterVersion(), "leaseClock")) {
       return Math.max(this.#checkpointedAt, this.#time.startedAt) + MAX_CHECKPOINT_MS;
     }
-    if (leases.term < this.term) return nowMs;
+
+    const isFirstOfTerm = leases.term < this.term;
+    if (isFirstOfTerm) return nowMs;
+    // If all leases are being renewed, the next leader gives them their full TTL, whatever the lease clock says.
     if (!leases.needsClock) return Infinity;
+    return this.#checkpointedAt + this.#checkpointIntervalMs(this.#time);
+  }
+
+  #checkpointIntervalMs(time: LeaderTime): number {
+    const shortestRemainingMs = this.deadlines.next - this.#checkpointedAt;
     // A new leader writes checkpoints more often, so that TTLs also run out in a cluster that keeps restarting.
-    const spanMs = Math.min(this.deadlines.next - this.#checkpointedAt, this.#checkpointedAt - this.#time.startedAt);
-    return (
-      this.#checkpointedAt + Math.min(Math.max(spanMs * CHECKPOINT_FRACTION, MIN_CHECKPOINT_MS), MAX_CHECKPOINT_MS)
-    );
+    const leadingForMs = this.#checkpointedAt - time.startedAt;
+    const intervalMs = Math.min(shortestRemainingMs, leadingForMs) * CHECKPOINT_FRACTION;
+    return Math.min(Math.max(intervalMs, MIN_CHECKPOINT_MS), MAX_CHECKPOINT_MS);
+  }
+
+  async #checkpoint(nowMs: number): Promise<void> {
+    const { clock, clusterVersion } = this.#options;
+    this.#checkpointedAt = nowMs;
+    const time = this.#time;
+    if (time === null || !supports(clusterVersion(), "leaseClock")) return;
+
+    const renewed = [...this.#renewals].slice(0, this.#maxRenewals);
+    this.#isCheckpointing = true;
+    const op: LeaderOp = [OpKind.checkpoint, this.term, time.leaseClockAt(nowMs), renewed];
+    const stamp = this.#checkpointStamp(time);
+    const proposedCount = time.confirmed;
+    try {
+      await this.#propose(stamp === undefined ? op : withStamp(op, stamp));
+      // If the leader has counted downtime again meanwhile, the new count needs another checkpoint.
+      const isLatestCount = proposedCount === time.confirmed;
+      if (stamp !== undefined && isLatestCount) this.#isDowntimeCommitted = true;
+      for (const id of renewed) this.#renewals.delete(id);
+    } catch (error) {
+      ignoreExpected(error);
+      if (!this.#isClosed) await clock.sleep(RETRY_MS);
+    }
+
+    this.#isCheckpointing = false;
+    for (const resolve of this.#renewalWaiters.splice(0)) resolve();
+    this.#advance();
+  }
+
+  /**
+   * Returns the stamp of a checkpoint. It needs one if any TTL counts by the TTL clock, or if catching up waits for it.
+   */
+  #checkpointStamp(time: LeaderTime): Stamp | undefined {
+    const { clock, clusterVersion, leases, wallClocks } = this.#options;
+    const isAwaited = this.#catchUpWait !== undefined && !this.#isDowntimeCommitted;
+    const isNeeded = leases().ttlClock.leases > 0 || isAwaited;
+    if (!isNeeded || !supports(clusterVersion(), "ttlDowntime")) return undefined;
+
+    const stamp = time.stamp(this.term, clock.now());
+    if (this.#isDowntimeCommitted || !this.#supportsRecount) return stamp;
+
+    // The first stamp after a count of downtime also carries the result. Null tells the store that this leader ignores
+    // downtime. Undefined means that the wall clocks gave no result, so there is nothing to add.
+    const confirmed = wallClocks === undefined ? null : time.confirmed;
+    if (confirmed === undefined) return stamp;
+    const [term, clockMs, wallMs] = stamp;
+    return [term, clockMs, wallMs, confirmed];
+  }
+
+  // ---- catching up --------------------------------------------------------------------------------------------------
+
+  /** Resolves once `isCaughtUp` is true, or the term has ended. */
+  catchUp(): Promise<void> {
+    if (this.#catchUpWait !== undefined) return this.#catchUpWait.done;
+    let resolve = (): void => {};
+    const done = new Promise<void>((settle) => (resolve = settle));
+    this.#catchUpWait = { done, resolve };
+    this.#advance();
+    return done;
+  }
+
+  /** Takes the next step of catching up, if calls wait for that, and arms the timer. */
+  #advance(): void {
+    const isAwaited = this.#catchUpWait !== undefined && !this.isCaughtUp;
+    if (isAwaited && this.#areDeadlinesSet && !this.#isClosed) {
+      if (!this.#isDowntimeCommitted && !this.#isCheckpointing) void this.#checkpoint(this.#options.clock.now());
+      this.isCaughtUp = this.#isDowntimeCommitted && !this.#hasOverdue;
+      if (this.isCaughtUp) this.#catchUpWait?.resolve();
+    }
+    this.#armTimer();
+  }
+
+  /** Catching up must expire the leases that were due by this time: the end of the last pause or downtime. */
+  get #catchUpTo(): number {
+    return Math.max(this.#resumedAt, this.#time?.countedAt ?? -Infinity);
+  }
+
+  get #hasOverdue(): boolean {
+    return this.#earliestDeadline <= this.#catchUpTo;
+  }
+
+  /**
+   * Starts to catch up again after a pause, if the machine was suspended, or if wall clocks that were behind have been
+   * corrected.
+   */
+  checkClocks(): void {
+    this.#checkPause();
+
+    const { clock, wallClocks } = this.#options;
+    const time = this.#time;
+    if (wallClocks === undefined || time === null || !this.#areDeadlinesSet || !this.#supportsRecount) return;
+    const { suspendedMs } = wallClocks;
+    const wasSuspended = suspendedMs > this.#suspendedMs;
+    const hasMoreDowntime = wasSuspended || time.isCorrected(clock.now());
+    if (!hasMoreDowntime) return;
+    this.#suspendedMs = suspendedMs;
+
+    // Go back to step 1.
+    this.#loseCaughtUp();
+    this.#areDeadlinesSet = false;
+    void this.catchUp();
+    void this.#recount(time, wallClocks, wasSuspended);
+  }
+
+  /** Counts downtime again, and moves the deadlines by the result. */
+  async #recount(time: LeaderTime, wallClocks: WallClocks, wasSuspended: boolean): Promise<void> {
+    // Poll twice, because the first call may join a poll whose answers are from before the suspend.
+    await wallClocks.poll();
+    if (!this.#isClosed) await wallClocks.poll();
+    if (this.#isClosed) return;
+
+    time.recount(this.#options.clock.now(), wasSuspended);
+    this.#isDowntimeCommitted = false;
+    this.#runScan(this.#scans.applyDowntime(time));
+  }
+
+  /**
+   * Detects a pause of this process by the timer being late. After a pause, a waiting call may run before the timer
+   * does, so each call checks this too.
+   */
+  #checkPause(): void {
+    const now = this.#options.clock.now();
+    // The time up to `#resumedAt` belongs to a pause that was already detected.
+    const timerLateMs = now - Math.max(this.#timerAt, this.#resumedAt);
+    if (timerLateMs <= PAUSE_MS) return;
+    this.#resumedAt = now;
+    this.#holdIfOverdue();
+  }
+
+  /** Makes calls wait again if a lease was due by the end of the last pause or downtime. */
+  #holdIfOverdue(): void {
+    if (this.isCaughtUp && this.#hasOverdue) this.#loseCaughtUp();
+  }
+
+  /** If the leader was caught up, its promise has resolved, so further calls need a new one to wait on. */
+  #loseCaughtUp(): void {
+    if (this.isCaughtUp) this.#catchUpWait = undefined;
+    this.isCaughtUp = false;
   }
 
   /** Returns when to look for a suspend or corrected wall clocks next, or Infinity if no TTL depends on that. */
@@ -469,110 +555,46 @@ export class TermExpiry {
     return isNeeded ? nowMs + CLOCK_CHECK_MS : Infinity;
   }
 
-  /** Arms the single timer, which only ever moves earlier. If it fires too early, it is armed again. */
-  #armTimer(): void {
-    const { clock } = this.#options;
-    if (this.#options.leases().size === 0 && this.#defers(() => this.#armTimer())) return;
-    const now = clock.now();
-    // Work may be long due because it has waited for the disk. A time in the past would look like a pause.
-    const at = Math.max(now, Math.min(this.#batchAt, this.#checkpointAt(now), this.#clockCheckAt(now)));
-    if (this.#isClosed || at >= this.#timerAt) return;
-    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
-    this.#timerAt = at;
-    this.#timer = clock.setTimeout(this.#onTimer, at - now);
+  /** From cluster version 4 on, each TTL has a wall-clock deadline, so that downtime can be counted more than once. */
+  get #supportsRecount(): boolean {
+    return supports(this.#options.clusterVersion(), "ttlDeadlines");
   }
 
-  readonly #onTimer = (): void => {
-    this.#timer = undefined;
-    if (this.#isClosed || this.#defers(this.#onTimer)) return;
-    this.checkClocks();
-    this.#timerAt = Infinity;
-    const now = this.#options.clock.now();
-    if (this.#checkpointAt(now) <= now) void this.#checkpoint(now);
-    if (this.#batchAt <= now) void this.#expire(now);
-    this.#reportLag();
-    this.#armTimer();
-  };
+  // ---- fake timers --------------------------------------------------------------------------------------------------
+
+  // A user's test may run the store on fake timers, which jump ahead when the test advances them. Only the members
+  // below know about that.
+
+  get #hasFakeTimers(): boolean {
+    return this.#options.clock[Internal.fake]?.isInUse === true;
+  }
+
+  /** Makes fake timers stop at the next deadline, and returns the function that undoes that. */
+  #addFakeAlarm(): (() => void) | undefined {
+    // They need not stop for a lease that is being renewed, because it will not expire.
+    const willExpire = (lease: Granted): boolean => !this.#options.leases().isRenewing(lease, this.term);
+    return this.#options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
+  }
 
   /**
-   * Proposes an entry, and sizes the batches so that those in flight end twice as many leases as were added meanwhile.
+   * Returns when this leader's clocks start, which is normally now. But a test may have advanced its fake timers
+   * between the first grant and the end of the read barrier, and that time must count.
    */
-  #propose(op: WriteOp | LeaderOp): Promise<unknown> {
-    const before = this.#restarts;
-    const applied = this.#options.propose(op);
-    const resize = (): void => {
-      const wanted = Math.ceil((2 * (this.#restarts - before)) / MAX_BATCHES_IN_FLIGHT);
-      this.#batchKeys = Math.min(Math.max(this.#batchKeys, wanted), MAX_BATCH_KEYS);
-    };
-    applied.then(resize, () => {});
-    return applied;
+  #startTime(): number {
+    return this.#hasFakeTimers ? this.#createdAt : this.#options.clock.now();
   }
 
-  /** Proposes the expiry of one batch of due leases. */
-  async #expire(nowMs: number): Promise<void> {
-    const { clusterVersion } = this.#options;
-    const isBatched = supports(clusterVersion(), "leaseClock");
-    const dueAt = this.deadlines.next;
-    const maxKeys = isBatched ? this.#batchKeys : V1_BATCH_KEYS;
-    const ids = this.deadlines.takeDue(nowMs, Math.min(maxKeys, this.#maxIds));
-    this.#hasBacklog = this.deadlines.next <= nowMs;
-    if (ids.length === 0) return this.#advance();
-    this.#batches.push(dueAt);
-    // Fake time would never reach the end of a pause.
-    this.#nextBatchAt = nowMs + (this.#options.clock[Internal.fake]?.isInUse === true ? 0 : BATCH_PAUSE_MS);
-    const ops = isBatched
-      ? [[OpKind.expire, this.term, ids] as const]
-      : ids.map((id) => [OpKind.revoke, id as number] as const);
-    const applied = await Promise.all(ops.map((op) => this.#propose(op).then(() => true, ignoreExpected)));
-    this.#endBatch(ids, isBatched && applied[0] === true, dueAt);
+  /**
+   * When the TTL clock showed 0 on the monotonic clock, or Infinity while that is unknown. A stamp is rounded up by a
+   * millisecond, but a test that advances its fake timers by exactly the TTL expects the key to be gone.
+   */
+  get #ttlOrigin(): number {
+    const roundingMs = this.#hasFakeTimers ? 1 : 0;
+    return this.#time === null ? Infinity : this.#time.ttlOrigin - roundingMs;
   }
 
-  /** Finishes a batch after its entries were applied or refused. */
-  #endBatch(ids: readonly Int64[], wasApplied: boolean, dueAt: number): void {
-    const { clock, leases, throttle } = this.#options;
-    if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, dueAt))) return;
-    this.#batches.splice(this.#batches.indexOf(dueAt), 1);
-    let expired = ids.length;
-    for (const id of ids) {
-      const deadline = this.deadlines.ending.get(id) as number;
-      this.deadlines.release(id);
-      const left = leases().get(id);
-      if (left === undefined) continue;
-      expired--;
-      // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused, for
-      // example during a leadership transfer, and is retried.
-      if (wasApplied) {
-        this.restart(left);
-      } else {
-        this.deadlines.set(left, deadline);
-        this.#nextBatchAt = clock.now() + RETRY_MS;
-      }
-    }
-    this.#reportLag(expired);
-    if (expired === 0) throttle?.onStalled();
-    this.#advance();
-  }
-
-  async #checkpoint(nowMs: number): Promise<void> {
-    const { clock, clusterVersion } = this.#options;
-    this.#checkpointedAt = nowMs;
-    const time = this.#time;
-    if (time === null || !supports(clusterVersion(), "leaseClock")) return;
-    const renewed = [...this.#renewals].slice(0, this.#maxRenewals);
-    this.#isCheckpointing = true;
-    const op: LeaderOp = [OpKind.checkpoint, this.term, time.leaseClockAt(nowMs), renewed];
-    const stamp = this.#checkpointStamp(time);
-    const { confirmed } = time;
-    try {
-      await this.#propose(stamp === undefined ? op : withStamp(op, stamp));
-      this.#isDowntimeCommitted ||= stamp !== undefined && confirmed === time.confirmed;
-      for (const id of renewed) this.#renewals.delete(id);
-    } catch (error) {
-      ignoreExpected(error);
-      if (!this.#isClosed) await clock.sleep(RETRY_MS);
-    }
-    this.#isCheckpointing = false;
-    for (const resolve of this.#renewalWaiters.splice(0)) resolve();
-    this.#advance();
+  /** Fake time stands still during expiry, so it would never reach the end of a delay. */
+  get #batchDelayMs(): number {
+    return this.#hasFakeTimers ? 0 : BATCH_DELAY_MS;
   }
 }

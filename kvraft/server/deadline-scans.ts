@@ -1,0 +1,70 @@
+// The passes over all leases by which a leader sets their deadlines: when its term begins, and when it finds more time
+// without a leader (downtime). A store may have millions of leases, so term-expiry.ts runs each pass in slices.
+
+import type { Int64 } from "../etcd-commands.js";
+import type { Granted } from "../store/leases/leases.js";
+import type { Deadlines } from "./deadlines.js";
+import type { LeaseExpiryOptions } from "./expiry-options.js";
+import type { LeaderTime } from "./leader-time.js";
+
+/** A pass. Each step yields the work that it has done, as a number of leases. */
+export type Scan = Generator<number>;
+
+/** The store keeps the TTLs of keys in pages. Reordering one page counts as this many leases. */
+const PAGE_LEASES = 64;
+
+export class DeadlineScans {
+  readonly #options: LeaseExpiryOptions;
+  readonly #deadlines: Deadlines;
+
+  constructor(options: LeaseExpiryOptions, deadlines: Deadlines) {
+    this.#options = options;
+    this.#deadlines = deadlines;
+  }
+
+  /**
+   * Sets the deadlines of the leases from earlier terms.
+   *
+   * Some TTLs may seem to start in the future, because they have lost their clock (see `LeaderTime.hasLostClock`). The
+   * pass adds their ids to `renewals`, since a logged renewal makes a lease count by the lease clock instead. It finds
+   * them itself among the lease objects, and the caller passes those among the TTLs of keys as `ttlsWithLostClock`.
+   */
+  *inherit(time: LeaderTime, ttlsWithLostClock: Iterable<Granted>, renewals: Set<Int64>): Scan {
+    for (const lease of this.#options.leases().objects.slice()) {
+      if (this.#isLive(lease) && this.#deadlines.get(lease) === undefined) {
+        const latest = this.#options.clock.now() + (this.#options.maxRemainingMs?.(lease) ?? Infinity);
+        this.#deadlines.set(lease, Math.min(time.inheritedDeadlineOf(lease), latest));
+        if (time.hasLostClock(lease)) renewals.add(lease.id);
+      }
+      yield 1;
+    }
+
+    for (const { id } of ttlsWithLostClock) {
+      renewals.add(id);
+      yield 1;
+    }
+    yield* this.#reorderTtls();
+  }
+
+  /** Moves deadlines earlier by the downtime that `time` has just counted. */
+  *applyDowntime(time: LeaderTime): Scan {
+    for (const lease of this.#options.leases().objects.slice()) {
+      const deadline = time.countedDeadlineOf(lease);
+      if (this.#isLive(lease) && deadline < (this.#deadlines.get(lease) ?? Infinity)) {
+        this.#deadlines.set(lease, deadline);
+      }
+      yield 1;
+    }
+    yield* this.#reorderTtls();
+  }
+
+  /** Downtime may shorten some TTLs more than others, so the store must sort its queue of TTLs again. */
+  *#reorderTtls(): Scan {
+    for (const _ of this.#options.leases().ttls.reorder()) yield PAGE_LEASES;
+  }
+
+  /** Whether a lease still exists (its `slot` in the lease table is not -1), and its expiry has not been proposed. */
+  #isLive({ id, slot }: Granted): boolean {
+    return slot >= 0 && !this.#deadlines.ending.has(id);
+  }
+}

@@ -1,0 +1,40 @@
+// What lease expiry (lease-expiry.ts and term-expiry.ts) needs from its server.
+
+import type { Clock } from "../../runtime/index.js";
+import type { ReadableState, WallClocks } from "../../service/internal.js";
+import type { LeaderOp, WriteOp } from "../commands.js";
+import type { Granted, Leases } from "../store/leases/leases.js";
+import type { Writers } from "./orphan-leases.js";
+import type { TtlThrottle } from "./ttl-throttle.js";
+
+export interface LeaseExpiryOptions {
+  readonly clock: Clock;
+  readonly leases: () => Leases;
+  /** The largest entry of the log. Default: no limit. */
+  readonly maxEntryBytes?: number;
+  /** The term that this server leads; 0 if it does not. */
+  readonly leadingTerm: () => number;
+  readonly clusterVersion: () => number;
+  /** Resolves once everything that is committed is applied here. Rejects if this server stops leading. */
+  readonly readBarrier: () => Promise<unknown>;
+  /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
+  readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
+  /**
+   * Whether this leader is *fenced*: once it has passed its read barrier, an expiry that an earlier leader has proposed
+   * can no longer take effect. Raft guarantees that, but Paxos may still choose such an entry later. It is called once
+   * a leader has leases. Default: false.
+   */
+  readonly isFenced?: () => boolean;
+  /**
+   * Says when the store may be read. A long transaction is applied in slices, and between two of them a lease may be
+   * missing and yet return with a rollback. So expiry waits until no entry is half applied.
+   */
+  readonly replica: ReadableState;
+  /** Undefined if the store has no users. */
+  readonly writers?: Writers | undefined;
+  /** Undefined if this server does not count downtime. */
+  readonly wallClocks?: WallClocks | undefined;
+  readonly throttle?: TtlThrottle;
+  /** Returns an upper bound for what an inherited lease has left, from a source outside the log. */
+  readonly maxRemainingMs?: (lease: Granted) => number;
+}
