@@ -149,9 +149,9 @@ export class VisibleItems {
   }
 
   /**
-   * Returns the key at which a scan that has reached `start` should continue, or null if no visible item follows. That
-   * is `start` itself if the rest of its block (a leaf of the tree) has a visible item, and otherwise the lower bound
-   * of the first block that has one. The search doubles its stride while it finds only hidden items.
+   * Returns the key at which a scan that has reached `start` should continue, or null if no visible item follows. It
+   * looks at blocks of 128 keys from `start` on, and returns the start of the first block that has a visible item. The
+   * search doubles its stride while it finds only hidden items.
    */
   #skipHiddenBlocks(start: string): string | null {
     let from = start;

@@ -13,11 +13,18 @@ export type StoredRow =
   | readonly [key: string];
 export type StoredRevision = readonly [revision: number, ...changes: StoredRow[]];
 
-/** Like `rowOf`, without decoding the value. */
-export function storedRowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): StoredRow {
-  return [fromByteString(key), value, version, created || unknown, modified || unknown];
+/**
+ * Returns an item's row, without decoding the value. A key that release 0.1 wrote has 0 for its revisions, and the row
+ * shows `unknownRevision` in their place.
+ */
+export function storedRowOf(
+  { key, value, version, created, modified }: Item,
+  unknownRevision: UnknownRevision,
+): StoredRow {
+  return [fromByteString(key), value, version, created || unknownRevision, modified || unknownRevision];
 }
 
+/** Takes any element of a `StoredRevision`, whose first element is the revision's number and not a row. */
 const hasLongText = (row: number | StoredRow): boolean =>
   typeof row !== "number" && row[KeyValueAt.value] instanceof LongText;
 

@@ -9,8 +9,8 @@ import { asPageBytes } from "../tree/records.js";
 export type StoredValue = Value | LongText;
 
 /**
- * Text of at least this many bytes is held outside the heap. Replicas count their heap with it, so it must never
- * change.
+ * Text of at least this many bytes is held outside the heap. The number must never change, because it enters the
+ * estimate of the heap by which all replicas must refuse the same writes (footprint.ts).
  */
 export const LONG_TEXT_BYTES = 1024;
 /** An append that needs a new buffer leaves room for more, so that a series of them takes linear time. */
@@ -51,6 +51,7 @@ export class LongText {
     let { buffer } = this.utf8;
     let capacity = this.byteLength + this.#spareBytes;
     if (bytes <= capacity) {
+      // The new text takes over the spare bytes. Another append to this text must not overwrite them, and so will copy.
       this.#spareBytes = 0;
     } else {
       chargeBytes(this.byteLength);
@@ -58,6 +59,7 @@ export class LongText {
       buffer = BytePool.allocate(capacity).buffer;
       new Uint8Array(buffer).set(this.utf8);
     }
+
     const utf8 = new Uint8Array(buffer, 0, bytes);
     writeUtf8(text, utf8.subarray(this.byteLength));
     return new LongText(this.length + text.length, utf8, capacity - bytes);
@@ -66,9 +68,12 @@ export class LongText {
   /** Returns the first `length` code units, which must not end within a surrogate pair. */
   prefix(length: number): LongText {
     const { utf8 } = this;
+    // If there are as many bytes as code units, the text is ASCII, and a length is also a byte offset.
     if (utf8.length === this.length) return new LongText(length, utf8.subarray(0, length));
+
+    // Walk back from the end, and count each character at its first byte, which is any byte but 10xxxxxx. A character
+    // that takes four bytes (its first is 0xf0 or above) is two UTF-16 code units. Any other character is one.
     let end = utf8.length;
-    // Steps back over the characters. Only the first byte of each counts, and one of four bytes is a surrogate pair.
     for (let units = this.length; units > length;) {
       const byte = utf8[--end] as number;
       if ((byte & 0xc0) !== 0x80) units -= byte >= 0xf0 ? 2 : 1;
@@ -112,7 +117,8 @@ export function isStoredText(value: StoredValue): value is string | LongText {
 export function appended(value: string | LongText, text: string, bytes: number): StoredValue {
   if (value instanceof LongText && isWellFormed(text)) return value.append(text);
   const joined = value.toString() + text;
-  // V8 keeps a concatenation as a rope, with about 60 bytes per node, until something reads it.
+  // V8 keeps a concatenation as a rope, with about 60 bytes per node, until something reads it. Measuring the string
+  // reads it, and so makes V8 flatten it. The result is not needed.
   utf8Length(joined);
   return toStored(joined, bytes);
 }

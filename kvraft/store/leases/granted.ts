@@ -16,7 +16,10 @@ export interface Epoch {
   startMs: number;
 }
 
-/** A key in a lease's list. The list knows the highest version, so ending a large lease need not read its items. */
+/**
+ * A key in a lease's B+tree. When keys are deleted, the store must learn their highest version, so that it never reuses
+ * one. The tree tracks the maximum of `version`, so revoking a large lease need not read its items.
+ */
 export type AttachedKey = Pick<Item, "key" | "version" | "modified">;
 
 const ATTACHED_RECORD: RecordFormat<AttachedKey> = {
@@ -39,13 +42,22 @@ const keyOf = (held: HeldKey): string => (typeof held === "string" ? held : held
 type Keys = readonly HeldKey[] | SortedList<AttachedKey>;
 const NO_KEYS: Keys = [];
 
-/** A granted lease. Snapshots read it lazily, so only its keys and positions are mutable. */
+/**
+ * A lease that has been granted. A snapshot may read it long after the snapshot was taken, so its terms and its epoch
+ * never change.
+ *
+ * The store keeps a key as its bytes, one character for each (keys.ts). All members use keys in that stored form,
+ * except `keys`, which returns them as the text that a client wrote.
+ */
 export class Granted {
   readonly id: Int64;
   readonly ttlMs: number;
-  /** Whether the lease is dedicated to one key. Such a lease ends when that key is detached. */
+  /**
+   * Whether this is a key's own lease: it is dedicated to one key, and ends when that key is detached. This is
+   * unrelated to `owner`.
+   */
   readonly isOwn: boolean;
-  /** The user that opened it, if the leader recorded one. */
+  /** The user that created the lease, if the leader recorded one. */
   readonly owner: string | undefined;
   readonly epoch: Epoch;
   /**
@@ -55,8 +67,10 @@ export class Granted {
   slot = -1;
   heapIndex = -1;
   readonly #lookup: Lookup;
-  /** Most leases have one key, which is stored without an array. */
-  #stored: Keys | HeldKey = NO_KEYS;
+  /**
+   * The attached keys. Most leases have one key, which is kept without an array. The accessor `#keys` hides that case.
+   */
+  #keyOrKeys: Keys | HeldKey = NO_KEYS;
 
   constructor(
     terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">,
@@ -74,15 +88,16 @@ export class Granted {
   }
 
   get #keys(): Keys {
-    const stored = this.#stored;
+    const stored = this.#keyOrKeys;
+    // A single key is a string, or a pointer with the property `key`. Neither an array nor a tree has that property.
     return typeof stored === "string" || "key" in stored ? [stored] : stored;
   }
 
   set #keys(keys: Keys) {
-    this.#stored = keys instanceof SortedList || keys.length !== 1 ? keys : (keys[0] as HeldKey);
+    this.#keyOrKeys = keys instanceof SortedList || keys.length !== 1 ? keys : (keys[0] as HeldKey);
   }
 
-  /** A sorted copy of the attached keys, as the Clerk's text. The other members use stored keys. */
+  /** A sorted copy of the attached keys, as text. */
   get keys(): Set<string> {
     return new Set(Array.from(this.keysFrom(""), fromByteString));
   }
@@ -143,13 +158,14 @@ export class Granted {
     this.detach(item.key);
     const keys = this.#keys;
     if (keys instanceof SortedList) {
-      this.#addToList(pointer ?? item);
+      this.#addToTree(pointer ?? item);
     } else if (keys.length < MAX_ARRAY_KEYS) {
       this.#keys = keys.toSpliced(keys.findLastIndex((held) => keyOf(held) < item.key) + 1, 0, pointer ?? item.key);
     } else {
+      // The array is full, so move its keys into a tree.
       this.#keys = new SortedList(ATTACHED_RECORD);
-      for (const held of keys) this.#addToList(typeof held === "string" ? this.#itemOf(held) : held);
-      this.#addToList(pointer ?? item);
+      for (const held of keys) this.#addToTree(typeof held === "string" ? this.#itemOf(held) : held);
+      this.#addToTree(pointer ?? item);
     }
   }
 
@@ -160,8 +176,9 @@ export class Granted {
   update(item: Item, pointer?: AttachedKey): void {
     const keys = this.#keys;
     if (keys instanceof SortedList) {
-      if (keys.find(item.key) !== undefined) this.#addToList(pointer ?? item);
+      if (keys.find(item.key) !== undefined) this.#addToTree(pointer ?? item);
     } else if (pointer !== undefined) {
+      // A pointer belongs to one version of the item, so it is replaced. A plain key in the array stays valid as it is.
       this.#keys = keys.map((held) => (keyOf(held) === item.key ? pointer : held));
     }
   }
@@ -174,7 +191,7 @@ export class Granted {
       const index = keys.findIndex((held) => keyOf(held) === key);
       if (index >= 0) this.#keys = keys.toSpliced(index, 1);
     }
-    this.#shrink();
+    this.#convertToArrayIfFew();
   }
 
   /** Detaches the keys in [from, to) in O(log n). */
@@ -185,7 +202,7 @@ export class Granted {
     } else if (keys.countIn(from, to) > 0) {
       keys.cut(from, to);
     }
-    this.#shrink();
+    this.#convertToArrayIfFew();
   }
 
   /** Returns a copy of this lease, with the same keys, whose TTL counts from the start of `epoch`. */
@@ -193,7 +210,7 @@ export class Granted {
     return new Granted(this, epoch, this.#lookup, this.#keys);
   }
 
-  #addToList(attached: AttachedKey): void {
+  #addToTree(attached: AttachedKey): void {
     if (attached instanceof KeyPointer) {
       this.keyList?.add(attached);
     } else {
@@ -207,7 +224,7 @@ export class Granted {
     return item?.lease === this.id ? item : bareItemOf(key, this.id);
   }
 
-  #shrink(): void {
+  #convertToArrayIfFew(): void {
     const list = this.keyList;
     if (list === undefined || list.size > MAX_ARRAY_KEYS / 2) return;
     this.#keys = Array.from(list.from(""), (attached) => (attached instanceof KeyPointer ? attached : attached.key));
@@ -216,6 +233,7 @@ export class Granted {
 
 const isIn = (key: string, from: string, to: string): boolean => key >= from && (to === "" || key < to);
 
+/** Returns a placeholder item for a key of which only the name and the lease are known. */
 export function bareItemOf(key: string, lease: Int64): Item {
   return { key, value: "", bytes: 0, version: 0, base: 0, created: 0, modified: 0, lease };
 }

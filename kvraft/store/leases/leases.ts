@@ -1,14 +1,20 @@
 // The replicated table of leases, and the clock that lets their TTLs survive a change of leader.
 //
-// The lease clock is the time for which the cluster has had a leader. Leaders advance it with checkpoint entries, and a
-// new leader gives each lease what remains of its TTL by that clock. Leases share their start time through an epoch, so
-// a checkpoint costs the same for any number of them. An epoch starts at the second checkpoint after it was opened:
-// that checkpoint was proposed after all of the epoch's leases were applied, so no lease is ever credited with time
-// before its grant.
+// The *lease clock* is the time for which the cluster has had a leader. A leader advances it by writing a *checkpoint*
+// entry to the log now and then. A new leader gives each lease what remains of its TTL by that clock.
 //
-// Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next
-// leader's first checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into
-// that leader's open epoch.
+// An *epoch* is a group of leases whose TTLs start at the same time. A checkpoint updates epochs and not leases, so it
+// costs the same for any number of leases. An epoch goes through these states:
+//
+//   fresh     -- any checkpoint ------------------> closing -- the next checkpoint --> started
+//   renewing  -- a new leader's first checkpoint --> closing
+//
+// A lease without keep-alives joins the fresh epoch. Its TTL starts only at the second checkpoint, because the first
+// may have been proposed before the grant. So no lease is ever charged for time before its grant.
+//
+// Keep-alives are not logged. A lease that its holder renews therefore joins the renewing epoch, whose TTLs do not
+// start while this leader leads. Only the first keep-alive under each leader goes through the log, to move the lease
+// into that leader's renewing epoch.
 //
 // For example, a lock has a TTL of 10 s, and its holder dies with the leader. The next leader's first checkpoint closes
 // the lock's epoch, and its second starts that epoch at 61 s. If this leader's last checkpoint says 65 s, a third
@@ -18,6 +24,9 @@
 // (ttl-clock.ts). Those leases are packed into pages (ttl-leases.ts), and all others are objects (`Granted`).
 //
 // A lease is *dedicated* (`isOwn`) if it belongs to one key and ends with it, and *shared* otherwise.
+//
+// The store can run on Paxos as well as on Raft. Paxos may commit an earlier leader's entry after those of a later
+// leader, which is why checkpoints carry their term.
 
 import { charge, mustPause, runToEnd, type Steps } from "../../../runtime/index.js";
 import { bareItemOf, Granted, type Epoch } from "./granted.js";
@@ -84,10 +93,11 @@ export class Leases {
   readonly #table: Granted[] = [];
   /**
    * The leases that have or once had over `LARGE_LEASE_KEYS` keys. Deleted keys are detached from them at once, not
-   * lazily, so their key counts and highest key versions are exact.
+   * lazily, so their key counts and highest key versions are exact. A lease that shrinks stays in this set until it has
+   * fewer than two keys.
    */
   readonly #large = new Set<Granted>();
-  #shared = 0;
+  #sharedCount = 0;
   /** The number of leases of each user. */
   readonly #owners = new Map<string, number>();
   /**
@@ -102,9 +112,9 @@ export class Leases {
    * The epoch (shared TTL start time) of the last lease read from a snapshot. The next lease can usually reuse the
    * object.
    */
-  #restored: Epoch = this.#fresh;
+  #lastRestoredEpoch: Epoch = this.#fresh;
   /** Leases that have ended within the open transaction. Null outside of one. */
-  #held: Map<Int64, Granted> | null = null;
+  #endedInTransaction: Map<Int64, Granted> | null = null;
 
   constructor(lookup: Lookup = () => undefined, keyRefs?: KeyRefs) {
     this.#lookup = lookup;
@@ -123,12 +133,12 @@ export class Leases {
 
   /** @internal The number of dedicated leases that have an object. */
   get dedicatedObjects(): number {
-    return this.#table.length - this.#shared + this.ttls.objectCount;
+    return this.#table.length - this.#sharedCount + this.ttls.objectCount;
   }
 
   /** The number of leases that are not tied to one key. */
   get sharedCount(): number {
-    return this.#shared;
+    return this.#sharedCount;
   }
 
   /** @internal The users that own a lease. */
@@ -168,25 +178,29 @@ export class Leases {
     return lease.ttlMs;
   }
 
-  /** Ends a lease and returns its keys in order, or undefined if there is no such lease. */
+  /** Like `take`, but returns the ended lease's keys, as text and in order. */
   end(id: Int64): readonly string[] | undefined {
     const lease = this.take(id);
     return lease && Array.from(lease.keysFrom(""), fromByteString);
   }
 
-  /** Ends a lease and returns it. */
+  /** Ends a lease and returns it, or undefined if there is no such lease. The caller must delete the lease's keys. */
   take(id: Int64): Granted | undefined {
     const lease = this.get(id);
-    return lease && this.#take(lease);
+    return lease && this.#endLease(lease);
   }
 
-  #take(lease: Granted): Granted {
+  /**
+   * Removes a lease. Inside a transaction the listener is told only at the end, because a rollback may revive the
+   * lease.
+   */
+  #endLease(lease: Granted): Granted {
     const { id } = lease;
     this.#remove(lease);
-    if (this.#held === null) {
+    if (this.#endedInTransaction === null) {
       this.listener?.onEnded(id, lease);
     } else {
-      this.#held.set(id, lease);
+      this.#endedInTransaction.set(id, lease);
     }
     return lease;
   }
@@ -201,10 +215,14 @@ export class Leases {
     const lease = item.lease === 0 ? undefined : this.get(item.lease);
     if (lease === undefined) return;
     lease.attach(item, this.#pointerFor(lease, item));
+
     if (lease.keyCount > LARGE_LEASE_KEYS && !this.#large.has(lease)) {
       for (const { key } of lease.items.filter(isDeleted)) lease.detach(key);
+      // Dropping the deleted keys may have left only the new key, which is too few for `#large`.
       if (lease.keyCount > 1) this.#large.add(lease);
     }
+
+    // For a packed lease, `get` has returned a copy, so the change must be written back.
     if (isTtlLease(lease)) this.ttls.save(lease);
   }
 
@@ -242,9 +260,10 @@ export class Leases {
     }
   }
 
+  /** Updates the tables after a lease has lost keys. Returns the lease if it has ended with its last key. */
   #afterDetach(lease: Granted): Granted | undefined {
     if (lease.keyCount < 2) this.#large.delete(lease);
-    if (lease.isOwn && lease.keyCount === 0) return this.#take(lease);
+    if (lease.isOwn && lease.keyCount === 0) return this.#endLease(lease);
     if (isTtlLease(lease)) this.ttls.save(lease);
     return undefined;
   }
@@ -279,7 +298,7 @@ export class Leases {
       lease.slot = this.#table.push(lease) - 1;
     }
     if (lease.keyCount > LARGE_LEASE_KEYS) this.#large.add(lease);
-    this.#count(lease, 1);
+    this.#updateTotals(lease, 1);
   }
 
   #remove(lease: Granted): void {
@@ -292,11 +311,14 @@ export class Leases {
       lease.slot = -1;
     }
     this.#large.delete(lease);
-    this.#count(lease, -1);
+    this.#updateTotals(lease, -1);
   }
 
-  #count({ epoch, isOwn, owner = "" }: Granted, change: number): void {
+  /** Updates the counts of leases by owner and by kind. `change` is 1 for an added lease, and -1 for a removed one. */
+  #updateTotals({ epoch, isOwn, owner = "" }: Granted, change: number): void {
+    // Every change of the table passes here, so this is also where its CPU work is reported.
     charge(CHANGE_WORK);
+
     if (owner !== "") {
       const count = (this.#owners.get(owner) ?? 0) + change;
       if (count === 0) {
@@ -305,7 +327,8 @@ export class Leases {
         this.#owners.set(owner, count);
       }
     }
-    if (!isOwn) this.#shared += change;
+
+    if (!isOwn) this.#sharedCount += change;
     if (epoch === this.#renewing) this.#renewingCount += change;
     if (ttlStartOf(epoch) !== undefined) this.ttlClock.leases += change;
   }
@@ -316,22 +339,23 @@ export class Leases {
    * Starts keeping the leases that end during a transaction, so that a rollback can revive them with their deadlines.
    */
   beginTransaction(): void {
-    this.#held = new Map();
+    this.#endedInTransaction = new Map();
   }
 
   get isInTransaction(): boolean {
-    return this.#held !== null;
+    return this.#endedInTransaction !== null;
   }
 
   /** Returns the ids of the leases that have ended within the transaction so far. */
   ended(): Set<Int64> {
-    return new Set(this.#held?.keys());
+    return new Set(this.#endedInTransaction?.keys());
   }
 
+  /** Brings back a lease that has ended within the open transaction. Does nothing for any other id. */
   revive(id: Int64): void {
-    const lease = this.#held?.get(id);
+    const lease = this.#endedInTransaction?.get(id);
     if (lease === undefined) return;
-    this.#held?.delete(id);
+    this.#endedInTransaction?.delete(id);
     this.#insert(lease);
   }
 
@@ -341,18 +365,19 @@ export class Leases {
 
   /** @internal */
   *endTransactionInSteps(): Steps {
-    for (const [id, lease] of this.#held ?? []) {
+    for (const [id, lease] of this.#endedInTransaction ?? []) {
       charge(1);
       this.listener?.onEnded(id, lease);
       if (mustPause()) yield;
     }
-    this.#held = null;
+    this.#endedInTransaction = null;
   }
 
   // ---- the lease clock ----------------------------------------------------------------------------------------------
 
   /**
    * Returns how much of its TTL a lease had left when the lease clock showed `clockMs`, and the TTL clock `ttlClockMs`.
+   * `confirmed` is downtime that the leader has established from the wall clocks, but may not have logged yet.
    */
   remainingMs(
     { epoch, ttlMs }: Granted,
@@ -363,8 +388,10 @@ export class Leases {
     const { startMs } = epoch;
     const ttlStartMs = ttlStartOf(epoch);
     if (ttlStartMs !== undefined) {
+      // `extraMs` is downtime that counts for this TTL, although the TTL clock does not include it (wall-deadlines.ts).
       return ttlMs - Math.max(0, ttlClockMs - ttlStartMs) - this.ttlClock.extraMs(ttlStartMs, confirmed);
     }
+    // A negative start is one of `Pending`: the TTL has not begun to run.
     return startMs < 0 ? ttlMs : ttlMs - Math.max(0, clockMs - startMs);
   }
 
@@ -381,7 +408,8 @@ export class Leases {
   }
 
   /**
-   * Applies a checkpoint entry: advances the clock and the epochs, and moves the `renewed` leases to the open epoch.
+   * Applies a checkpoint entry: advances the clock and the epochs, and moves the `renewed` leases to the renewing
+   * epoch.
    */
   checkpoint(term: number, clockMs: number, renewed: readonly Int64[]): void {
     runToEnd(this.checkpointInSteps(term, clockMs, renewed));
@@ -392,6 +420,8 @@ export class Leases {
     // Ignore a checkpoint from an earlier term: Paxos can choose an earlier leader's entry after those of a later one.
     if (term < this.term) return;
     this.clockMs = Math.max(this.clockMs, clockMs);
+
+    // The closing epochs start now. The fresh epoch closes, and under a new leader so does the renewing epoch.
     for (const epoch of this.#closing) epoch.startMs = this.clockMs;
     this.#closing = [this.#fresh];
     this.#fresh = { startMs: Pending.fresh };
@@ -402,6 +432,9 @@ export class Leases {
       this.#renewingCount = 0;
     }
     for (const epoch of this.#closing) epoch.startMs = Pending.closing;
+
+    // A lease's epoch is immutable, so a renewed lease is replaced with a copy. The listener sees the old object end,
+    // and the copy being kept.
     for (const id of renewed) {
       if (mustPause()) yield;
       const moved = this.take(id)?.movedTo(this.#renewing);
@@ -420,6 +453,7 @@ export class Leases {
 
   /** @internal Like `snapshot`, for some of the leases. */
   rowsOf(leases: Iterable<Granted>): Iterable<TimedLeaseRow> {
+    // The rows are built later, and by then a checkpoint may have started these epochs. So note their state now.
     const pending = new Map([this.#fresh, this.#renewing, ...this.#closing].map((epoch) => [epoch, epoch.startMs]));
     return (function* () {
       for (const { id, ttlMs, isOwn, owner = null, epoch } of leases) {
@@ -428,10 +462,14 @@ export class Leases {
     })();
   }
 
+  /**
+   * Adds a lease from a snapshot. Leases with the same start share an epoch again, if it is pending or they are
+   * adjacent.
+   */
   restore([id, ttlMs, isOwn, startMs = Pending.renewing, owner]: LeaseRow | TimedLeaseRow): void {
-    const known = [this.#restored, this.#fresh, this.#renewing, ...this.#closing];
-    this.#restored = known.find((epoch) => epoch.startMs === startMs) ?? { startMs };
-    this.#insert(new Granted({ id, ttlMs, isOwn, owner: owner ?? undefined }, this.#restored, this.#lookup));
+    const known = [this.#lastRestoredEpoch, this.#fresh, this.#renewing, ...this.#closing];
+    this.#lastRestoredEpoch = known.find((epoch) => epoch.startMs === startMs) ?? { startMs };
+    this.#insert(new Granted({ id, ttlMs, isOwn, owner: owner ?? undefined }, this.#lastRestoredEpoch, this.#lookup));
   }
 }
 

@@ -9,9 +9,10 @@
 // For example, a put with a TTL of 60 s has the stamp (100 s, 12:00:00), so its key ends at 160 s. The cluster stops at
 // once. The next leader begins at 12:00:45 and sets the clock to 145 s, which leaves the key 15 s.
 //
-// The last stamp may come from a wall clock that was behind, whose correction then looks like downtime. So from cluster
-// version 4 on, each TTL goes by the stamp of its own write (wall-deadlines.ts), and this clock adds only the downtime
-// that counts for all.
+// That can overestimate the downtime. If the last stamp came from a wall clock that was an hour behind, its correction
+// looks like an hour of downtime, and would expire keys that were written while the clock was still right. So from
+// cluster version 4 on, the downtime is computed for each TTL from the stamp of its own write (wall-deadlines.ts). This
+// clock advances by the smallest of those downtimes. What a TTL has lost beyond that is its *extra* downtime.
 
 import { MAX_TTL_MS } from "../../commands.js";
 import type { ConfirmedTime, Stamp } from "../../stamps.js";
@@ -19,9 +20,14 @@ import type { Epoch } from "./granted.js";
 import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
 
 /**
- * An epoch is the start time that a group of leases shares. Its `startMs` also says which clock it counts by. A start
- * on the TTL clock is stored as `ORIGIN - start`, so 100 becomes -104, below the placeholders -1 to -3 (`Pending` in
- * leases.ts). Release 0.2.0, to which a shard may move, reads such a value as a TTL that has not begun.
+ * An epoch is the start time that a group of leases shares. Its one number, `startMs`, also says which clock applies:
+ *
+ *   0 and above    a start on the lease clock
+ *   -1 to -3       not started yet (`Pending` in leases.ts)
+ *   -4 and below   a start on the TTL clock, stored as `ORIGIN - start`, so 100 becomes -104
+ *
+ * Release 0.2.0 has no TTL clock, but may receive these leases when a shard moves. It reads any negative start as a TTL
+ * that has not begun.
  */
 const ORIGIN = -4;
 
@@ -52,17 +58,20 @@ export class TtlClock {
   #deadlines: WallDeadlines | undefined;
 
   /**
-   * Takes the stamp of the current command. `term` is that of the last checkpoint. A stamp of another term is ignored:
-   * Paxos can choose an earlier leader's entry after those of a later one, whose readings do not continue it.
+   * Advances the clock to the stamp of the current command, and sets `epoch`. If the command has no stamp, or one of
+   * another term than `term`, which is that of the last checkpoint, `epoch` becomes undefined and the clock stays. Such
+   * a stamp can occur on Paxos, which may commit an earlier leader's entry after those of a later leader.
    */
   advance(stamp: Stamp | undefined, term: number, hasDeadlines: boolean): void {
     this.epoch = undefined;
     if (stamp?.[0] !== term) return;
+
     const [, clockMs, wallMs] = stamp;
     if (hasDeadlines) this.#deadlines ??= this.#deriveDeadlines();
     this.#offsetMs = offsetOf(clockMs, wallMs);
     this.epoch = ttlEpochAt(clockMs);
-    // Under backpressure, a checkpoint can overtake a write with an older stamp.
+
+    // The clock never goes back. Under backpressure, a checkpoint can overtake a write with an older stamp.
     if (clockMs < this.ms) return;
     this.ms = clockMs;
     this.wallMs = wallMs;
@@ -76,7 +85,11 @@ export class TtlClock {
 
   /** Updates the deadlines by the stamp of a checkpoint, after `advance` has taken it. */
   checkpoint(stamp: Stamp | undefined): void {
+    // Without an epoch, `advance` has ignored the stamp.
     if (stamp === undefined || this.epoch === undefined) return;
+
+    // `confirmed` is the downtime that the leader has just counted. It is null if the leader is set to ignore downtime,
+    // and undefined if there is nothing to report.
     const [, , , confirmed] = stamp;
     if (confirmed === null) {
       this.#deadlines?.forget();
@@ -92,7 +105,10 @@ export class TtlClock {
     return this.epoch;
   }
 
-  /** See `WallDeadlines.extraMs`. */
+  /**
+   * Returns the extra downtime of a TTL that started at `startMs`. `confirmed` is downtime that the leader has counted,
+   * but may not have logged yet.
+   */
   extraMs(startMs: number, confirmed?: ConfirmedTime): number {
     return this.#deadlinesFor(confirmed)?.extraMs(startMs, confirmed) ?? 0;
   }
@@ -103,8 +119,9 @@ export class TtlClock {
   }
 
   /**
-   * Returns the deadlines from which `extraMs` is computed. Before the first stamp of cluster version 4 they have to be
-   * derived. That is skipped unless the leader has counted downtime since the last stamp, because the extra is then 0.
+   * Returns the deadlines from which `extraMs` is computed. Before the first stamp of cluster version 4 there are
+   * none. Extra downtime can then arise only if the leader has counted downtime since the last stamp, so only in that
+   * case are they derived.
    */
   #deadlinesFor(confirmed: ConfirmedTime | undefined): WallDeadlines | undefined {
     if (this.#deadlines !== undefined || confirmed === undefined) return this.#deadlines;
@@ -123,7 +140,10 @@ export class TtlClock {
     this.#deadlines = deadlines && new WallDeadlines(deadlines);
   }
 
-  /** Returns the reading for a moment at which the wall clocks show at least `earliestMs`. It never goes back. */
+  /**
+   * Returns the reading with which a new leader starts, if the wall clocks show at least `earliestMs`. That is 0 if the
+   * leader does not know the wall-clock time, and then no downtime is added. The reading never goes back.
+   */
   readAt(earliestMs: number): number {
     if (earliestMs === 0) return this.ms;
     const deadlines = this.#deadlines ?? this.#deriveDeadlines();

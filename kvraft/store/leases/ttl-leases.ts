@@ -26,8 +26,9 @@ import { ttlEpochAt, ttlStartOf, type TtlClock } from "./ttl-clock.js";
 export interface TtlRecord {
   /** The id, as `ID_BYTES` big-endian bytes. */
   readonly key: string;
-  /** The TTL in milliseconds, and its start on the TTL clock. */
+  /** The TTL in milliseconds. */
   readonly version: number;
+  /** The start of the TTL on the TTL clock. */
   readonly modified: number;
   /** The lease's key, or null if it has none, several, or a pointer to it (key-refs.ts). */
   readonly attached: string | null;
@@ -116,10 +117,15 @@ export class TtlLeases {
     return record && this.leaseOf(record);
   }
 
+  /** Returns the lease that a record describes. */
   leaseOf({ key, version: ttlMs, modified: startMs, attached }: TtlRecord): Granted {
     const id = idOfKey(key);
+
+    // A lease with several keys has an object. But the record may come from an old view of the tree, and the id may
+    // belong to a newer lease by now. So the object is used only if it matches the record.
     const known = attached === null ? this.#withSeveralKeys.get(id) : undefined;
     if (known?.ttlMs === ttlMs && ttlStartOf(known.epoch) === startMs) return known;
+
     const terms = { id, ttlMs, isOwn: true, owner: undefined };
     const itemKey = attached ?? this.#keyRefs?.get(id);
     return new Granted(terms, ttlEpochAt(startMs), this.#lookup, itemKey === undefined ? [] : [itemKey]);
@@ -133,6 +139,7 @@ export class TtlLeases {
     } else {
       this.#withSeveralKeys.delete(id);
     }
+
     this.#keyRefs?.delete(id);
     const itemKey = keyCount === 1 ? (lease.keyFrom("") as string) : null;
     const attached = itemKey !== null && this.#keyRefs?.add(id, itemKey) === true ? null : itemKey;
@@ -151,6 +158,7 @@ export class TtlLeases {
    */
   all(startedAfterMs?: number): Generator<Granted> {
     const records = this.#records.freeze();
+    // A record's `modified` is the start of its TTL. The two empty bounds mean all ids.
     return this.#leasesOf(
       startedAfterMs === undefined ? records.from() : records.modifiedAfter(startedAfterMs, "", ""),
     );
@@ -176,7 +184,9 @@ export class TtlLeases {
   }
 
   /**
-   * Offers to `take` the leases that have ended by `clockMs`, in the page that has the earliest; see `takeHeaviest`.
+   * Calls `take` for leases that have ended by `clockMs`. One call covers only one leaf of the tree: the leaf with the
+   * lease that ends first. If `take` returns true, the lease leaves the queue but still exists. It may be offered again
+   * later.
    */
   takeEnded(clockMs: number, take: (lease: Granted) => boolean): void {
     this.#records.takeHeaviest(-clockMs, (record) => take(this.leaseOf(record)));

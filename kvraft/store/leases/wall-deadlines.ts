@@ -11,6 +11,9 @@
 // 12:00:40 with corrected clocks. The downtime is 30 s by A's offset, and an hour more by B's. The TTL clock gains the
 // 30 s that both have in common. The hour becomes the `extraMs` of B's cohort, so it does not shorten A's TTL.
 //
+// A leader counts downtime by asking a majority for their wall clocks. The result is a `ConfirmedTime`: the wall clocks
+// are at least this far ahead of the TTL clock, which applies to the TTLs that started up to a given time.
+//
 // A deadline can be late by 100 ms plus a round trip, or more if the wall clocks have jumped over a thousand times.
 //
 // An upgrade from cluster version 3 derives the deadlines from the leader's last reading of the clocks. A shard that
@@ -69,13 +72,20 @@ export class WallDeadlines {
     // Under backpressure, writes can reach the log out of the order of their stamps.
     const index = this.#indexAt(startMs);
     const cohort = this.#cohorts[index];
-    const fits = cohort?.extraMs === 0 && spreadOf(cohort, added) <= TOLERANCE_MS;
-    if (cohort !== undefined && (fits || startMs <= cohort.toMs)) return merge(cohort, added);
+
+    // The TTL joins the cohort if their offsets are close. If it starts within the cohort's range, it must join
+    // whatever its offset is, because cohorts may not overlap.
+    const hasSimilarOffset = cohort?.extraMs === 0 && spreadOf(cohort, added) <= TOLERANCE_MS;
+    if (cohort !== undefined && (hasSimilarOffset || startMs <= cohort.toMs)) return merge(cohort, added);
+
     this.#cohorts.splice(index + 1, 0, added);
     if (this.#cohorts.length > MAX_COHORTS) this.#shrink(startMs);
   }
 
-  /** Returns the downtime that counts for a TTL in addition to the TTL clock, including what `confirmed` proves. */
+  /**
+   * Returns the downtime that counts for a TTL in addition to the TTL clock. With `confirmed`, the result is what it
+   * would be after `confirm(confirmed)`.
+   */
   extraMs(startMs: number, confirmed?: ConfirmedTime): number {
     const cohort = this.#cohorts[this.#indexAt(startMs)];
     return cohort === undefined || startMs > cohort.toMs ? 0 : extraOf(cohort, confirmed);
@@ -86,10 +96,11 @@ export class WallDeadlines {
   }
 
   /**
-   * Returns the downtime that all running TTLs have yet to count, if the wall clock has reached `earliestMs` at
-   * `clockMs`.
+   * Returns the smallest downtime that any running TTL has yet to count. `clockMs` is the TTL clock's last reading, and
+   * `earliestMs` a lower bound of the present wall-clock time.
    */
   commonDowntimeMs(clockMs: number, earliestMs: number): number {
+    // Without downtime, a cohort would expect the wall clock to show `clockMs` plus its extra and its offset.
     const downtimes = this.#cohorts
       .filter((cohort) => !hasEnded(cohort, clockMs))
       .map(({ offsetMs, extraMs }) => earliestMs - (clockMs + extraMs + offsetMs));
@@ -137,6 +148,10 @@ function hasEnded({ endMs, extraMs }: Cohort, clockMs: number): boolean {
   return endMs <= clockMs + extraMs;
 }
 
+/**
+ * Returns a cohort's extra downtime. The offset grows only if the wall clock runs while the TTL clock stands still. So
+ * the extra is the confirmed present offset minus the offset at the cohort's writes. It never shrinks.
+ */
 function extraOf(cohort: Cohort, confirmed: ConfirmedTime | undefined): number {
   if (confirmed === undefined) return cohort.extraMs;
   const [offsetMs, upToMs] = confirmed;

@@ -21,22 +21,25 @@ const PAUSE = new Uint8Array(0);
 
 /** Captures the state at the time of the call, and encodes it lazily. */
 export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion: number): Iterable<Uint8Array> {
+  // The history is left out, so its oldest revision is given as the one after the newest.
   const header = headerOf(keys, revision, revision + 1, clusterVersion);
   const items = keys.items.copy().scan();
   const leases = keys.leases.snapshot();
-  // Without garbage, each dedicated lease has its key.
-  const used = keys.hasGarbage ? new PackedMap() : null;
+  // A key's own lease ends with the key. But if the key was deleted lazily, the lease stays in the table until the key
+  // is garbage-collected, and must be left out here. So if there is garbage, note which leases still have a key.
+  const leasesWithKeys = keys.hasGarbage ? new PackedMap() : null;
   return (function* () {
     yield encodeBriefly(header);
-    yield* itemChunks(items, used);
-    yield* leaseChunks(leases, used);
+    yield* itemChunks(items, leasesWithKeys);
+    yield* leaseChunks(leases, leasesWithKeys);
   })();
 }
 
 /**
- * Encodes the items, and notes their leases in `used`. A null is a tombstone, which must not move the end of a chunk.
+ * Encodes the items, and notes their leases in `leasesWithKeys`. A null is a tombstone, which must not move the end of
+ * a chunk.
  */
-function* itemChunks(items: Iterable<Item | null>, used: PackedMap | null): Generator<Uint8Array> {
+function* itemChunks(items: Iterable<Item | null>, leasesWithKeys: PackedMap | null): Generator<Uint8Array> {
   let cells: unknown[] = [];
   let bytes = 0;
   let tombstones = 0;
@@ -47,7 +50,7 @@ function* itemChunks(items: Iterable<Item | null>, used: PackedMap | null): Gene
     }
     const { key, value, version, base, created, modified, lease } = item;
     cells.push(key, fromStored(value), version, base, created, modified, lease);
-    if (lease !== 0) used?.set(String(lease), 1);
+    if (lease !== 0) leasesWithKeys?.set(String(lease), 1);
     bytes += costOf(item);
     if (bytes < CHUNK_BYTES) continue;
     yield encodeBriefly(cells);
@@ -58,12 +61,12 @@ function* itemChunks(items: Iterable<Item | null>, used: PackedMap | null): Gene
 }
 
 /** Adds up the checksums of the leases, because a sum does not depend on their order. */
-function* leaseChunks(leases: Iterable<TimedLeaseRow>, used: PackedMap | null): Generator<Uint8Array> {
+function* leaseChunks(leases: Iterable<TimedLeaseRow>, leasesWithKeys: PackedMap | null): Generator<Uint8Array> {
   let sum = 0;
   let rows = 0;
   for (const row of leases) {
     const [id, , isOwn] = row;
-    const hasEnded = isOwn && used !== null && used.get(String(id)) === undefined;
+    const hasEnded = isOwn && leasesWithKeys !== null && leasesWithKeys.get(String(id)) === undefined;
     if (!hasEnded) sum = (sum + extendChecksum(0, encodeBriefly(row))) >>> 0;
     if (++rows % ROWS_PER_CHUNK === 0) yield PAUSE;
   }

@@ -33,6 +33,8 @@ export const oldFormat: OldFormat<WriteOp> = {
       case 1:
         return [EntryKind.end, entry[OldEndAt.session], NO_TOKEN];
       case 2: {
+        // Drop the reads, whose kind is 0. A null stands for a cancelled write, and stays because it has a sequence
+        // number.
         const writes = entry[OldRequestAt.slots].filter(
           (slot): slot is WriteOp | null => slot === null || slot[0] !== 0,
         );
@@ -56,9 +58,15 @@ export const oldFormat: OldFormat<WriteOp> = {
       throw new InvariantError(`the snapshot is damaged or of another version: format ${String(format)}`);
     }
     return {
-      sessions: sessions.map(([id, last, ...results]): SessionRow => [id, NO_TOKEN, last, 0, ...results]),
+      sessions: sessions.map(([id, last, ...results]): SessionRow => [
+        id,
+        NO_TOKEN,
+        last,
+        /* usedAtMs */ 0,
+        ...results,
+      ]),
       parts: [
-        encode([FORMAT, revision, 0, 0] satisfies SnapshotHeader),
+        encode([FORMAT, revision, /* deletedVersion */ 0, /* historyRevisions */ 0] satisfies SnapshotHeader),
         ...(items.length > 0 ? [encode([ChunkKind.items, ...cellsOf(items)])] : []),
       ],
     };

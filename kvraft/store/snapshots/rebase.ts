@@ -42,9 +42,11 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
   const header: SnapshotHeader =
     leaseClockMs === undefined ? common : ttlClock.ms === 0 ? timed : [...timed, -1, ...ttlClock.save()];
   function* items(): Generator<Item> {
-    // Node 26 interns each key that a Set looks up, so an empty one is skipped (runtime/collections/key-map.ts).
     for (const item of store.view.items.from()) {
+      // An empty Set is not searched, because Node 26 interns each key that is looked up
+      // (runtime/collections/key-map.ts).
       if (dropped.size === 0 || !dropped.has(fromByteString(item.key))) {
+        // etcd's clients see `version - base` as the key's version. The new base keeps that difference.
         yield { ...item, version: floor, base: floor - (item.version - item.base) };
       }
     }

@@ -1,8 +1,11 @@
 // Builds a store's state from the chunks of a snapshot of any cluster version, for `KvStore.restore`. store-snapshot.ts
 // describes the format.
 //
-// To start sooner from its own snapshot, a node decodes the first 16 MiB of the history only afterwards. It defers
-// nothing if the history lasts until etcd's Compact.
+// The caller passes each chunk to `add`, and then calls `finish` until it returns false.
+//
+// A snapshot ends with the *history*: the recent changes, which only watches and reads of old revisions need. So a node
+// that starts from its own snapshot can serve sooner if it *defers* them: it keeps up to 16 MiB of history undecoded,
+// and decodes that after the restore. A node that is set to keep all history until etcd's Compact defers nothing.
 
 import { decodePooled, InvariantError, KeySet, runToEnd } from "../../../runtime/index.js";
 import { SINCE, supports } from "../../../service/internal.js";
@@ -32,10 +35,10 @@ function keyOfCell(cell: Value, clusterVersion: number): string {
 }
 
 /**
- * Reads the cells of an item from `at` on. Only a "based" row, from cluster version 2 on, has a base: the key's version
- * before its creation. It slices no row, because a snapshot may have millions.
+ * Reads the item whose cells begin at `at`. From cluster version 2 on, a row has one more cell, the base (`Item.base`).
+ * The cells are read in place, because a snapshot may have millions of rows, and copying each would be slow.
  */
-function itemAt(cells: readonly Cell[], at: number, isBased: boolean, clusterVersion: number): Item {
+function itemAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVersion: number): Item {
   const cell = cells[at + ItemAt.value];
   // In place of the text from before an append, a history row has its length.
   const value = typeof cell === "number" ? "" : (cell as Value);
@@ -45,21 +48,31 @@ function itemAt(cells: readonly Cell[], at: number, isBased: boolean, clusterVer
     value: toStored(value, bytes),
     bytes,
     version: cells[at + ItemAt.version] as number,
-    base: isBased ? (cells[at + ItemAt.base] as number) : 0,
+    base: hasBase ? (cells[at + ItemAt.base] as number) : 0,
     created: cells[at + ItemAt.created] as number,
     modified: cells[at + ItemAt.modified] as number,
     lease: cells[at + ItemAt.lease] as Item["lease"],
   };
 }
 
-function pastAt(cells: readonly Cell[], at: number, isBased: boolean, clusterVersion: number): Past {
-  const item = itemAt(cells, at + 1, isBased, clusterVersion);
+/** Reads a row of the history: a revision, and then the key's item before that revision. Version 0 means "absent". */
+function changeAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVersion: number): Past {
+  const item = itemAt(cells, at + 1, hasBase, clusterVersion);
   const cell = cells[at + 1 + ItemAt.value];
+  // For an append, the value's cell has the length of the old text. -1 says that the change is no append.
   const appendedAt = typeof cell === "number" ? cell : -1;
   return pastOf(cells[at] as number, item.key, item.version === 0 ? null : item, appendedAt);
 }
 
-/** In MessagePack, a chunk with a long page begins with an array of two, the kind, "bin 32" and the length. */
+/**
+ * A chunk with a page is `[kind, bytes]`. If the page is long, its MessagePack encoding is:
+ *
+ *   byte 0   0x92, an array of two
+ *   byte 1   the kind, a small negative integer
+ *   byte 2   0xc6, "bin 32"
+ *   3 to 6   the length of the page
+ *   from 7   the page
+ */
 const PAGE_PREFIX = { array: 0x92, bin32: 0xc6, bytes: 7 } as const;
 
 /** Like `decode`, but a long page is a view of the chunk, which saves a seventh of a restore's time. */
@@ -73,7 +86,13 @@ function decodeChunk(bytes: Uint8Array): readonly Cell[] {
     : (decodePooled(bytes) as readonly Cell[]);
 }
 
-/** In MessagePack, a chunk of 16 to 65,535 cells begins with "array 16", their number and the kind. */
+/**
+ * The MessagePack encoding of a chunk of 16 to 65,535 cells begins with:
+ *
+ *   byte 0   0xdc, "array 16"
+ *   1 to 2   the number of cells, including the kind
+ *   byte 3   the kind
+ */
 const ROWS_PREFIX = { array16: 0xdc, bytes: 4 } as const;
 const BASED_PAST_CELLS = PAST_CELLS + 1;
 /** A chunk with fewer changes is decoded too quickly to be worth deferring. */
@@ -89,7 +108,7 @@ function countChanges(bytes: Uint8Array): number {
 
 function* changesIn(bytes: Uint8Array, clusterVersion: number): Generator<Past> {
   const cells = decodeChunk(bytes);
-  for (let at = 1; at < cells.length; at += BASED_PAST_CELLS) yield pastAt(cells, at, true, clusterVersion);
+  for (let at = 1; at < cells.length; at += BASED_PAST_CELLS) yield changeAt(cells, at, true, clusterVersion);
 }
 
 /** The state of a store while it is read from a snapshot. */
@@ -106,7 +125,8 @@ export class RestoredState {
    * a transaction; only a key's first row holds its state before the revision.
    */
   #seen = { revision: 0, keys: new KeySet() };
-  #unchecked: Iterator<Granted, void> | undefined;
+  /** The leases for which `finish` has yet to check that their key exists. */
+  #leasesToCheck: Iterator<Granted, void> | undefined;
   #hasTtlPages = false;
   /** Whether the history may be decoded after the restore. The server then calls `History.decodeSaved`. */
   mayDeferHistory = false;
@@ -117,12 +137,14 @@ export class RestoredState {
 
   add(bytes: Uint8Array): void {
     if (this.mayDeferHistory && this.#deferHistory(bytes)) return;
+
     const { clusterVersion, keyspace } = this;
     const chunk = decodeChunk(bytes);
     const rows = function* (cells: number): Generator<readonly Cell[]> {
       for (let at = 1; at < chunk.length; at += cells) yield chunk.slice(at, at + cells);
     };
-    const isBased = chunk[0] === ChunkKind.basedItems || chunk[0] === ChunkKind.basedHistory;
+    const hasBase = chunk[0] === ChunkKind.basedItems || chunk[0] === ChunkKind.basedHistory;
+
     switch (chunk[0]) {
       case FORMAT:
         return this.#addHeader(chunk as unknown as SnapshotHeader);
@@ -134,10 +156,10 @@ export class RestoredState {
         return;
       case ChunkKind.items:
       case ChunkKind.basedItems:
-        for (let at = 1; at < chunk.length; at += ITEM_CELLS + Number(isBased)) {
-          keyspace.add(itemAt(chunk, at, isBased, clusterVersion));
+        for (let at = 1; at < chunk.length; at += ITEM_CELLS + Number(hasBase)) {
+          keyspace.add(itemAt(chunk, at, hasBase, clusterVersion));
         }
-        if (!this.#hasItemPages) this.unpagedKeys += (chunk.length - 1) / (ITEM_CELLS + Number(isBased));
+        if (!this.#hasItemPages) this.unpagedKeys += (chunk.length - 1) / (ITEM_CELLS + Number(hasBase));
         return;
       case ChunkKind.ttlPage:
         this.#expectPages();
@@ -149,7 +171,7 @@ export class RestoredState {
         return keyspace.addPage(chunk[PAGE_AT], this.#hasTtlPages);
       case ChunkKind.history:
       case ChunkKind.basedHistory:
-        return this.#addHistory(chunk, isBased);
+        return this.#addHistory(chunk, hasBase);
       default:
         throw new InvariantError(
           `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
@@ -157,6 +179,7 @@ export class RestoredState {
     }
   }
 
+  /** Checks that the header allows pages. Only cluster version 4 writes them, so a page also reveals that version. */
   #expectPages(): void {
     if (!this.keyspace.isUpgraded) throw damagedPage("the snapshot's header is missing or too old for it");
     this.clusterVersion = SINCE.packedPages;
@@ -165,8 +188,12 @@ export class RestoredState {
   #addHeader([, revision, deletedVersion, historyRevisions, clockMs, ...later]: SnapshotHeader): void {
     const { history, keyspace } = this;
     const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0, deadlines] = later;
+
+    // The header does not name its cluster version. But only version 2 and later write the lease clock, and those
+    // versions also store keys as bytes.
     if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
     if (supports(this.clusterVersion, "byteKeys")) runToEnd(keyspace.upgradeInSteps());
+
     this.revision = revision;
     keyspace.deletedVersion = deletedVersion;
     keyspace.floor = floor;
@@ -176,7 +203,10 @@ export class RestoredState {
     keyspace.leases.ttlClock.set(ttlClockMs, wallMs, deadlines);
   }
 
-  /** Defers at most a history of the default size, because a snapshot decodes all that is left in one step. */
+  /**
+   * Keeps a chunk of the history for later decoding if possible, and returns whether it did. The amount is limited,
+   * because if the node takes a new snapshot in the meantime, it must decode all deferred chunks without a pause.
+   */
   #deferHistory(bytes: Uint8Array): boolean {
     const { history, retention } = this;
     const count = countChanges(bytes);
@@ -187,15 +217,16 @@ export class RestoredState {
     return true;
   }
 
-  #addHistory(chunk: readonly Cell[], isBased: boolean): void {
+  #addHistory(chunk: readonly Cell[], hasBase: boolean): void {
     const { history, retention } = this;
     const maxBytes = this.#maxHistoryBytes;
-    // The history chooses between objects and packed records by its limit. If it will shrink to its usual limit, that
-    // limit decides.
+    // A history with a high limit packs its changes into buffers, and one with a low limit keeps them as objects. The
+    // limit during a restore may be higher than afterwards, so the history is also told the limit that it will usually
+    // have.
     const usualBytes = retention?.lastsUntilCompacted === false ? retention.historyBytes : maxBytes;
-    for (let at = 1; at < chunk.length; at += PAST_CELLS + Number(isBased)) {
-      const past = pastAt(chunk, at, isBased, this.clusterVersion);
-      if (isBased || this.#isFirstOfKey(past)) history.add(past, maxBytes, usualBytes);
+    for (let at = 1; at < chunk.length; at += PAST_CELLS + Number(hasBase)) {
+      const past = changeAt(chunk, at, hasBase, this.clusterVersion);
+      if (hasBase || this.#isFirstOfKey(past)) history.add(past, maxBytes, usualBytes);
     }
   }
 
@@ -214,16 +245,18 @@ export class RestoredState {
   }
 
   /**
-   * Drops the dedicated leases whose key was deleted but not yet garbage-collected when the snapshot was taken, a slice
-   * at a time. Returns whether more are left.
+   * Does one slice of the final clean-up. Returns true if more is left, so the caller must call it again.
+   *
+   * A key's own lease ends with the key. But a snapshot may hold such a lease without its key, if the key was deleted
+   * but not yet garbage-collected. The clean-up drops those leases.
    */
   finish(): boolean {
     const { leases } = this.keyspace;
     if (!supports(this.clusterVersion, "leaseClock")) return false;
     // A snapshot with pages needs no check, because pages are saved only while there is no garbage.
-    this.#unchecked ??= this.#hasTtlPages ? [].values() : leases.each();
+    this.#leasesToCheck ??= this.#hasTtlPages ? [].values() : leases.each();
     for (let left = SLICE_LEASES; left > 0; left--) {
-      const lease = this.#unchecked.next().value;
+      const lease = this.#leasesToCheck.next().value;
       if (lease === undefined) return false;
       if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
     }

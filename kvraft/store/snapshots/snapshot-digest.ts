@@ -8,6 +8,7 @@ import { ChunkKind, FORMAT, ITEM_CELLS, TIMED_LEASE_CELLS } from "./store-snapsh
 const HISTORY_REVISIONS_AT = 3;
 const CELLS_PER_ROW = new Map<unknown, number>([
   [ChunkKind.timedLeases, TIMED_LEASE_CELLS],
+  // These rows have one more cell, the item's base.
   [ChunkKind.basedItems, ITEM_CELLS + 1],
 ]);
 
@@ -29,6 +30,7 @@ export class SnapshotDigest {
     const [kind] = cells;
     if (kind === FORMAT) return this.#addRow(cells.with(HISTORY_REVISIONS_AT, 0));
     const width = CELLS_PER_ROW.get(kind);
+    // Any other chunk holds history, which is left out. Pages do not occur, because a shard always moves as rows.
     if (width === undefined) return;
     for (let at = 1; at < cells.length; at += width) this.#addRow(cells.slice(at, at + width));
   }

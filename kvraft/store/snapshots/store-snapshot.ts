@@ -18,9 +18,12 @@ import { savedPages } from "../tree/saved-pages.js";
 import type { CohortRow } from "../leases/wall-deadlines.js";
 
 /**
- * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the
- * lease clock, the revision at which a restored cluster began, and the mark of etcd's compaction. Version 3 adds the
- * TTL clock, and version 4 the wall-clock deadlines.
+ * The first chunk of a snapshot. `deletedVersion` is the highest version of any deleted key, above which new keys
+ * start. `historyRevisions` counts the revisions in the history.
+ *
+ * Cluster version 2 adds the lease clock with its term, the revision at which a cluster began again from a backup
+ * (`floor`, or 0), and the revision of etcd's last Compact (or -1). Version 3 adds the TTL clock, and version 4 the
+ * wall-clock deadlines.
  */
 export type SnapshotHeader = readonly [
   format: number,
@@ -35,6 +38,11 @@ export type SnapshotHeader = readonly [
   wallMs?: number,
   deadlines?: readonly CohortRow[],
 ];
+
+/**
+ * The number of this snapshot format, which is the same for all cluster versions. It is the header's first cell, where
+ * other chunks have their negative `ChunkKind`, so it also marks a chunk as the header.
+ */
 export const FORMAT = 3;
 
 /** `oldest` is the first revision in the snapshot's history. Trailing fields that have their default are left out. */
@@ -48,8 +56,9 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
 }
 
 /**
- * The tag at the start of each chunk after the header. The "based" rows, of cluster version 2, end with the key's
- * version before its creation.
+ * The tag at the start of each chunk after the header. Cluster version 1 writes the first three kinds. Later versions
+ * write "timed" leases, which add the start of the TTL and the owner, and "based" rows, which add `Item.base`: the
+ * number that is subtracted from a key's version for etcd's clients.
  */
 export const ChunkKind = {
   items: -1,
@@ -106,22 +115,28 @@ export function* encodeChunks(
 ): Generator<Uint8Array> {
   yield encodeBriefly(header);
   // The header of cluster version 1 has only four fields.
-  const isNew = header.length > 4;
-  yield* leaseRows(leases, isNew);
-  yield* itemRows(items, isNew);
-  yield* historyRows(history, isNew);
+  const isVersion2 = header.length > 4;
+  yield* leaseRows(leases, isVersion2);
+  yield* itemRows(items, isVersion2);
+  yield* historyRows(history, isVersion2);
 }
 
 /** Like `encodeChunks`, with pages. It captures the keys at the time of the call, which must have no garbage. */
 export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Iterable<Past>): Generator<Uint8Array> {
   const { leases } = keys;
+  // The leases of TTLs are saved as pages, unless `leaves` returns null because they do not all fit that form.
   const ttlLeaves = leases.ttls.leaves();
   const otherLeases = ttlLeaves === null ? leases.snapshot() : leases.rowsOf(leases.objects.slice());
   const itemLeaves = keys.items.copy().all.leaves();
+  // The saved TTL of a long key does not name the key. So that item is saved as a row, which a restore attaches to its
+  // lease.
   const unpack = keys.items.keyRefs.size > 0 ? withLongKeysUnpacked : undefined;
   return (function* () {
     yield encodeBriefly(header);
     yield* leaseRows(otherLeases);
+
+    // What does not fit into a record, such as an item with a long value, is an object in the tree. Such `objects`
+    // follow their page as rows.
     for (const { records, objects } of savedPages(ttlLeaves ?? [], PAGE_CHUNK_BYTES)) {
       yield encodeBriefly([ChunkKind.ttlPage, records]);
       yield* leaseRows(leases.rowsOf(objects.map((record) => leases.ttls.leaseOf(record))));
@@ -134,29 +149,29 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   })();
 }
 
-// Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. `isNew` chooses
-// the rows of cluster version 2.
+// Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. `isVersion2`
+// chooses the rows of cluster version 2 and later.
 
-function leaseRows(leases: Iterable<TimedLeaseRow>, isNew = true): Generator<Uint8Array> {
-  if (isNew) return pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
+function leaseRows(leases: Iterable<TimedLeaseRow>, isVersion2 = true): Generator<Uint8Array> {
+  if (isVersion2) return pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
   return pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
 }
 
-function itemRows(items: Iterable<Item | null>, isNew = true): Generator<Uint8Array> {
-  return pack(isNew ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
-    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item, isNew), costOf(item)],
+function itemRows(items: Iterable<Item | null>, isVersion2 = true): Generator<Uint8Array> {
+  return pack(isVersion2 ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
+    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item, isVersion2), costOf(item)],
   );
 }
 
-function historyRows(history: Iterable<Past>, isNew = true): Generator<Uint8Array> {
-  return pack(isNew ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
-    withBase(pastCellsOf(past), past.before, isNew),
+function historyRows(history: Iterable<Past>, isVersion2 = true): Generator<Uint8Array> {
+  return pack(isVersion2 ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
+    withBase(pastCellsOf(past), past.before, isVersion2),
     past.bytes,
   ]);
 }
 
-function withBase(cells: Cell[], item: Item | null, isNew: boolean): Cell[] {
-  if (isNew) cells.push(item?.base ?? 0);
+function withBase(cells: Cell[], item: Item | null, isVersion2: boolean): Cell[] {
+  if (isVersion2) cells.push(item?.base ?? 0);
   return cells;
 }
 
@@ -166,6 +181,7 @@ function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
   return appendedAt < 0 ? cells : cells.with(PAST_VALUE_AT, appendedAt);
 }
 
+/** Groups rows into chunks of about `CHUNK_BYTES`. `write` returns a row's cells and its estimated size. */
 function* pack<T>(
   kind: number,
   all: Iterable<T>,
