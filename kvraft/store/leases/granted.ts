@@ -135,9 +135,9 @@ export class Granted {
   /** Returns the first attached key that is not less than `from`. */
   keyFrom(from: string): string | undefined {
     const keys = this.#keys;
-    return keys instanceof SortedList
-      ? (keys.from(from).next().value ?? undefined)?.key
-      : keys.map(keyOf).find((key) => key >= from);
+    if (!(keys instanceof SortedList)) return keys.map(keyOf).find((key) => key >= from);
+    const first = keys.from(from).next();
+    return first.done === true ? undefined : first.value.key;
   }
 
   /** @internal Yields the attached keys that are not less than `from`. They must not change meanwhile. */
@@ -160,7 +160,8 @@ export class Granted {
     if (keys instanceof SortedList) {
       this.#addToTree(pointer ?? item);
     } else if (keys.length < MAX_ARRAY_KEYS) {
-      this.#keys = keys.toSpliced(keys.findLastIndex((held) => keyOf(held) < item.key) + 1, 0, pointer ?? item.key);
+      const sortedIndex = keys.findLastIndex((held) => keyOf(held) < item.key) + 1;
+      this.#keys = keys.toSpliced(sortedIndex, 0, pointer ?? item.key);
     } else {
       // The array is full, so move its keys into a tree.
       this.#keys = new SortedList(ATTACHED_RECORD);

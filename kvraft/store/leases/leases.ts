@@ -163,11 +163,20 @@ export class Leases {
   /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
   grant(id: Int64, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
-    const epoch = isRenewed ? this.#renewing : (this.ttlClock.start(ttlMs) ?? this.#fresh);
+
+    const epoch = isRenewed ? this.#renewing : this.#startTtl(ttlMs);
     const lease = new Granted({ id, ttlMs, isOwn, owner }, epoch, this.#lookup);
     this.#insert(lease);
     this.listener?.onKept(id, ttlMs, lease);
     return true;
+  }
+
+  /**
+   * Returns the epoch for a new lease without keep-alives. If the current command has the leader's timestamp, the TTL
+   * clock records the deadline, and the TTL starts at once. Otherwise the TTL waits for checkpoints of the lease clock.
+   */
+  #startTtl(ttlMs: number): Epoch {
+    return this.ttlClock.start(ttlMs) ?? this.#fresh;
   }
 
   /** Handles a keep-alive, which resets the lease to its full TTL. Returns that TTL, or 0 if the lease has ended. */
@@ -295,7 +304,8 @@ export class Leases {
       this.ttls.save(lease);
     } else {
       this.#byId.set(lease.id, lease);
-      lease.slot = this.#table.push(lease) - 1;
+      lease.slot = this.#table.length;
+      this.#table.push(lease);
     }
     if (lease.keyCount > LARGE_LEASE_KEYS) this.#large.add(lease);
     this.#updateTotals(lease, 1);
@@ -306,8 +316,12 @@ export class Leases {
       this.ttls.delete(lease);
     } else {
       this.#byId.delete(lease.id);
+      // Keep the table dense: its last lease moves into the freed slot.
       const last = this.#table.pop() as Granted;
-      if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
+      if (last !== lease) {
+        this.#table[lease.slot] = last;
+        last.slot = lease.slot;
+      }
       lease.slot = -1;
     }
     this.#large.delete(lease);

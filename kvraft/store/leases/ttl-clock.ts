@@ -31,15 +31,19 @@ import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
  */
 const ORIGIN = -4;
 
+const decodeStart = (startMs: number): number => ORIGIN - startMs;
+
 /** Returns when an epoch began on the TTL clock, or undefined if it counts by the lease clock. */
 export function ttlStartOf({ startMs }: Epoch): number | undefined {
-  return startMs <= ORIGIN ? ORIGIN - startMs : undefined;
+  return startMs <= ORIGIN ? decodeStart(startMs) : undefined;
 }
 
 /** The inverse of `ttlStartOf`. */
 export function ttlEpochAt(clockMs: number): Epoch {
   return { startMs: ORIGIN - clockMs };
 }
+
+const StampAt = { term: 0, confirmed: 3 } as const;
 
 /** The TTL clock in a snapshot's header. */
 export type SavedTtlClock = readonly [ms: number, wallMs: number, deadlines?: readonly CohortRow[]];
@@ -64,7 +68,7 @@ export class TtlClock {
    */
   advance(stamp: Stamp | undefined, term: number, hasDeadlines: boolean): void {
     this.epoch = undefined;
-    if (stamp?.[0] !== term) return;
+    if (stamp?.[StampAt.term] !== term) return;
 
     const [, clockMs, wallMs] = stamp;
     if (hasDeadlines) this.#deadlines ??= this.#deriveDeadlines();
@@ -79,8 +83,14 @@ export class TtlClock {
 
   /** Gives the TTLs of cluster version 3 the deadlines that follow from the last stamp. */
   #deriveDeadlines(): WallDeadlines {
+    if (this.ms === 0) return new WallDeadlines([]);
+
+    // One cohort covers all TTLs that have started so far, with the offset of the last stamp.
+    const fromMs = 0;
+    const endMs = this.ms + MAX_TTL_MS;
     const offsetMs = offsetOf(this.ms, this.wallMs);
-    return new WallDeadlines(this.ms === 0 ? [] : [[0, this.ms, this.ms + MAX_TTL_MS, offsetMs, offsetMs, 0]]);
+    const extraMs = 0;
+    return new WallDeadlines([[fromMs, this.ms, endMs, offsetMs, offsetMs, extraMs]]);
   }
 
   /** Updates the deadlines by the stamp of a checkpoint, after `advance` has taken it. */
@@ -90,7 +100,7 @@ export class TtlClock {
 
     // `confirmed` is the downtime that the leader has just counted. It is null if the leader is set to ignore downtime,
     // and undefined if there is nothing to report.
-    const [, , , confirmed] = stamp;
+    const confirmed = stamp[StampAt.confirmed];
     if (confirmed === null) {
       this.#deadlines?.forget();
     } else if (confirmed !== undefined) {
@@ -101,7 +111,7 @@ export class TtlClock {
 
   /** Records the deadline of a TTL that the current command sets, and returns its epoch. */
   start(ttlMs: number): Epoch | undefined {
-    if (this.epoch !== undefined) this.#deadlines?.add(ORIGIN - this.epoch.startMs, ttlMs, this.#offsetMs);
+    if (this.epoch !== undefined) this.#deadlines?.add(decodeStart(this.epoch.startMs), ttlMs, this.#offsetMs);
     return this.epoch;
   }
 

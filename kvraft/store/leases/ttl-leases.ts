@@ -142,7 +142,12 @@ export class TtlLeases {
 
     this.#keyRefs?.delete(id);
     const itemKey = keyCount === 1 ? (lease.keyFrom("") as string) : null;
-    const attached = itemKey !== null && this.#keyRefs?.add(id, itemKey) === true ? null : itemKey;
+    // `keyRefs` accepts only a long key, which the record then need not copy.
+    let attached = itemKey;
+    if (itemKey !== null) {
+      const hasRef = this.#keyRefs?.add(id, itemKey);
+      if (hasRef === true) attached = null;
+    }
     this.#records.add({ key: keyOfId(id as number), version: ttlMs, modified: ttlStartOf(epoch) as number, attached });
   }
 
@@ -197,7 +202,13 @@ export class TtlLeases {
    */
   *reorder(): Generator<void> {
     if (!this.#clock.hasExtra(this.confirmed)) return;
-    for (let key = this.#records.reweigh(""); key !== undefined; key = this.#records.reweigh(key)) yield;
+
+    // `reweigh` recomputes the weights in one leaf, and returns a key of the next leaf.
+    let nextKey = this.#records.reweigh("");
+    while (nextKey !== undefined) {
+      yield;
+      nextKey = this.#records.reweigh(nextKey);
+    }
   }
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------

@@ -34,7 +34,7 @@ interface Cohort {
   endMs: number;
   /** The range of its offsets. Both are Infinity while the wall-clock time of its writes is unknown. */
   minOffsetMs: number;
-  offsetMs: number;
+  maxOffsetMs: number;
   /** The downtime that has counted for this cohort, but that the TTL clock does not include. */
   extraMs: number;
 }
@@ -45,7 +45,7 @@ export type CohortRow = readonly [
   toMs: number,
   endMs: number,
   minOffsetMs: number,
-  offsetMs: number,
+  maxOffsetMs: number,
   extraMs: number,
 ];
 
@@ -54,21 +54,21 @@ export class WallDeadlines {
   #cohorts: Cohort[];
 
   constructor(rows: readonly CohortRow[]) {
-    this.#cohorts = rows.map(([fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs]) => {
-      return { fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs };
+    this.#cohorts = rows.map(([fromMs, toMs, endMs, minOffsetMs, maxOffsetMs, extraMs]) => {
+      return { fromMs, toMs, endMs, minOffsetMs, maxOffsetMs, extraMs };
     });
   }
 
   rows(): CohortRow[] {
-    return this.#cohorts.map(({ fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs }) => {
-      return [fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs];
+    return this.#cohorts.map(({ fromMs, toMs, endMs, minOffsetMs, maxOffsetMs, extraMs }) => {
+      return [fromMs, toMs, endMs, minOffsetMs, maxOffsetMs, extraMs];
     });
   }
 
   /** Records the deadline of a TTL that starts at `startMs` on the TTL clock. */
   add(startMs: number, ttlMs: number, offsetMs: number): void {
     const endMs = startMs + ttlMs;
-    const added = { fromMs: startMs, toMs: startMs, endMs, minOffsetMs: offsetMs, offsetMs, extraMs: 0 };
+    const added = { fromMs: startMs, toMs: startMs, endMs, minOffsetMs: offsetMs, maxOffsetMs: offsetMs, extraMs: 0 };
     // Under backpressure, writes can reach the log out of the order of their stamps.
     const index = this.#indexAt(startMs);
     const cohort = this.#cohorts[index];
@@ -103,7 +103,7 @@ export class WallDeadlines {
     // Without downtime, a cohort would expect the wall clock to show `clockMs` plus its extra and its offset.
     const downtimes = this.#cohorts
       .filter((cohort) => !hasEnded(cohort, clockMs))
-      .map(({ offsetMs, extraMs }) => earliestMs - (clockMs + extraMs + offsetMs));
+      .map(({ maxOffsetMs, extraMs }) => earliestMs - (clockMs + extraMs + maxOffsetMs));
     return downtimes.length === 0 ? 0 : Math.max(0, Math.min(...downtimes));
   }
 
@@ -114,7 +114,7 @@ export class WallDeadlines {
 
   /** Makes all deadlines unknown, so that the downtime until the next `refresh` never counts. */
   forget(): void {
-    for (const cohort of this.#cohorts) cohort.minOffsetMs = cohort.offsetMs = Infinity;
+    for (const cohort of this.#cohorts) cohort.minOffsetMs = cohort.maxOffsetMs = Infinity;
   }
 
   /**
@@ -123,7 +123,7 @@ export class WallDeadlines {
   refresh(clockMs: number, offsetMs: number): void {
     this.#cohorts = this.#cohorts.filter(({ endMs }) => endMs > clockMs);
     for (const cohort of this.#cohorts) {
-      if (cohort.offsetMs === Infinity) cohort.minOffsetMs = cohort.offsetMs = offsetMs - cohort.extraMs;
+      if (cohort.maxOffsetMs === Infinity) cohort.minOffsetMs = cohort.maxOffsetMs = offsetMs - cohort.extraMs;
     }
   }
 
@@ -136,7 +136,11 @@ export class WallDeadlines {
   #shrink(clockMs: number): void {
     const cohorts = this.#cohorts;
     const ended = cohorts.findIndex((cohort) => hasEnded(cohort, clockMs));
-    if (ended >= 0) return void cohorts.splice(ended, 1);
+    if (ended >= 0) {
+      cohorts.splice(ended, 1);
+      return;
+    }
+
     const spreads = cohorts.slice(1).map((next, i) => spreadOf(cohorts[i] as Cohort, next));
     const index = spreads.indexOf(Math.min(...spreads));
     const [removed] = cohorts.splice(index + 1, 1);
@@ -154,20 +158,21 @@ function hasEnded({ endMs, extraMs }: Cohort, clockMs: number): boolean {
  */
 function extraOf(cohort: Cohort, confirmed: ConfirmedTime | undefined): number {
   if (confirmed === undefined) return cohort.extraMs;
-  const [offsetMs, upToMs] = confirmed;
-  return cohort.toMs > upToMs ? cohort.extraMs : Math.max(cohort.extraMs, offsetMs - cohort.offsetMs);
+  const [presentOffsetMs, upToMs] = confirmed;
+  if (cohort.toMs > upToMs) return cohort.extraMs;
+  return Math.max(cohort.extraMs, presentOffsetMs - cohort.maxOffsetMs);
 }
 
 /** Returns how far the offsets of two cohorts lie apart. Two unknown offsets count as equal. */
 function spreadOf(a: Cohort, b: Cohort): number {
   const lowest = Math.min(a.minOffsetMs, b.minOffsetMs);
-  return lowest === Infinity ? 0 : Math.max(a.offsetMs, b.offsetMs) - lowest;
+  return lowest === Infinity ? 0 : Math.max(a.maxOffsetMs, b.maxOffsetMs) - lowest;
 }
 
 function merge(cohort: Cohort, later: Cohort): void {
   cohort.toMs = Math.max(cohort.toMs, later.toMs);
   cohort.endMs = Math.max(cohort.endMs, later.endMs);
   cohort.minOffsetMs = Math.min(cohort.minOffsetMs, later.minOffsetMs);
-  cohort.offsetMs = Math.max(cohort.offsetMs, later.offsetMs);
+  cohort.maxOffsetMs = Math.max(cohort.maxOffsetMs, later.maxOffsetMs);
   cohort.extraMs = Math.min(cohort.extraMs, later.extraMs);
 }

@@ -12,6 +12,11 @@ import type { Item } from "../items/items.js";
 import type { KvStore } from "../kv-store.js";
 import { encodeChunks, FORMAT, type SnapshotHeader } from "./store-snapshot.js";
 
+/** The position of the lease clock in a snapshot's header. */
+const LEASE_CLOCK_AT = 4;
+/** The header's `compacted` before any client has called etcd's Compact. */
+const NEVER_COMPACTED = -1;
+
 function headerOf(store: KvStore): SnapshotHeader {
   const [first] = store.snapshot();
   return decode(first as Uint8Array) as SnapshotHeader;
@@ -27,20 +32,34 @@ export function highestNumberOf(store: KvStore): number {
   return highest;
 }
 
+/** Returns the header of the new snapshot. Like any header, it has only the fields that the store uses. */
+function rebasedHeaderOf(store: KvStore, floor: number): SnapshotHeader {
+  const revision = floor;
+  const deletedVersion = floor;
+  const historyRevisions = 0;
+  const common = [FORMAT, revision, deletedVersion, historyRevisions] as const;
+
+  // A store of cluster version 1 has no lease clock, and its header ends here.
+  const leaseClockMs = headerOf(store)[LEASE_CLOCK_AT];
+  if (leaseClockMs === undefined) return common;
+
+  // Reset the lease term, because the new cluster's terms start again. With the old term, the store would ignore the
+  // new leaders' expiries and checkpoints.
+  const leaseTerm = 0;
+  const timed = [...common, leaseClockMs, leaseTerm, floor] as const;
+  const { ttlClock } = store.leases;
+  if (ttlClock.ms === 0) return timed;
+
+  // The TTL clock keeps its wall-clock times, so the first leader counts the time since the backup as downtime.
+  return [...timed, NEVER_COMPACTED, ...ttlClock.save()];
+}
+
 /**
  * Returns a snapshot in which `floor` is the revision and every version. It has no history, and lacks the keys in
  * `dropped`.
  */
 export function rebasedSnapshot(store: KvStore, floor: number, dropped: ReadonlySet<string>): Iterable<Uint8Array> {
-  const [, , , , leaseClockMs] = headerOf(store);
-  const common = [FORMAT, floor, floor, 0] as const;
-  // Reset the lease term to 0, because the new cluster's terms start again. With the old term, the store would ignore
-  // the new leaders' expiries and checkpoints.
-  const timed = [...common, leaseClockMs ?? 0, 0, floor] as const;
-  // The TTL clock keeps its wall-clock times, so the first leader counts the time since the backup as downtime.
-  const { ttlClock } = store.leases;
-  const header: SnapshotHeader =
-    leaseClockMs === undefined ? common : ttlClock.ms === 0 ? timed : [...timed, -1, ...ttlClock.save()];
+  const header = rebasedHeaderOf(store, floor);
   function* items(): Generator<Item> {
     for (const item of store.view.items.from()) {
       // An empty Set is not searched, because Node 26 interns each key that is looked up

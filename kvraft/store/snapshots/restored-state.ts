@@ -94,6 +94,8 @@ function decodeChunk(bytes: Uint8Array): readonly Cell[] {
  *   byte 3   the kind
  */
 const ROWS_PREFIX = { array16: 0xdc, bytes: 4 } as const;
+/** The widths of the rows that have a base. */
+const BASED_ITEM_CELLS = ITEM_CELLS + 1;
 const BASED_PAST_CELLS = PAST_CELLS + 1;
 /** A chunk with fewer changes is decoded too quickly to be worth deferring. */
 const MIN_DEFERRED_CHANGES = 256;
@@ -155,12 +157,12 @@ export class RestoredState {
         for (const row of rows(TIMED_LEASE_CELLS)) keyspace.leases.restore(row as unknown as TimedLeaseRow);
         return;
       case ChunkKind.items:
-      case ChunkKind.basedItems:
-        for (let at = 1; at < chunk.length; at += ITEM_CELLS + Number(hasBase)) {
-          keyspace.add(itemAt(chunk, at, hasBase, clusterVersion));
-        }
-        if (!this.#hasItemPages) this.unpagedKeys += (chunk.length - 1) / (ITEM_CELLS + Number(hasBase));
+      case ChunkKind.basedItems: {
+        const rowCells = hasBase ? BASED_ITEM_CELLS : ITEM_CELLS;
+        for (let at = 1; at < chunk.length; at += rowCells) keyspace.add(itemAt(chunk, at, hasBase, clusterVersion));
+        if (!this.#hasItemPages) this.unpagedKeys += (chunk.length - 1) / rowCells;
         return;
+      }
       case ChunkKind.ttlPage:
         this.#expectPages();
         this.#hasTtlPages = true;
@@ -210,7 +212,8 @@ export class RestoredState {
   #deferHistory(bytes: Uint8Array): boolean {
     const { history, retention } = this;
     const count = countChanges(bytes);
-    if (count < MIN_DEFERRED_CHANGES || retention?.lastsUntilCompacted !== false) return false;
+    if (count < MIN_DEFERRED_CHANGES) return false;
+    if (retention === undefined || retention.lastsUntilCompacted) return false;
     if (history.bytes >= Math.min(retention.historyBytes, MAX_UNPACKED_BYTES)) return false;
     history.reserveSaved(changesIn(bytes, this.clusterVersion), count, CHUNK_BYTES, this.#maxHistoryBytes);
     this.hasDeferredHistory = true;
@@ -224,7 +227,9 @@ export class RestoredState {
     // limit during a restore may be higher than afterwards, so the history is also told the limit that it will usually
     // have.
     const usualBytes = retention?.lastsUntilCompacted === false ? retention.historyBytes : maxBytes;
-    for (let at = 1; at < chunk.length; at += PAST_CELLS + Number(hasBase)) {
+
+    const rowCells = hasBase ? BASED_PAST_CELLS : PAST_CELLS;
+    for (let at = 1; at < chunk.length; at += rowCells) {
       const past = changeAt(chunk, at, hasBase, this.clusterVersion);
       if (hasBase || this.#isFirstOfKey(past)) history.add(past, maxBytes, usualBytes);
     }

@@ -52,7 +52,9 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   const timed = [...common, leases.clockMs, leases.term] as const;
   if (!supports(clusterVersion, "byteKeys")) return common;
   if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, ...leases.ttlClock.save()];
-  return compacted >= 0 ? [...timed, floor, compacted] : floor === 0 ? timed : [...timed, floor];
+  if (compacted >= 0) return [...timed, floor, compacted];
+  if (floor !== 0) return [...timed, floor];
+  return timed;
 }
 
 /**
