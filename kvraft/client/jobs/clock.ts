@@ -1,17 +1,22 @@
 // The time of day for a periodic job (`Clerk.every`), which stays right if one machine's wall clock is wrong.
 //
-// Each process keeps a filtered clock (`steady`): its wall clock without the jumps, which it detects with the monotonic
-// clock. The process that runs the job polls the filtered clocks of the others (poll.ts), and follows the majority. All
-// clocks here are offsets from this process's monotonic clock, so a reading stays valid as time passes.
+// The job's time is derived in four steps:
+//
+//   wall clock      What the machine says. It may jump, which the process detects with the monotonic clock.
+//   filtered clock  (`steady`) The wall clock without its recent jumps. A jump is on *probation*, and is ignored, for as
+//                   long as its size, but for a day at most.
+//   verdict         The filtered clock, unless a poll has *overruled* it. The process that runs the job polls the clocks
+//                   of the others (poll.ts), and follows the majority. A time that a majority has is *confirmed*.
+//   job's time      The verdict plus a *shift*, which is usually 0. If the job's last run is recorded for a future time,
+//                   and no majority says that the record is wrong, the shift moves the job's time up to that run.
+//
+// All these clocks are kept as offsets from this process's monotonic clock, so a reading stays valid as time passes.
 //
 // For example, at 12:00 one machine's wall clock jumps to 13:00. Its process reports the jump, and its filtered clock
 // still shows 12:00. A jump of an hour is ignored for an hour, so at 13:00 the filtered clock moves to 14:00. If the
 // process is alone, the job follows. If two other processes still show 13:00, the next poll overrules it.
 //
 // A suspend that the runtime reports is no jump: the monotonic clock has stood still, so all offsets move with it.
-//
-// A jump of the clock is ignored for as long as its size, but for a day at most. If the job's last run lies in the
-// future, a majority trusts its clocks and resumes from the present, while a lone process continues after that run.
 
 import { errorOf, Internal, type Runtime } from "../../../runtime/index.js";
 
@@ -31,6 +36,7 @@ const MAX_DRIFT_MS = 2000;
  * this time.
  */
 const MAX_PROBATION_MS = 24 * 3_600_000;
+/** The process that runs the job polls the clocks of the others at least this often. */
 export const POLL_INTERVAL_MS = 600_000;
 
 /**
@@ -62,6 +68,7 @@ export interface Origin {
 
 const agree = (one: number, other: number): boolean => Math.abs(one - other) <= TOLERANCE_MS;
 
+/** Returns a clock offset with which more than half of the offsets agree, if there is one. */
 const majorityOf = (votes: readonly number[]): number | undefined =>
   votes.find((vote) => 2 * votes.filter((other) => agree(vote, other)).length > votes.length);
 
@@ -74,16 +81,19 @@ export class JobClock {
   /** Whether a majority has confirmed the time that `now` returns. */
   isConfirmed = false;
   /**
-   * Whether the job has already relied on this clock, so that a single process that disagrees must not change its time.
+   * Whether the job already goes by this clock, in which case a poll without a majority leaves its time as it is. The
+   * first poll sets this. So does the job, when it sleeps until a period (every.ts) or decides to run one (outage.ts).
    */
   isEstablished = false;
   /**
-   * When the job was first scheduled. The processes exchange this in clock polls, because the stored progress cannot
-   * show whether the job is old or was created by a clock that was behind.
+   * When the job was first scheduled, if this process knows it. The processes exchange this in clock polls. The stored
+   * progress is no substitute: a last run at 9:00 yesterday may mean that the job has been down for a day, or that it
+   * was created a minute ago by a machine whose clock was a day behind.
    */
   origin: Origin | undefined;
   /** The total of the suspends that the offsets include. */
   suspendedMs: number;
+
   #hasPolled = false;
   readonly #runtime: Runtime;
   readonly #report: (what: string) => void;
@@ -133,6 +143,7 @@ export class JobClock {
   check(): void {
     if (this.isFake) return;
     this.#followSuspend();
+
     const now = this.#runtime.clock.now();
     const wall = this.#readWall();
     const jumpMs = wall - this.#wall;
@@ -149,12 +160,16 @@ export class JobClock {
       this.isConfirmed = false;
       this.jumps++;
     }
+
     if (!hasJumped) return;
     this.jumps++;
     this.#report(`the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`);
   }
 
-  /** Picks the time from the readings of the other processes. `lastMs` is the start of the last period that is done. */
+  /**
+   * Ends a poll: picks the time from this process's clock and the readings of the others, and adopts it. `lastMs` is
+   * the start of the last period that is done, or undefined for a new job.
+   */
   decide(others: readonly Reading[], lastMs: number | undefined): void {
     if (others.length === 0) return;
     const votes = [this.#steady, ...others.map(({ steady }) => steady)];
@@ -207,22 +222,27 @@ export class JobClock {
   }
 
   /**
-   * Merges another process's record of when the job began. The later one wins: a job starts again if its progress is
-   * deleted.
+   * Merges another process's record of when the job began. Records with the same `timeMs` describe the same start, and
+   * the known one is kept. Otherwise the later start wins, because a job starts again if its progress is deleted. That
+   * is decided by `at`, since `timeMs` may come from a wrong clock.
    */
   learnOrigin(origin: Origin): void {
     if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
   }
 
   /**
-   * Returns the job's true creation time if its creator's clock was behind, so that earlier periods are not run.
-   * `storedMs` is an earlier lock holder's estimate of that time. A suspend that the runtime does not report looks the
-   * same as a corrected clock, so a process without peers returns undefined, and runs the missed periods.
+   * Returns the job's true creation time if the process that created the job had a clock that was behind, and otherwise
+   * undefined. The job skips the periods before that time. `storedMs` is the estimate of it in the job's progress.
    */
   correctedCreation(storedMs: number | undefined): number | undefined {
+    // Without a record of the origin, use the stored estimate, if a confirmed clock shows that it is plausible.
     if (this.origin === undefined) {
       return this.isConfirmed && storedMs !== undefined && storedMs <= this.now() ? storedMs : undefined;
     }
+
+    // Date the origin by the present clock, and compare that with the time that the creator believed it to be. A
+    // suspend that the runtime does not report causes the same difference. So a process that has never compared clocks
+    // with another one draws no conclusion, and runs the missed periods.
     const createdMs = this.origin.at + this.offset;
     return this.#hasPolled && createdMs > this.origin.timeMs + TOLERANCE_MS ? createdMs : undefined;
   }
@@ -244,6 +264,7 @@ export class JobClock {
   #followSuspend(): void {
     const sleptMs = this.#readSuspended() - this.suspendedMs;
     if (sleptMs === 0) return;
+
     this.suspendedMs += sleptMs;
     this.#wall += sleptMs;
     this.#steady += sleptMs;
@@ -258,10 +279,12 @@ export class JobClock {
     return this.#runtime.timeOfDay === undefined ? 0 : (this.#runtime.suspendedMs?.() ?? 0);
   }
 
+  /** Sets the filtered clock to the wall clock. */
   #followWall(): void {
     if (Math.abs(this.#wall - this.#steady) > MAX_DRIFT_MS) {
       this.jumps++;
       this.#shiftMs = 0;
+      // The job's time jumps too, and so is no longer confirmed, unless it comes from a poll that overruled this clock.
       this.isConfirmed &&= this.#overruled !== undefined;
     }
     this.#steady = this.#wall;

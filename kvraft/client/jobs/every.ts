@@ -1,8 +1,13 @@
 // `Clerk.every`: a periodic job that several processes share, like a distributed cron. The processes queue on a lock,
 // and its holder runs the job and stores its progress in the key `every/NAME/.last`. `JobRunner` is one process's part.
 //
-// The holder polls the wall clocks of the other processes (poll.ts). Its time is *confirmed* if a majority of at least
-// two processes agrees with it. Until then, the job's first period is a guess that a later majority may overturn.
+// The holder repeats these steps (`#runDue`):
+//
+//   1. Read the stored progress (schedule.ts).
+//   2. Compare clocks with the other processes, if that is due (poll.ts, clock.ts).
+//   3. Choose the next period (planner.ts), and sleep until it starts.
+//   4. If that period is overdue, wait for other processes that could reveal a wrong clock (outage.ts).
+//   5. Run the job's function, and record the period as done.
 
 import { formatTimeOfDay, AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
@@ -73,14 +78,22 @@ const MAX_BACKOFF_MS = 60_000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
 
-/** The time during which this process holds the job's lock. */
+/**
+ * The time during which this process holds the job's lock. Its three signals abort on these events:
+ *
+ *   event                                    stop   runSignal   abandoned
+ *   the job is closed                        yes
+ *   the lock is lost                         yes    yes
+ *   both of those                            yes    yes         yes
+ *   `close` has waited for `CLOSE_GRACE_MS`  yes    yes         yes
+ */
 interface Tenure {
   readonly lock: Waiter;
-  /** Aborted when the lock is lost or the job is closed: no further run begins. */
+  /** No further run may begin. */
   readonly stop: AbortSignal;
-  /** The abort signal that is passed to each run of the job. */
+  /** The current run should stop. The job's function gets this as `signal`. */
   readonly signal: AbortSignal;
-  /** Aborted when `close` stops waiting for the current run to end and for its progress to be stored. */
+  /** This process no longer waits for the current run to end, or for its progress to be stored. */
   readonly abandoned: AbortSignal;
 }
 
@@ -94,8 +107,7 @@ interface Plan extends Pick<Progress, "version" | "createdMs"> {
 
 /**
  * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records
- * each completed period. If the holder dies, the next one continues after that period. clock.ts decides when a period
- * begins, and schedule.ts which one is next.
+ * each completed period. If the holder dies, the next one continues after that period.
  */
 export class JobRunner implements Job {
   readonly #store: JobStore;
@@ -106,6 +118,7 @@ export class JobRunner implements Job {
   readonly #poll: ClockPoll;
   readonly #reporter: JobReporter;
   readonly #closing = new AbortController();
+  /** Aborts when `close` has waited too long for a run. */
   readonly #graceOver = new AbortController();
   /**
    * The job clock's offset from the monotonic clock, less all suspends, when this process chose the job's first period,
@@ -132,6 +145,7 @@ export class JobRunner implements Job {
     if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
     checkCallback("onError", options.onError);
     if (ttlMs !== undefined) checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
+
     this.#store = store;
     this.#schedule = { periodMs, offsetMs };
     this.#job = job;
@@ -141,8 +155,10 @@ export class JobRunner implements Job {
     this.#poll = new ClockPoll(store, this.#clock);
     this.#startedAt = store.runtime.clock.now();
     countJob(store, this.#closing.signal);
+    // A job keeps the process alive until it has ended.
     store.runtime[Internal.processRef]?.ref();
     bindMethods(this, ["close", Symbol.asyncDispose]);
+
     const removeListener = onAbort(store.closed, () => this.#closing.abort());
     this.#ended = this.#participate().finally(() => {
       removeListener();
@@ -157,6 +173,7 @@ export class JobRunner implements Job {
     const options = closeOptionsOf(passed, surplus) ?? {};
     const refused = refusal("close", options);
     if (refused) throw refused;
+
     const { clock } = this.#store.runtime;
     this.#closing.abort();
     // The wait needs a limit: the job's current run may be waiting for its abort signal, or for this very `close` call.
@@ -183,6 +200,7 @@ export class JobRunner implements Job {
     }
   }
 
+  /** Queues for the job's lock and runs the job, again and again, until the job is closed or has failed for good. */
   async #participate(): Promise<void> {
     const { runtime, queue } = this.#store;
     const { ttlMs } = this.#options;
@@ -205,7 +223,9 @@ export class JobRunner implements Job {
         if (this.#isFromClosing(error)) return;
         this.#reporter.failure(error);
         if (isLasting(error)) return;
+
         const backoffMs = backoff.next();
+        // If a test runs fake timers, the alarm makes them stop at the end of this sleep, instead of skipping it.
         const removeAlarm = alarmIn(runtime.clock, backoffMs);
         await runtime.clock.sleep(backoffMs, signal).catch(() => {});
         removeAlarm?.();
@@ -219,14 +239,15 @@ export class JobRunner implements Job {
     return this.#store.closed.aborted || codeOf(error) === "CLOSED" || isAborted(error, this.#closing.signal);
   }
 
-  /** Runs the job as long as this process holds the lock. */
-  async #lead(lock: Waiter, onDone: () => void): Promise<void> {
+  /** Runs the job as long as this process holds the lock. Calls `onRunRecorded` after each completed run. */
+  async #lead(lock: Waiter, onRunRecorded: () => void): Promise<void> {
     const stop = new AbortController();
     const run = new AbortController();
     const abandon = new AbortController();
     const closing = this.#closing.signal;
     const graceOver = this.#graceOver.signal;
-    const onChange = (): void => {
+    // Implements the table at `Tenure`. It runs when the lock is lost, the job is closed, or the grace period is over.
+    const abortTenureSignals = (): void => {
       stop.abort();
       if (lock.signal.aborted) {
         run.abort(lock.signal.reason);
@@ -235,14 +256,19 @@ export class JobRunner implements Job {
       }
       if (closing.aborted && run.signal.aborted) abandon.abort();
     };
+
     if (lock.signal.aborted || closing.aborted) return;
-    const listeners = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, onChange));
+    const listeners = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, abortTenureSignals));
+    // Reading `lock.signal.aborted` aborts that signal if the lock's TTL has run out, and the listener then aborts
+    // `run`. So the job's function sees the loss even while it blocks the event loop.
     checkOnRead(run.signal, () => lock.signal.aborted);
     const tenure = { lock, stop: stop.signal, signal: run.signal, abandoned: abandon.signal };
+
     this.#poll.reset();
     this.#guessedAt = undefined;
     try {
-      const work = this.#runDue(tenure, onDone);
+      const work = this.#runDue(tenure, onRunRecorded);
+      // This wait has no timeout. It ends early only if the run is abandoned.
       await withDeadline(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
     } catch (error) {
       if (!isAborted(error, stop.signal)) throw error;
@@ -251,14 +277,14 @@ export class JobRunner implements Job {
     }
   }
 
-  async #runDue({ lock, stop, signal, abandoned }: Tenure, onDone: () => void): Promise<void> {
+  async #runDue({ lock, stop, signal, abandoned }: Tenure, onRunRecorded: () => void): Promise<void> {
     const { periodMs } = this.#schedule;
     const outage = new OutageWait(this.#store, this.#clock, this.#poll);
     while (!stop.aborted) {
       const progress = await readProgress(this.#store, stop);
       await this.#poll.update(progress.lastMs, stop);
       const plan = await this.#plan(progress, stop);
-      if (plan === null || !(await this.#until(plan.nextMs, progress, stop))) continue;
+      if (plan === null || !(await this.#sleepUntil(plan.nextMs, progress, stop))) continue;
       const { nextMs, version, createdMs } = plan;
       if (await outage.awaitsSecondOpinion(nextMs, periodMs, stop)) continue;
       // A process that was paused may have lost the lock, and another process may have run this period.
@@ -275,13 +301,16 @@ export class JobRunner implements Job {
       } finally {
         this.#reporter.onRunEnd();
       }
-      // A job that has blocked the event loop beyond the TTL without reading its signal is complete, and must not run
-      // again.
+
+      // A run whose signal has aborted may have stopped halfway, so it is not recorded. `wasAborted` does not check the
+      // TTL anew, on purpose: a function that blocked the event loop beyond the TTL, and never read its signal, has
+      // done all its work, and must not run again.
       if (wasAborted(signal)) return this.#onAbortedRun(nextMs);
       const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
+      // If another process has written the progress meanwhile, this write has no effect, and the next round reads that.
       await writeProgress(this.#store, version, done, abandoned);
       this.#reporter.onRecorded();
-      onDone();
+      onRunRecorded();
     }
   }
 
@@ -379,19 +408,23 @@ export class JobRunner implements Job {
    * Sleeps until the job's clock reaches `timeMs`. Returns false if a clock changes first, so the next run must be
    * rescheduled.
    */
-  async #until(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
+  async #sleepUntil(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
     const { offset, isConfirmed, jumps } = clock;
     while (clock.now() < timeMs) {
+      // The job now goes by this clock, so from here on a single process that disagrees must not change its time.
       clock.isEstablished = true;
+
       // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
       const leftMs = Math.ceil(timeMs - clock.now());
+      // If a test runs fake timers, the alarm makes them stop when the period starts.
       const removeAlarm = alarmIn(this.#store.runtime.clock, leftMs);
       try {
         await this.#store.runtime.clock.sleep(Math.min(leftMs, CHECK_INTERVAL_MS), signal);
       } finally {
         removeAlarm?.();
       }
+
       await this.#poll.update(lastMs, signal);
       if (clock.jumps !== jumps) return false;
       if (Math.abs(clock.offset - offset) > TOLERANCE_MS || clock.isConfirmed !== isConfirmed) return false;

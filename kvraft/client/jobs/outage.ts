@@ -13,20 +13,27 @@
 // Under a wrong clock those periods run early, and may run again.
 //
 // If the process that created the job had a clock that was behind, periods from before the job's creation look missed.
-// Once other processes reveal the wrong clock, the job skips those periods, and CLOCK_SKEW names them, because an
-// unreported suspend looks the same. They do run if the creator stays alone. They also run if it exits before it has
-// compared clocks or noticed a correction, which it checks every ten seconds.
+// Once other processes reveal the wrong clock, the job skips those periods (planner.ts). An unreported suspend looks
+// the same, and then the periods were really missed. So a CLOCK_SKEW error lists them, and an operator can run them by
+// hand.
+//
+// The wrong clock stays undetected, and those periods do run, in two cases:
+//
+// - The creator stays the job's only process.
+// - The creator exits before it has compared clocks with another process, and before it has noticed that its own clock
+//   was corrected. It checks its clock every ten seconds.
 
 import { isCount } from "../../../runtime/index.js";
 import { TOLERANCE_MS, type JobClock } from "./clock.js";
 import type { ClockPoll } from "./poll.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
-/** A gap in a job's runs is a long outage if it exceeds an hour and two periods, or a minute and this many periods. */
+/** A period is *long overdue* if it is late by this many periods. `#neededPolls` has the exact rule. */
 const LONG_OUTAGE_PERIODS = 100;
 const SHORT_OUTAGE_POLLS = 3;
 const LONG_OUTAGE_POLLS = 10;
-const POLL_INTERVAL_MS = 2000;
+/** The pause before each poll of the wait. */
+const POLL_PAUSE_MS = 2000;
 const COUNT_TTL_MS = 600_000;
 
 /** The wait of one holder of the job's lock. */
@@ -35,7 +42,10 @@ export class OutageWait {
   readonly #clock: JobClock;
   readonly #poll: ClockPoll;
   readonly #key: string;
-  /** The polls so far, including those of earlier holders. It is Infinity once the wait is over. */
+  /**
+   * The polls so far, including those of earlier holders. It is undefined until their count has been read. Once the
+   * wait is over it is Infinity, so that this holder never waits again.
+   */
   #polls: number | undefined;
 
   constructor(store: JobStore, clock: JobClock, poll: ClockPoll) {
@@ -55,16 +65,18 @@ export class OutageWait {
       this.#clock.isEstablished = true;
       return false;
     }
+
     const beganAt = runtime.clock.now();
     // Store the count before the poll, because this process may exit before the poll ends.
     const count = JSON.stringify({ polls: ++this.#polls, timeMs: Math.round(this.#clock.now()) });
     await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
-    await runtime.clock.sleep(POLL_INTERVAL_MS, signal);
+    await runtime.clock.sleep(POLL_PAUSE_MS, signal);
     this.#poll.reset();
     await this.#poll.update(nextMs - periodMs, signal);
-    // On a slow disk one poll takes many intervals. Count each as a poll, because other processes had that time to
-    // appear.
-    this.#polls += Math.max(0, Math.floor((runtime.clock.now() - beganAt) / POLL_INTERVAL_MS) - 1);
+
+    // On a slow disk one poll lasts as long as many pauses. Count each of those as a poll, because other processes had
+    // that time to appear.
+    this.#polls += Math.max(0, Math.floor((runtime.clock.now() - beganAt) / POLL_PAUSE_MS) - 1);
     return true;
   }
 

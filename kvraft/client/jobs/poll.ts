@@ -6,11 +6,12 @@
 // results also carry the job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not
 // reply, and have no vote.
 //
-// If slow disks make a poll last over three seconds, the job goes on without its result.
+// A poll that lasts over three seconds, for example on slow disks, is too inexact and is repeated. After three such
+// attempts the job goes on without a result.
 
 import { isInQueue } from "../../commands.js";
 import type { Entry } from "../../entry.js";
-import { POLL_INTERVAL_MS, type JobClock, type Reading } from "./clock.js";
+import { POLL_INTERVAL_MS, type JobClock } from "./clock.js";
 import { codeOf } from "./reporter.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
@@ -29,16 +30,26 @@ const MAX_POLL_MS = 3000;
 const MAX_ATTEMPTS = 3;
 const KEY_TTL_MS = 10_000;
 
+/** A process's filtered and raw wall clock (clock.ts), as times of day in milliseconds since the Unix epoch. */
+interface Reply {
+  readonly steady: number;
+  readonly wall: number;
+}
+
 export class ClockPoll {
   readonly #store: JobStore;
   readonly #clock: JobClock;
   readonly #key: string;
+  /** The job's processes at the last look, as their keys in the wait queue of the job's lock. */
   #members = new Set<string>();
   #listedAt = -Infinity;
   #polledAt = -Infinity;
   #seenJumps = 0;
   #polls = 0;
-  /** The last poll that this process has replied to, and the monotonic time of that reply. */
+  /**
+   * The last poll that this process has replied to, the monotonic time of that reply, and the total of the machine's
+   * suspends at that time.
+   */
   #replied: { readonly poll: string; readonly at: number; readonly suspendedMs: number } | undefined;
 
   constructor(store: JobStore, clock: JobClock) {
@@ -68,15 +79,19 @@ export class ClockPoll {
     if (jumps !== this.#seenJumps) this.reset();
     const now = runtime.clock.now();
     if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
-    // List the job's processes, which are the keys in its lock's wait queue. `after` skips the metadata keys: "." sorts
-    // before "/".
+
+    // Each process of the job has a key PREFIX + ID in the wait queue of the job's lock. The job's other keys, such as
+    // PREFIX + ".last", begin with a dot. A dot sorts before "/" and an id after it, so `after` skips just those keys.
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
     if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
+      // The page may be filled with the keys of nested jobs ("a/b" under "a"). If it is cut off, assume another
+      // process.
       const others = Math.max(members.length - 1, more ? 1 : 0);
       if (others > 0) await this.#poll(others, lastMs, signal).catch(ignoreStoreFull);
       this.#polledAt = now;
     }
+
     this.#members = new Set(members);
     this.#listedAt = now;
     this.#seenJumps = jumps;
@@ -92,15 +107,17 @@ export class ClockPoll {
       await clerk.put(this.#key, JSON.stringify({ poll }), options);
       const replies = await this.#collect(poll, beganAt, expected, signal);
       this.#clock.check();
-      // After a suspend it is unknown from when the replies date.
+
+      // After a slow poll or a suspend it is unknown from when the replies date.
       if (runtime.clock.now() - beganAt > MAX_POLL_MS || this.#clock.suspendedMs !== suspendedMs) continue;
-      // The replies are taken to date from the middle of the poll. `steady` is a wall clock without its jumps
-      // (clock.ts).
+
+      // The replies are taken to date from the middle of the poll, which turns their times of day into offsets.
       const at = (beganAt + runtime.clock.now()) / 2;
       this.#clock.decide(
         [...replies.values()].map(({ steady, wall }) => ({ steady: steady - at, wall: wall - at })),
         lastMs,
       );
+
       const { offset, isConfirmed } = this.#clock.verdict;
       const result = {
         poll,
@@ -115,10 +132,10 @@ export class ClockPoll {
   }
 
   /** Returns the times of day that the other processes have sent, by their ids. */
-  async #collect(poll: string, beganAt: number, expected: number, signal: AbortSignal): Promise<Map<string, Reading>> {
+  async #collect(poll: string, beganAt: number, expected: number, signal: AbortSignal): Promise<Map<string, Reply>> {
     const { clerk, prefix, runtime } = this.#store;
     const folder = `${prefix}.clock.`;
-    const replies = new Map<string, Reading>();
+    const replies = new Map<string, Reply>();
     const until = runtime.clock.now() + REPLY_WAIT_MS;
     for (let backoffMs = 10; replies.size < expected && runtime.clock.now() < until; backoffMs *= 2) {
       await runtime.clock.sleep(Math.min(backoffMs, until - runtime.clock.now()), signal);
@@ -156,10 +173,14 @@ export class ClockPoll {
   async #onPoll(entry: Entry | null, signal: AbortSignal): Promise<void> {
     const { clerk, id, prefix, runtime } = this.#store;
     const { poll, timeMs, isConfirmed, voters } = fieldsOf(entry);
+    // Ignore a missing or malformed entry, and this process's own polls.
     if (typeof poll !== "string" || poll.startsWith(`${id}.`)) return;
+
     this.#clock.check();
     // A suspend since the reply has made its monotonic time meaningless.
     if (this.#replied?.suspendedMs !== this.#clock.suspendedMs) this.#replied = undefined;
+
+    // An entry with a time is the result of a poll.
     if (isTime(timeMs)) {
       // Only a process whose reply was counted can adopt a poll's result, because only it knows when the poll took
       // place.
@@ -167,6 +188,8 @@ export class ClockPoll {
       this.#learnOrigin(entry, this.#replied.at);
       return this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
     }
+
+    // Any other entry asks for this process's clocks.
     const at = runtime.clock.now();
     const { steady, wall } = this.#clock.reading;
     this.#replied = { poll, at, suspendedMs: this.#clock.suspendedMs };

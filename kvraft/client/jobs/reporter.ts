@@ -32,12 +32,15 @@ const LOST_AGAIN =
   "the event loop, raise ttlMs above that time or move the work to a worker thread, and otherwise check that the " +
   "store is reachable";
 
+/** Returns the code of one of kvraft's errors, or "" for any other value. */
 export const codeOf = (error: unknown): string => (error instanceof KvraftError ? error.code : "");
 
+/** Whether no retry can cure an error of the store, so that the job should end in this process. */
 export function isLasting(error: unknown): boolean {
   if (codeOf(error) !== "STOPPED") return LASTING.includes(codeOf(error));
-  // If the store has stopped after a failure, the error has a `cause`. Such a store resumes only in one case: its files
-  // had disappeared, and they come back.
+
+  // STOPPED has a `cause` only if the store has stopped after a failure. Without one, the job keeps retrying. A store
+  // that has failed resumes only in one case: its files had disappeared, and they come back.
   const { cause } = error as Error;
   return cause !== undefined && codeOf(cause) !== "FILES_GONE";
 }
@@ -45,6 +48,7 @@ export function isLasting(error: unknown): boolean {
 export class JobReporter {
   readonly #store: JobStore;
   readonly #onError: ((error: unknown) => void) | undefined;
+  /** The warnings that have been given: of a store's error, a repeated period, a long run, and a slow `close`. */
   readonly #warned = new Set<"retry" | "repeat" | "run" | "close">();
   /** When the current run began, by the store's clock, which may follow fake timers, and by the real one. */
   #run: { readonly at: number; readonly realAt: number } | undefined;
@@ -72,7 +76,9 @@ export class JobReporter {
     const error = caught instanceof JobFailure ? caught.cause : caught;
     if (onError !== undefined) return onError(error);
     if (caught instanceof JobFailure || codeOf(error) === "UNAVAILABLE") throw error;
-    // Unlike advice, an error must also reach a program whose runtime has no `warn`.
+
+    // The other warnings are dropped if the runtime has no `warn`. This one is the only trace of an error, so it is
+    // not.
     const { warn = emitWarning } = this.#store.runtime;
     if (isLasting(error)) {
       warn(this.#named(`it has ended in this process after ${String(error)}`));

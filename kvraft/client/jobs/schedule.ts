@@ -1,12 +1,15 @@
 // The stored progress of a periodic job (`Clerk.every`), and the choice of its next period. The progress is in two keys
 // under the job's prefix.
 //
+// A job's periods start at the multiples of `periodMs` since the Unix epoch, plus `offsetMs`.
+//
 // `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and
 // write only that key. `.schedule` adds the period and the offset, and repeats that number. If the two numbers differ,
 // such a client has written `.last` since.
 //
-// After a change of `offsetMs`, the next run is the one nearest to its old time. A shorter period starts at its next
-// boundary, after one catch-up run if any was missed.
+// A program may start a job with another schedule than the stored one. After a change of `offsetMs`, the next run is
+// the one nearest to its old time. A shorter period starts at its next boundary, after one catch-up run if any was
+// missed.
 
 import type { TxnOp } from "../transactions/compare.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
@@ -29,8 +32,9 @@ export interface Progress {
    */
   readonly nextMs: number | undefined;
   /**
-   * The job's creation time, recalculated after the wall clock jumped forward. It is stored until a majority can verify
-   * the clock.
+   * An estimate of when the job was really created. It is set only if a process saw its wall clock jump forward, which
+   * suggests that the job was created by a clock that was behind. planner.ts drops it once the processes agree on the
+   * time.
    */
   readonly createdMs?: number | undefined;
 }
@@ -53,11 +57,15 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
   // If the schedule's offset has changed, a start within half a period of the last run is that same period, and is
   // skipped.
   const first = after(lastMs + Math.min(periodMs, old?.periodMs ?? periodMs) / 2);
+
   if (old === undefined) {
+    // The old schedule is unknown, because a client of an earlier release wrote `.last`. If that time is no start of a
+    // period under this schedule, the schedule must have changed, and the job catches up on the current period only.
     const isChanged = periodStart(schedule, lastMs) !== lastMs;
     return isChanged ? Math.max(first, periodStart(schedule, nowMs)) : first;
   }
   if (periodMs >= old.periodMs) return first;
+
   // The job's period was shortened. The shorter periods are not run retroactively: one run covers all that the old
   // schedule missed.
   const hasMissed = (stored.nextMs ?? lastMs + old.periodMs) <= nowMs;
@@ -65,18 +73,22 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
 }
 
 export async function readProgress({ clerk, prefix }: JobStore, signal: AbortSignal): Promise<Progress> {
-  const [last, described] = await Promise.all([
+  const [last, scheduleEntry] = await Promise.all([
     clerk.entry(`${prefix}.last`, { signal }),
     clerk.entry(`${prefix}.schedule`, { signal }),
   ]);
   const lastMs = typeof last?.value === "string" && /^-?\d+$/.test(last.value) ? Number(last.value) : undefined;
-  const { periodMs, offsetMs, nextMs, createdMs, lastMs: describedMs } = fieldsOf(described);
+  const { periodMs, offsetMs, nextMs, createdMs, lastMs: repeatedLastMs } = fieldsOf(scheduleEntry);
   const schedule = isTime(periodMs) && periodMs > 0 && isTime(offsetMs) ? { periodMs, offsetMs } : undefined;
   const version = last?.version ?? 0;
+
   if (!isTime(lastMs)) return { version, lastMs: undefined, schedule: undefined, nextMs: undefined };
-  if (describedMs === lastMs && isTime(nextMs)) {
+  if (repeatedLastMs === lastMs && isTime(nextMs)) {
     return { version, lastMs, schedule, nextMs, createdMs: isTime(createdMs) ? createdMs : undefined };
   }
+
+  // A client of an earlier release has written `.last` without `.schedule`. The stored schedule is taken to be still in
+  // use if `lastMs` is the start of one of its periods.
   const isUnchanged = schedule !== undefined && periodStart(schedule, lastMs) === lastMs;
   return { version, lastMs, schedule: isUnchanged ? schedule : undefined, nextMs: undefined };
 }
@@ -96,6 +108,8 @@ export async function writeProgress(
   try {
     return await write(last, ["put", `${prefix}.schedule`, JSON.stringify(progress)]);
   } catch (error) {
+    // If the store has no room for `.schedule`, write `.last` alone, which the job cannot do without. Any other error
+    // is thrown again here.
     ignoreStoreFull(error);
     return write(last);
   }

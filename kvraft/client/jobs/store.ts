@@ -42,6 +42,7 @@ export interface JobStore {
 /** Returns the JSON object in an entry, or an empty one: any client may have written anything to the key. */
 export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>> {
   try {
+    // A missing entry becomes "undefined", which does not parse. `Object` makes null and other primitives safe to read.
     return Object(JSON.parse(String(entry?.value))) as Record<string, unknown>;
   } catch {
     return {};
@@ -59,8 +60,8 @@ export function ignoreStoreFull(error: unknown): void {
 export const isTime = (value: unknown): value is number => Number.isSafeInteger(value);
 
 /**
- * Counts a job as running in this process until `closing` aborts. A second one of the same name is legal, but usually a
- * mistake.
+ * Registers a job as running in this process until `closing` aborts, and warns if another job of the same name is
+ * running. That is legal, but usually a mistake.
  */
 export function countJob({ runtime, name }: JobStore, closing: AbortSignal): void {
   const jobs = runtime[Internal.runningJobs];

@@ -20,11 +20,15 @@ export function checkOnRead(signal: AbortSignal, check: () => unknown): AbortSig
   });
 }
 
-/** Returns whether a signal has been aborted already, without running its check. */
+/**
+ * Returns whether a signal has been aborted already. Unlike `signal.aborted`, this does not run the check of
+ * `checkOnRead`, so it never aborts the signal itself.
+ */
 export function wasAborted(signal: AbortSignal): boolean {
   return readUnchecked(signal, "aborted") === true;
 }
 
+/** Calls the getter of `AbortSignal.prototype`, and so bypasses the one that `checkOnRead` has put on the signal. */
 function readUnchecked(signal: AbortSignal, name: keyof AbortSignal): unknown {
   return Reflect.get(Object.getPrototypeOf(signal) as object, name, signal);
 }

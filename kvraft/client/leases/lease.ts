@@ -57,12 +57,16 @@ export interface KeepAliveStore {
   readonly clock: Clock;
   /** The leases that the clerk renews. Closing the clerk revokes them. */
   readonly leases: RenewedLeases;
+  /** Returns the id for a new lease. */
   newLease(): number;
-  /** Says why the servers that hold `key` do not answer, or nothing if they do. */
+  /**
+   * Returns the last reply of each server that holds `key`, for the error of a call that has timed out. The list is
+   * empty if those servers answer normally.
+   */
   describeStall(key: string | undefined, timeoutMs: number): readonly LastReply[];
   /**
-   * Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. `route` is a key in the lease's
-   * folder.
+   * Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. A sharded store finds the lease
+   * by `route`, which is the name of the lease's folder, or any key in that folder.
    */
   renew(lease: number, options: CallOptions, route: string | undefined): Promise<number>;
 }
@@ -76,8 +80,9 @@ export const DEFAULT_TTL_MS = 10_000;
 /** The clerk renews a lease this many times per TTL. */
 const RENEWALS_PER_TTL = 3;
 /**
- * The first keep-alive is sent sooner, because it may wait for a log entry. On slow disks, that wait and a change of
- * leader could otherwise use up the TTL together.
+ * The first keep-alive is sent after this fraction of the TTL, which is sooner than the later ones. A leader writes a
+ * log entry for the first renewal of a lease in its term, and replies only after that. On slow disks, this wait and a
+ * change of leader could otherwise use up the TTL together.
  */
 const FIRST_RENEWAL_FRACTION = 0.1;
 /**
@@ -99,33 +104,34 @@ export function checkTtl(ttlMs: unknown, min = 1): void {
 /** Grants a lease for any number of keys, and starts renewing it. */
 export async function openLease(
   store: LeaseStore,
-  { ttlMs = DEFAULT_TTL_MS, folder: route, ...options }: LeaseOptions,
+  { ttlMs = DEFAULT_TTL_MS, folder, ...options }: LeaseOptions,
 ): Promise<Lease> {
   checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
-  if (route !== undefined && (!isText(route) || route.includes("/"))) {
-    throw mustBe("folder", 'the part of a key before its first "/"', route);
+  if (folder !== undefined && (!isText(folder) || folder.includes("/"))) {
+    throw mustBe("folder", 'the part of a key before its first "/"', folder);
   }
-  const grant = async (callOptions: CallOptions): Promise<Lease> => {
+
+  const grantAndConfirm = async (callOptions: CallOptions): Promise<Lease> => {
     for (;;) {
       const lease: LeaseKeepAlive = new LeaseKeepAlive(store, {
         ttlMs,
-        route,
-        end: (passed) => store.revoke(lease.id, passed, route),
-        lostError: () => new LeaseEndedError("lease", undefined, lease.isClosed),
+        route: folder,
+        end: (endOptions) => store.revoke(lease.id, endOptions, folder),
+        lostError: () => new LeaseEndedError("lease", /* key */ undefined, lease.isClosed),
       });
-      await lease.begin((id) => store.grant(id, ttlMs, callOptions, route));
+      await lease.begin((id) => store.grant(id, ttlMs, callOptions, folder));
       if (lease.isClosed) throw new ClosedError();
       if (await lease.confirm(callOptions)) return lease;
       // The reply came so late that the lease may have expired. Try again with a new lease.
       void lease.release();
     }
   };
-  return within(store.clock, "lease", options, grant, (timeoutMs) => store.describeStall(route, timeoutMs));
+  return within(store.clock, "lease", options, grantAndConfirm, (timeoutMs) => store.describeStall(folder, timeoutMs));
 }
 
 export interface KeepAliveOptions {
   readonly ttlMs: number;
-  /** A key in the lease's folder, by which a sharded store finds the lease. */
+  /** The lease's folder, or any key in it, by which a sharded store finds the lease. */
   readonly route?: string | undefined;
   /** Revokes the lease on the servers. */
   readonly end: (callOptions: CallOptions) => Promise<unknown>;
@@ -135,6 +141,9 @@ export interface KeepAliveOptions {
 
 /**
  * Sends keep-alives until a lease is released or lost, and aborts `signal` before the lease can expire on the servers.
+ *
+ * The creator calls `begin` and then `confirm`, and hands the lease to its *owner*: the program that asked for the
+ * lease or the lock. The clerk's `RenewedLeases` calls `onResume`, `onSkip`, `lose` and `close`.
  */
 export class LeaseKeepAlive implements Lease {
   readonly id: number;
@@ -142,8 +151,8 @@ export class LeaseKeepAlive implements Lease {
   isClosed = false;
   readonly #store: KeepAliveStore;
   readonly #options: KeepAliveOptions;
-  /** Node creates a controller's signal lazily, which is slow, so this class checks `#isLost` instead. */
-  readonly #lost = new AbortController();
+  /** Aborts `signal`. Node is slow to create a controller's signal, so only the getter `signal` touches that. */
+  readonly #abortController = new AbortController();
   #signal: AbortSignal | undefined;
   #isLost = false;
   /** Whether the owner relies on the lease, and so must be notified before it expires. */
@@ -152,8 +161,10 @@ export class LeaseKeepAlive implements Lease {
   #expiresAt = 0;
   #renewTimer: TimerHandle | undefined;
   #expiryTimer: TimerHandle | undefined;
+  /** Whether the lease has been revoked or is being revoked. That can happen before or after it is lost. */
   #isReleased = false;
-  #isProtecting = false;
+  /** Whether the function that was passed to `protect` is running. */
+  #isRunningWork = false;
 
   constructor(store: KeepAliveStore, options: KeepAliveOptions) {
     this.#store = store;
@@ -167,12 +178,15 @@ export class LeaseKeepAlive implements Lease {
   }
 
   get signal(): AbortSignal {
-    return (this.#signal ??= checkOnRead(this.#lost.signal, () => this.#checkExpiry()));
+    return (this.#signal ??= checkOnRead(this.#abortController.signal, () => this.#checkExpiry()));
   }
 
-  /** The expiry timer is late if the owner has blocked the event loop, or if the system was suspended. */
+  /**
+   * Runs whenever `signal` is read. The expiry timer is late if the owner has blocked the event loop, or if the system
+   * was suspended.
+   */
   #checkExpiry(): void {
-    if (this.#isConfirmed && !this.#isReleased && !this.#isLost && this.#mayHaveExpired) this.#lose();
+    if (this.#isConfirmed && !this.#isReleased && !this.#isLost && this.#mayHaveExpired) this.#giveUp();
   }
 
   /** Creates the lease on the servers by calling `grant`, and starts the keep-alives. */
@@ -220,6 +234,7 @@ export class LeaseKeepAlive implements Lease {
     const { ttlMs } = this.#options;
     this.#expiresAt = sentAt + ttlMs * (1 - SAFETY_MARGIN_FRACTION);
     if (this.#isConfirmed) this.#armExpiryTimer();
+
     const isFirst = this.#renewTimer === undefined;
     this.#scheduleRenewal(sentAt + (isFirst ? ttlMs * FIRST_RENEWAL_FRACTION : ttlMs / RENEWALS_PER_TTL));
   }
@@ -233,7 +248,7 @@ export class LeaseKeepAlive implements Lease {
   #armExpiryTimer(): void {
     const { clock } = this.#store.leases;
     if (this.#expiryTimer !== undefined) clock.clearTimeout(this.#expiryTimer);
-    this.#expiryTimer = clock.setTimeout(() => this.#lose(), this.#expiresAt - this.#store.leases.now());
+    this.#expiryTimer = clock.setTimeout(() => this.#giveUp(), this.#expiresAt - this.#store.leases.now());
   }
 
   async #renew(signal?: AbortSignal): Promise<void> {
@@ -245,10 +260,11 @@ export class LeaseKeepAlive implements Lease {
       .renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }, this.#options.route)
       .catch(() => null);
     if (this.#isReleased || this.#isLost) return;
-    // After a process pause the reply can be handled before the overdue expiry timer. The owner must still learn of the
-    // loss.
+
+    // A TTL of 0 means that the lease has ended on the servers. And after a process pause, the reply can be handled
+    // before the overdue expiry timer. The owner must still learn of the loss.
     if (renewedMs === 0 || (this.#isConfirmed && this.#mayHaveExpired)) {
-      this.#lose();
+      this.#giveUp();
     } else if (renewedMs === null) {
       this.#scheduleRenewal(leases.now() + ttlMs / RENEWALS_PER_TTL);
     } else {
@@ -256,63 +272,76 @@ export class LeaseKeepAlive implements Lease {
     }
   }
 
+  /** Called after a system suspend. The timers have stood still, but the lease has aged, so it is renewed at once. */
   onResume(): void {
     // Without a renewal timer the grant is still in flight, and its reply sets the timers.
     if (this.#isLost || this.#renewTimer === undefined) return;
-    if (this.#isConfirmed && this.#mayHaveExpired) return this.#lose();
+    if (this.#isConfirmed && this.#mayHaveExpired) return this.#giveUp();
     if (this.#isConfirmed) this.#armExpiryTimer();
     this.#scheduleRenewal(this.#store.leases.now());
   }
 
+  /** Called when a test's fake timers skip ahead. Renews the lease before the store's timers can expire it. */
   onSkip(): void {
     if (this.#renewTimer !== undefined) void this.#renew();
   }
 
+  /** Called when the store has been restored from a backup, which may lack this lease. */
   lose(): void {
-    this.#lose();
+    this.#giveUp();
   }
 
-  #lose(): void {
+  /** Stops the keep-alives and tells the owner. It does not revoke the lease, which is left to `release`. */
+  #giveUp(): void {
     this.#store.leases.forget(this);
-    this.#stop();
+    this.#clearTimers();
     this.#isLost = true;
-    this.#abort();
+    this.#abortSignal();
   }
 
-  /** The cause tells a listener that it cannot get a new lease or lock from this clerk. */
-  #abort(): void {
+  /**
+   * If the clerk is closed, the reason's `cause` tells a listener that it cannot get a new lease or lock from this
+   * clerk.
+   */
+  #abortSignal(): void {
     const reason = this.#options.lostError();
     if (this.isClosed) reason.cause = new ClosedError();
-    this.#lost.abort(reason);
+    this.#abortController.abort(reason);
   }
 
-  #stop(): void {
+  #clearTimers(): void {
     const { clock } = this.#store.leases;
     for (const timer of [this.#renewTimer, this.#expiryTimer]) if (timer !== undefined) clock.clearTimeout(timer);
   }
 
-  /** Runs a program's function. If the clerk closes meanwhile, the lease is kept so that the function can stop. */
+  /**
+   * Runs a program's function that relies on the lease. If the clerk closes meanwhile, `signal` aborts, but the lease
+   * is kept while the function winds down, and is released afterwards.
+   */
   async protect<T>(work: () => T | Promise<T>): Promise<T> {
     if (this.isClosed) throw new ClosedError();
-    this.#isProtecting = true;
+    this.#isRunningWork = true;
     try {
       return await work();
     } finally {
       if (this.isDraining) void this.release();
-      this.#isProtecting = false;
+      this.#isRunningWork = false;
     }
   }
 
   /** Whether the clerk is closed, but the function of `protect` still runs. */
   get isDraining(): boolean {
-    return this.isClosed && this.#isProtecting;
+    return this.isClosed && this.#isRunningWork;
   }
 
+  /** Called when the clerk closes. Revokes the lease, and tells the owner through `signal`. */
   close(): void {
     this.isClosed = true;
-    if (this.isDraining) return this.#abort();
+    // A function still runs under the lease. Only ask it to stop, because `protect` releases the lease afterwards.
+    if (this.isDraining) return this.#abortSignal();
+
     void this.release();
-    this.#lose();
+    this.#giveUp();
   }
 
   /** Stops the keep-alives and revokes the lease. If the cluster does not reply, the lease expires instead. */
@@ -320,9 +349,10 @@ export class LeaseKeepAlive implements Lease {
     // A release must never fail, so an argument causes only a warning.
     if (surplus.some((argument) => argument !== undefined)) this.#store.leases.warnOfArgument();
     if (this.#isReleased) return;
+
     this.#isReleased = true;
     this.#store.leases.delete(this);
-    this.#stop();
+    this.#clearTimers();
     await this.#options.end({ timeoutMs: this.#options.ttlMs }).catch(() => {});
   }
 

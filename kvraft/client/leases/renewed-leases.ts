@@ -10,7 +10,7 @@ const SUSPEND_POLL_MS = 100;
 const MAX_DRAIN_MS = 1000;
 
 export interface RenewedLease {
-  /** A key in the lease's folder, if it has one. */
+  /** The lease's folder, or any key in it. A sharded store finds the lease by this. */
   readonly route?: string | undefined;
   /** Tells the owner that the clerk closes, and releases the lease as soon as no function runs under it. */
   close(): void;
@@ -24,13 +24,14 @@ export interface RenewedLease {
 }
 
 /**
- * The leases that one clerk renews, and the time by which they expire. On Linux the monotonic clock and its timers
- * stand still while the system is suspended, but the leader's clock does not, so this time includes suspends.
+ * The leases that one clerk renews, and the clock (`now`) that measures their TTLs. On Linux the monotonic clock and
+ * its timers stand still while the system is suspended, but the leader's clock does not, so `now` adds the suspends.
  */
 export class RenewedLeases {
   /** Keep-alives ignore fake timers, so that advancing those loses no lock. */
   readonly clock: Clock;
   readonly #runtime: Runtime;
+  /** All leases that have not been released, including the lost ones. */
   readonly #leases = new Set<RenewedLease>();
   /**
    * The leases that are not lost. Only they keep the check for suspends running, because its timer keeps the process
@@ -38,12 +39,13 @@ export class RenewedLeases {
    */
   readonly #live = new Set<RenewedLease>();
   readonly #closed = new AbortController();
+  /** Functions to call when the last lease has been released. */
   readonly #emptyWaiters: (() => void)[] = [];
   #suspendedMs = 0;
-  #hasWarned = false;
-  #timer: TimerHandle | undefined;
+  #hasWarnedOfArgument = false;
+  #suspendTimer: TimerHandle | undefined;
   /** Removes the listener that calls `onSkip` when fake timers skip ahead. */
-  #ignoreSkips: (() => void) | undefined;
+  #removeSkipListener: (() => void) | undefined;
 
   constructor(runtime: Runtime) {
     this.clock = realClockOf(runtime.clock);
@@ -62,8 +64,10 @@ export class RenewedLeases {
   add(lease: RenewedLease): void {
     this.#leases.add(lease);
     this.#live.add(lease);
-    this.#ignoreSkips ??= this.#runtime.clock[Internal.fake]?.onSkip(() => this.#live.forEach((each) => each.onSkip()));
-    if (this.#timer === undefined && this.#runtime.suspendedMs !== undefined) this.#poll();
+    this.#removeSkipListener ??= this.#runtime.clock[Internal.fake]?.onSkip(() =>
+      this.#live.forEach((each) => each.onSkip()),
+    );
+    if (this.#suspendTimer === undefined && this.#runtime.suspendedMs !== undefined) this.#checkForSuspend();
   }
 
   delete(lease: RenewedLease): void {
@@ -75,9 +79,9 @@ export class RenewedLeases {
   /** Stops reporting suspends to a lease that is lost. Closing the clerk still revokes it. */
   forget(lease: RenewedLease): void {
     this.#live.delete(lease);
-    if (this.#live.size > 0 || this.#timer === undefined) return;
-    this.clock.clearTimeout(this.#timer);
-    this.#timer = undefined;
+    if (this.#live.size > 0 || this.#suspendTimer === undefined) return;
+    this.clock.clearTimeout(this.#suspendTimer);
+    this.#suspendTimer = undefined;
   }
 
   /**
@@ -87,37 +91,49 @@ export class RenewedLeases {
   close(options: CallOptions): Promise<void> | undefined {
     for (const lease of this.#leases) lease.close();
     this.#closed.abort();
+
+    // `refusal` returns an error if the options allow no wait: the timeout is 0, the signal has aborted, or one is
+    // invalid.
     if (this.#leases.size === 0 || refusal("close", options) !== undefined) {
       this.#releaseAll();
       return undefined;
     }
+
     const timeoutMs = Math.min(MAX_DRAIN_MS, (options.timeoutMs ?? Infinity) / 2);
     const emptied = new Promise<void>((resolve) => this.#emptyWaiters.push(resolve));
     const limits = { signal: options.signal, timeoutMs } as CallOptions;
     const stopWatching = watchDeadline(this.clock, "close", limits, () => this.#releaseAll());
     return emptied.then(() => {
       stopWatching?.();
-      this.#ignoreSkips?.();
+      this.#removeSkipListener?.();
     });
   }
 
   #releaseAll(): void {
-    this.#ignoreSkips?.();
+    this.#removeSkipListener?.();
     for (const lease of this.#leases) void lease.release();
   }
 
-  /** Gives up all leases, or those whose route passes `isLost`. A lease that an owner opens in response is kept. */
+  /**
+   * Gives up the leases after the store has been restored from a backup, which may lack them. If only some shards were
+   * restored, `isLost` says whether a lease's `route` lies in one of those. The loop runs over a copy, so a lease that
+   * an owner opens in response is kept.
+   */
   loseAll(isLost: (route: string) => boolean = () => true): void {
     for (const lease of Array.from(this.#live)) if (isLost(lease.route ?? "")) lease.lose();
   }
 
+  /**
+   * Called if a program passes an argument to a lease's `release`. It lives here so that each clerk warns only once.
+   */
   warnOfArgument(): void {
-    if (!this.#hasWarned) this.#runtime.warn?.("release ignores its arguments; it waits at most for the lease's ttlMs");
-    this.#hasWarned = true;
+    if (!this.#hasWarnedOfArgument)
+      this.#runtime.warn?.("release ignores its arguments; it waits at most for the lease's ttlMs");
+    this.#hasWarnedOfArgument = true;
   }
 
-  #poll(): void {
-    this.#timer = this.clock.setTimeout(() => this.#poll(), SUSPEND_POLL_MS);
+  #checkForSuspend(): void {
+    this.#suspendTimer = this.clock.setTimeout(() => this.#checkForSuspend(), SUSPEND_POLL_MS);
     const suspendedMs = this.#runtime.suspendedMs?.() ?? 0;
     if (suspendedMs === this.#suspendedMs) return;
     this.#suspendedMs = suspendedMs;
