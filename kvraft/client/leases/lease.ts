@@ -140,6 +140,17 @@ export interface KeepAliveOptions {
 }
 
 /**
+ * Whether a lease's owner may rely on it.
+ *
+ *   unconfirmed -> held  `confirm` has found it valid. From now on, the owner must be told before it can expire.
+ *   unconfirmed -> lost  It has ended on the servers, the store was restored, or the clerk was closed.
+ *   held        -> lost  The same, or its TTL has nearly run out on this process's clock. This state is final.
+ *
+ * A lease can be released in any of these states, and stays in its state then.
+ */
+type LeaseState = "unconfirmed" | "held" | "lost";
+
+/**
  * Sends keep-alives until a lease is released or lost, and aborts `signal` before the lease can expire on the servers.
  *
  * The creator calls `begin` and then `confirm`, and hands the lease to its *owner*: the program that asked for the
@@ -154,9 +165,7 @@ export class LeaseKeepAlive implements Lease {
   /** Aborts `signal`. Node is slow to create a controller's signal, so only the getter `signal` touches that. */
   readonly #abortController = new AbortController();
   #signal: AbortSignal | undefined;
-  #isLost = false;
-  /** Whether the owner relies on the lease, and so must be notified before it expires. */
-  #isConfirmed = false;
+  #state: LeaseState = "unconfirmed";
   /** The lease is valid at least until this time, as `RenewedLeases.now` measures it. */
   #expiresAt = 0;
   #renewTimer: TimerHandle | undefined;
@@ -186,7 +195,7 @@ export class LeaseKeepAlive implements Lease {
    * was suspended.
    */
   #checkExpiry(): void {
-    if (this.#isConfirmed && !this.#isReleased && !this.#isLost && this.#mayHaveExpired) this.#giveUp();
+    if (this.#state === "held" && !this.#isReleased && this.#mayHaveExpired) this.#giveUp();
   }
 
   /** Creates the lease on the servers by calling `grant`, and starts the keep-alives. */
@@ -211,8 +220,8 @@ export class LeaseKeepAlive implements Lease {
    */
   async confirm({ signal }: CallOptions): Promise<boolean> {
     if (this.#mayHaveExpired) await this.#renew(signal);
-    if (this.#mayHaveExpired || this.#isLost) return false;
-    this.#isConfirmed = true;
+    if (this.#mayHaveExpired || this.#state === "lost") return false;
+    this.#state = "held";
     this.#armExpiryTimer();
     return true;
   }
@@ -220,7 +229,7 @@ export class LeaseKeepAlive implements Lease {
   /** Renews the lease now, because this process may have been paused. Returns false if it has or may have expired. */
   async isStillHeld(signal: AbortSignal): Promise<boolean> {
     await this.#renew(signal);
-    return !this.#mayHaveExpired && !this.#isLost;
+    return !this.#mayHaveExpired && this.#state !== "lost";
   }
 
   get #mayHaveExpired(): boolean {
@@ -233,7 +242,7 @@ export class LeaseKeepAlive implements Lease {
   #onRenewed(sentAt: number): void {
     const { ttlMs } = this.#options;
     this.#expiresAt = sentAt + ttlMs * (1 - SAFETY_MARGIN_FRACTION);
-    if (this.#isConfirmed) this.#armExpiryTimer();
+    if (this.#state === "held") this.#armExpiryTimer();
 
     const isFirst = this.#renewTimer === undefined;
     this.#scheduleRenewal(sentAt + (isFirst ? ttlMs * FIRST_RENEWAL_FRACTION : ttlMs / RENEWALS_PER_TTL));
@@ -259,11 +268,11 @@ export class LeaseKeepAlive implements Lease {
     const renewedMs = await this.#store
       .renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }, this.#options.route)
       .catch(() => null);
-    if (this.#isReleased || this.#isLost) return;
+    if (this.#isReleased || this.#state === "lost") return;
 
     // A TTL of 0 means that the lease has ended on the servers. And after a process pause, the reply can be handled
     // before the overdue expiry timer. The owner must still learn of the loss.
-    if (renewedMs === 0 || (this.#isConfirmed && this.#mayHaveExpired)) {
+    if (renewedMs === 0 || (this.#state === "held" && this.#mayHaveExpired)) {
       this.#giveUp();
     } else if (renewedMs === null) {
       this.#scheduleRenewal(leases.now() + ttlMs / RENEWALS_PER_TTL);
@@ -275,9 +284,9 @@ export class LeaseKeepAlive implements Lease {
   /** Called after a system suspend. The timers have stood still, but the lease has aged, so it is renewed at once. */
   onResume(): void {
     // Without a renewal timer the grant is still in flight, and its reply sets the timers.
-    if (this.#isLost || this.#renewTimer === undefined) return;
-    if (this.#isConfirmed && this.#mayHaveExpired) return this.#giveUp();
-    if (this.#isConfirmed) this.#armExpiryTimer();
+    if (this.#state === "lost" || this.#renewTimer === undefined) return;
+    if (this.#state === "held" && this.#mayHaveExpired) return this.#giveUp();
+    if (this.#state === "held") this.#armExpiryTimer();
     this.#scheduleRenewal(this.#store.leases.now());
   }
 
@@ -295,7 +304,7 @@ export class LeaseKeepAlive implements Lease {
   #giveUp(): void {
     this.#store.leases.forget(this);
     this.#clearTimers();
-    this.#isLost = true;
+    this.#state = "lost";
     this.#abortSignal();
   }
 
