@@ -9,18 +9,19 @@
 //   4. If that period is overdue, wait for other processes that could reveal a wrong clock (outage.ts).
 //   5. Run the job's function, and record the period as done.
 
-import { formatTimeOfDay, AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
+import { AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
 import { bindMethods } from "../leases/bind-methods.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../leases/lease.js";
 import { checkOnRead, wasAborted } from "../leases/checked-signal.js";
 import type { Waiter } from "../locks/lock.js";
-import { describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
+import { JobClock, TOLERANCE_MS } from "./clock.js";
 import { OutageWait } from "./outage.js";
+import { JobPlanner } from "./planner.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
 import { codeOf, isLasting, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
-import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./schedule.js";
+import { periodStart, readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
 import { countJob, type JobStore } from "./store.js";
 
@@ -98,14 +99,6 @@ interface Tenure {
 }
 
 /**
- * The next period to run, the version of the job's progress key (`.last`), and the job's creation time if a jump of the
- * wall clock has put it in doubt.
- */
-interface Plan extends Pick<Progress, "version" | "createdMs"> {
-  readonly nextMs: number;
-}
-
-/**
  * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records
  * each completed period. If the holder dies, the next one continues after that period.
  */
@@ -117,23 +110,12 @@ export class JobRunner implements Job {
   readonly #clock: JobClock;
   readonly #poll: ClockPoll;
   readonly #reporter: JobReporter;
+  readonly #planner: JobPlanner;
   readonly #closing = new AbortController();
   /** Aborts when `close` has waited too long for a run. */
   readonly #graceOver = new AbortController();
-  /**
-   * The job clock's offset from the monotonic clock, less all suspends, when this process chose the job's first period,
-   * if no majority had confirmed that time. A later majority may show that the choice was wrong.
-   */
-  #guessedAt: number | undefined;
-  /**
-   * The version of the progress key (`.last`) for which a last run in the future was reported, so that the warning is
-   * not repeated.
-   */
-  #reportedVersion = 0;
   /** The period that was pending when a run of this process last lost the lock. */
   #lostPeriodMs: number | undefined;
-  /** The monotonic time of the call to `every`. */
-  readonly #startedAt: number;
   readonly #ended: Promise<void>;
 
   constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
@@ -153,7 +135,7 @@ export class JobRunner implements Job {
     this.#reporter = new JobReporter(store, options.onError);
     this.#clock = new JobClock(store.runtime, (what) => this.#reporter.skew(`${what}; check the time synchronization`));
     this.#poll = new ClockPoll(store, this.#clock);
-    this.#startedAt = store.runtime.clock.now();
+    this.#planner = new JobPlanner(store, this.#schedule, this.#clock, this.#poll, this.#reporter);
     countJob(store, this.#closing.signal);
     // A job keeps the process alive until it has ended.
     store.runtime[Internal.processRef]?.ref();
@@ -265,7 +247,7 @@ export class JobRunner implements Job {
     const tenure = { lock, stop: stop.signal, signal: run.signal, abandoned: abandon.signal };
 
     this.#poll.reset();
-    this.#guessedAt = undefined;
+    this.#planner.onLockAcquired();
     try {
       const work = this.#runDue(tenure, onRunRecorded);
       // This wait has no timeout. It ends early only if the run is abandoned.
@@ -283,7 +265,7 @@ export class JobRunner implements Job {
     while (!stop.aborted) {
       const progress = await readProgress(this.#store, stop);
       await this.#poll.update(progress.lastMs, stop);
-      const plan = await this.#plan(progress, stop);
+      const plan = await this.#planner.plan(progress, stop);
       if (plan === null || !(await this.#sleepUntil(plan.nextMs, progress, stop))) continue;
       const { nextMs, version, createdMs } = plan;
       if (await outage.awaitsSecondOpinion(nextMs, periodMs, stop)) continue;
@@ -322,86 +304,6 @@ export class JobRunner implements Job {
     if (this.#closing.signal.aborted) return;
     if (pendingMs === this.#lostPeriodMs) throw new RunLostAgain();
     this.#lostPeriodMs = pendingMs;
-  }
-
-  /**
-   * Chooses the next period to run, and stores a new or changed schedule. Returns null if another process has written
-   * first.
-   */
-  async #plan(progress: Progress, signal: AbortSignal): Promise<Plan | null> {
-    const clock = this.#clock;
-    const schedule = this.#schedule;
-    const { periodMs } = schedule;
-    const { version } = progress;
-    let { lastMs } = progress;
-    let nextMs: number;
-    // The first period was chosen by a clock that, as a majority now shows, was more than a period ahead.
-    const aheadMs = this.#guessedAt === undefined ? 0 : this.#guessedAt + clock.suspendedMs - clock.offset;
-    const wasWrongGuess = clock.isConfirmed && aheadMs > periodMs + TOLERANCE_MS;
-    if (clock.isConfirmed) this.#guessedAt = undefined;
-    // A forward jump of the wall clock suggests that the job was created later than it seemed. Store that later time
-    // until a majority confirms the clock, because this process may exit before another one joins.
-    const inheritedMs = this.#guessedAt === undefined ? progress.createdMs : undefined;
-    const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
-    const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
-    const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
-    // The stored next period lies before the job's true creation, so the clock that created the job was behind.
-    const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
-    if (lastMs === undefined || wasWrongGuess || predatesJob) {
-      // The job first runs in the next period. The period in which it was created counts as done, because that period
-      // began before the job existed.
-      clock.dropShift();
-      if (lastMs === undefined) clock.markOrigin();
-      if (!clock.isConfirmed) this.#guessedAt = clock.offset - clock.suspendedMs;
-      // Fake timers may have skipped periods between the call to `every` and this moment.
-      const startMs = clock.isFake ? this.#startedAt + clock.offset : clock.now();
-      lastMs = periodStart(schedule, Math.min(startMs, predatesJob ? beganMs : Infinity));
-      nextMs = lastMs + periodMs;
-    } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
-      // Reschedule from the present, but store that only after the next run: another process may yet prove this clock
-      // wrong.
-      return { nextMs: periodStart(schedule, clock.now()) + periodMs, version };
-    } else {
-      nextMs = nextPeriod(schedule, lastMs, progress, clock.now());
-      const isStored = Math.abs((createdMs ?? 0) - (progress.createdMs ?? 0)) <= TOLERANCE_MS;
-      if (isStored && isSameSchedule(schedule, progress.schedule)) return { nextMs, version, createdMs };
-    }
-    const written = await writeProgress(this.#store, version, { ...schedule, lastMs, nextMs, createdMs }, signal);
-    if (written === undefined) return null;
-    if ((predatesJob || wasWrongGuess) && pendingMs <= lastMs) this.#reportDropped(pendingMs, lastMs);
-    return { nextMs, version: written, createdMs };
-  }
-
-  #reportDropped(firstMs: number, lastMs: number): void {
-    const [first, last] = [firstMs, lastMs].map(formatTimeOfDay);
-    this.#reporter.skew(
-      `the periods from ${first} to ${last} will not run, because the clock that created the job seems to have been behind; ` +
-        "if that machine was suspended instead, run them by hand",
-    );
-  }
-
-  /**
-   * Handles a last run that is recorded for a future time. Returns true if that record is taken to be wrong, so that
-   * the job rewinds to the present, and false if this process's clock is taken to be wrong.
-   */
-  #rewinds(lastMs: number, { nextMs, version }: Progress): boolean {
-    const clock = this.#clock;
-    const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
-    // A client of an earlier release did not check its clock, so a future run that it recorded is less credible than
-    // this clock.
-    // Such a client stores no `nextMs`.
-    const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
-    if (rewinds && !clock.isConfirmed) {
-      this.#guessedAt = clock.offset - clock.suspendedMs;
-      clock.markOrigin();
-    }
-    if (!rewinds) clock.advanceTo(lastMs, this.#schedule.periodMs);
-    const remedy = rewinds
-      ? "the job continues from the present, so periods that ran early will run again"
-      : `the job continues from that run; if this clock is right, delete the key ${this.#store.prefix}.last`;
-    if (version !== this.#reportedVersion) this.#reporter.skew(`${found}; ${remedy}`);
-    this.#reportedVersion = version;
-    return rewinds;
   }
 
   /**
