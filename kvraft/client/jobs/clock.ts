@@ -3,12 +3,12 @@
 // The job's time is derived in four steps:
 //
 //   wall clock      What the machine says. It may jump, which the process detects with the monotonic clock.
-//   filtered clock  (`steady`) The wall clock without its recent jumps. A jump is on *probation*, and is ignored, for as
-//                   long as its size, but for a day at most.
-//   verdict         The filtered clock, unless a poll has *overruled* it. The process that runs the job polls the clocks
-//                   of the others (poll.ts), and follows the majority. A time that a majority has is *confirmed*.
-//   job's time      The verdict plus a *shift*, which is usually 0. If the job's last run is recorded for a future time,
-//                   and no majority says that the record is wrong, the shift moves the job's time up to that run.
+//   filtered clock  (`steady`) The wall clock without its recent jumps. A jump is on *probation*, and is ignored,
+//                   for as long as its size, but for a day at most.
+//   verdict         The filtered clock, unless a poll has *overruled* it. The process that runs the job polls the
+//                   others (poll.ts), and follows the majority. A time that a majority has is *confirmed*.
+//   job's time      The verdict plus a *shift*, which is usually 0. If the job's last run is recorded for a future
+//                   time, and no majority disputes that record, the shift moves the job's time up to that run.
 //
 // All these clocks are kept as offsets from this process's monotonic clock, so a reading stays valid as time passes.
 //
@@ -74,10 +74,10 @@ const majorityOf = (votes: readonly number[]): number | undefined =>
 
 export class JobClock {
   /**
-   * Counts the jumps of the wall clock and of the filtered clock, and the suspends. After each one the other processes'
-   * clocks are polled again.
+   * Counts the events after which the clocks must be polled again: a jump of the wall clock or of the filtered clock, a
+   * suspend, and the expiry of a poll's result.
    */
-  jumps = 0;
+  disruptions = 0;
   /** Whether a majority has confirmed the time that `now` returns. */
   isConfirmed = false;
   /**
@@ -149,20 +149,19 @@ export class JobClock {
     const jumpMs = wall - this.#wall;
     const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
+
     const gapMs = Math.abs(wall - this.#steady);
-    // A jump is accepted after its wait. If the filtered clock was behind the job's last run, it is no more credible
-    // than the new wall clock, so the jump is accepted at once.
-    const isAccepted = this.#shiftMs > 0 || now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
-    if (gapMs <= MAX_DRIFT_MS || isAccepted) this.#followWall();
-    const overruled = this.#overruled;
-    if (overruled !== undefined && now - overruled.at > POLL_INTERVAL_MS + MAX_PROBATION_MS) {
-      this.#overruled = undefined;
-      this.isConfirmed = false;
-      this.jumps++;
-    }
+    const isDrift = gapMs <= MAX_DRIFT_MS;
+    const isProbationOver = now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
+    // A filtered clock that needs a shift is behind the job's last run. It is then no more credible than the wall
+    // clock, so a jump is accepted at once.
+    const isShifted = this.#shiftMs > 0;
+    if (isDrift || isProbationOver || isShifted) this.#followWall();
+
+    this.#expireVerdict(now);
 
     if (!hasJumped) return;
-    this.jumps++;
+    this.disruptions++;
     this.#report(`the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`);
   }
 
@@ -172,36 +171,65 @@ export class JobClock {
    */
   decide(others: readonly Reading[], lastMs: number | undefined): void {
     if (others.length === 0) return;
+
+    // The filtered clocks vote first. If they have no majority, the raw wall clocks may have one.
     const votes = [this.#steady, ...others.map(({ steady }) => steady)];
-    const agreed = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
-    // If no majority of clocks agrees, keep the job's time, or take the earliest clock that is not behind the last run.
-    // Running late is safer than running early.
-    const least = (lastMs ?? -Infinity) - TOLERANCE_MS - this.#runtime.clock.now();
+    const majority = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
+
     const current = this.verdict.offset;
-    const fitting = this.isEstablished && current >= least ? [current] : votes.filter((vote) => vote >= least);
-    const offset = agreed ?? (fitting.length > 0 ? Math.min(...fitting) : current);
-    this.adopt({ offset, isConfirmed: agreed !== undefined || (this.isConfirmed && offset === current) }, votes);
+    const offset = majority ?? this.#chooseWithoutMajority(votes, lastMs);
+    const isConfirmed = majority !== undefined || (this.isConfirmed && offset === current);
+    this.adopt({ offset, isConfirmed }, votes.slice(1));
   }
 
   /**
-   * Adopts the time that a clock poll chose. Reports skew if this process's clock, or else one of `votes`, disagrees
-   * with it.
+   * Returns the offset to go by if the clocks disagree. A clock is plausible unless it is behind the job's last run. An
+   * established time is kept if it is plausible. Otherwise the earliest plausible clock wins, because running late is
+   * safer than running early.
    */
-  adopt({ offset, isConfirmed }: Verdict, votes: readonly number[] = []): void {
+  #chooseWithoutMajority(votes: readonly number[], lastMs: number | undefined): number {
+    const now = this.#runtime.clock.now();
+    const isPlausible = (offset: number): boolean => lastMs === undefined || offset >= lastMs - TOLERANCE_MS - now;
+
+    const current = this.verdict.offset;
+    if (this.isEstablished && isPlausible(current)) return current;
+
+    const plausible = votes.filter(isPlausible);
+    return plausible.length > 0 ? Math.min(...plausible) : current;
+  }
+
+  /**
+   * Adopts the time that a clock poll chose. Reports skew if this process's clock, or else one of `otherVotes`,
+   * disagrees with it.
+   */
+  adopt({ offset, isConfirmed }: Verdict, otherVotes: readonly number[] = []): void {
+    // The shift corrected the previous verdict, so it does not apply to another time. A confirmed time needs none.
     if (isConfirmed || !agree(offset, this.verdict.offset)) this.#shiftMs = 0;
+    // If the poll agrees with the wall clock, a jump that is on probation was a correction.
     if (agree(offset, this.#wall)) this.#followWall();
-    const isOwn = agree(offset, this.#steady);
-    this.#overruled = isOwn ? undefined : { offset, at: this.#runtime.clock.now() };
+
+    const isOwnTime = agree(offset, this.#steady);
+    this.#overruled = isOwnTime ? undefined : { offset, at: this.#runtime.clock.now() };
     this.isConfirmed = isConfirmed;
-    this.isEstablished = this.#hasPolled = true;
-    const wrong = isOwn ? votes.slice(1).find((vote) => !agree(vote, offset)) : this.#steady;
-    const skewMs = (wrong ?? offset) - offset;
-    const isNews = wrong !== undefined && !agree(skewMs, this.#reportedMs);
-    if (isNews || wrong === undefined) this.#reportedMs = skewMs;
-    if (!isNews) return;
+    this.isEstablished = true;
+    this.#hasPolled = true;
+
+    const wrongOffset = isOwnTime ? otherVotes.find((vote) => !agree(vote, offset)) : this.#steady;
+    if (wrongOffset === undefined) {
+      this.#reportedMs = 0;
+    } else {
+      this.#reportSkew(isOwnTime ? "another process" : "this machine", wrongOffset - offset);
+    }
+  }
+
+  /** Reports how far a clock is from the verdict, unless about the same skew was reported last time. */
+  #reportSkew(owner: string, skewMs: number): void {
+    if (agree(skewMs, this.#reportedMs)) return;
+    this.#reportedMs = skewMs;
+
     const skew = `${describeMs(skewMs)} ${skewMs > 0 ? "ahead of" : "behind"}`;
-    const reference = isConfirmed ? "that of most processes" : "the time by which the job runs";
-    this.#report(`the clock of ${isOwn ? "another process" : "this machine"} is ${skew} ${reference}`);
+    const reference = this.isConfirmed ? "that of most processes" : "the time by which the job runs";
+    this.#report(`the clock of ${owner} is ${skew} ${reference}`);
   }
 
   /**
@@ -251,13 +279,27 @@ export class JobClock {
    * The job's creation time, recalculated from a wall clock that has jumped forward. Undefined unless such a jump is
    * still in doubt.
    */
-  get createdByJump(): number | undefined {
+  get creationByJumpedClockMs(): number | undefined {
     if (this.origin === undefined || this.#wall - this.#steady <= TOLERANCE_MS) return undefined;
     return Math.round(this.origin.at + this.#wall);
   }
 
   dropShift(): void {
     this.#shiftMs = 0;
+  }
+
+  /**
+   * Returns to the filtered clock if no poll has renewed the time that overruled it. The wait begins when the next poll
+   * was due, and lasts as long as the longest probation of a jump.
+   */
+  #expireVerdict(now: number): void {
+    if (this.#overruled === undefined) return;
+    const isExpired = now - this.#overruled.at > POLL_INTERVAL_MS + MAX_PROBATION_MS;
+    if (!isExpired) return;
+
+    this.#overruled = undefined;
+    this.isConfirmed = false;
+    this.disruptions++;
   }
 
   /** Accounts for the time that has passed while the monotonic clock stood still. */
@@ -271,7 +313,7 @@ export class JobClock {
     this.#overruled &&= { offset: this.#overruled.offset + sleptMs, at: this.#overruled.at - sleptMs };
     // Otherwise the job would seem to have begun after the periods that it has missed.
     this.origin &&= { ...this.origin, at: this.origin.at - sleptMs };
-    this.jumps++;
+    this.disruptions++;
   }
 
   /** Without a wall clock, the job runs by the monotonic one, for which a suspend takes no time. */
@@ -282,7 +324,7 @@ export class JobClock {
   /** Sets the filtered clock to the wall clock. */
   #followWall(): void {
     if (Math.abs(this.#wall - this.#steady) > MAX_DRIFT_MS) {
-      this.jumps++;
+      this.disruptions++;
       this.#shiftMs = 0;
       // The job's time jumps too, and so is no longer confirmed, unless it comes from a poll that overruled this clock.
       this.isConfirmed &&= this.#overruled !== undefined;

@@ -23,7 +23,7 @@ import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
 import { codeOf, isLasting, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
 import { periodStart, readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
-import { countJob, type JobStore } from "./store.js";
+import { registerJob, type JobStore } from "./store.js";
 
 /** The argument of a job's function, which describes one run. */
 export interface JobRun {
@@ -93,7 +93,7 @@ interface Tenure {
   /** No further run may begin. */
   readonly stop: AbortSignal;
   /** The current run should stop. The job's function gets this as `signal`. */
-  readonly signal: AbortSignal;
+  readonly runSignal: AbortSignal;
   /** This process no longer waits for the current run to end, or for its progress to be stored. */
   readonly abandoned: AbortSignal;
 }
@@ -120,9 +120,8 @@ export class JobRunner implements Job {
 
   constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
     const { ttlMs, offsetMs = 0, skipMissed = false } = options;
-    for (const [name, value, min] of [["periodMs", periodMs, 1] as const, ["offsetMs", offsetMs, 0] as const]) {
-      if (!isCount(value) || value < min) throw mustBe(name, `an integer of at least ${min} (milliseconds)`, value);
-    }
+    checkMilliseconds("periodMs", periodMs, 1);
+    checkMilliseconds("offsetMs", offsetMs, 0);
     if (typeof job !== "function") throw mustBe("the job", "a function", job);
     if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
     checkCallback("onError", options.onError);
@@ -136,7 +135,7 @@ export class JobRunner implements Job {
     this.#clock = new JobClock(store.runtime, (what) => this.#reporter.skew(`${what}; check the time synchronization`));
     this.#poll = new ClockPoll(store, this.#clock);
     this.#planner = new JobPlanner(store, this.#schedule, this.#clock, this.#poll, this.#reporter);
-    countJob(store, this.#closing.signal);
+    registerJob(store, this.#closing.signal);
     // A job keeps the process alive until it has ended.
     store.runtime[Internal.processRef]?.ref();
     bindMethods(this, ["close", Symbol.asyncDispose]);
@@ -190,11 +189,9 @@ export class JobRunner implements Job {
     const { signal } = this.#closing;
     while (!signal.aborted) {
       try {
-        const lock = (await queue.acquire(
-          "",
-          { signal, ...(ttlMs !== undefined && { ttlMs }) },
-          "untilHeld",
-        )) as Waiter;
+        // The lock's key needs no value. A wait "untilHeld" ends only with the lock or an error, and never with null.
+        const lockOptions = { signal, ...(ttlMs !== undefined && { ttlMs }) };
+        const lock = (await queue.acquire(/* value */ "", lockOptions, "untilHeld")) as Waiter;
         try {
           await this.#lead(lock, () => backoff.reset());
         } finally {
@@ -244,7 +241,7 @@ export class JobRunner implements Job {
     // Reading `lock.signal.aborted` aborts that signal if the lock's TTL has run out, and the listener then aborts
     // `run`. So the job's function sees the loss even while it blocks the event loop.
     checkOnRead(run.signal, () => lock.signal.aborted);
-    const tenure = { lock, stop: stop.signal, signal: run.signal, abandoned: abandon.signal };
+    const tenure = { lock, stop: stop.signal, runSignal: run.signal, abandoned: abandon.signal };
 
     this.#poll.reset();
     this.#planner.onLockAcquired();
@@ -259,27 +256,34 @@ export class JobRunner implements Job {
     }
   }
 
-  async #runDue({ lock, stop, signal, abandoned }: Tenure, onRunRecorded: () => void): Promise<void> {
+  async #runDue({ lock, stop, runSignal, abandoned }: Tenure, onRunRecorded: () => void): Promise<void> {
     const { periodMs } = this.#schedule;
     const outage = new OutageWait(this.#store, this.#clock, this.#poll);
     while (!stop.aborted) {
       const progress = await readProgress(this.#store, stop);
       await this.#poll.update(progress.lastMs, stop);
+
       const plan = await this.#planner.plan(progress, stop);
-      if (plan === null || !(await this.#sleepUntil(plan.nextMs, progress, stop))) continue;
+      if (plan === null) continue;
       const { nextMs, version, createdMs } = plan;
-      if (await outage.awaitsSecondOpinion(nextMs, periodMs, stop)) continue;
+      const isDue = await this.#sleepUntil(nextMs, progress, stop);
+      if (!isDue) continue;
+
+      const hasPolled = await outage.pollIfOverdue(nextMs, periodMs, stop);
+      if (hasPolled) continue;
+
       // A process that was paused may have lost the lock, and another process may have run this period.
-      if (!(await lock.isStillHeld(signal))) return;
-      if (stop.aborted) return;
+      const isHeld = await lock.isStillHeld(runSignal);
+      if (!isHeld || stop.aborted) return;
+
       const currentMs = periodStart(this.#schedule, this.#clock.now());
       const dueMs = this.#options.skipMissed === true ? Math.max(nextMs, currentMs) : nextMs;
       this.#reporter.onRunStart();
       try {
-        await lock.protect(() => this.#job({ dueMs, token: lock.token, signal }));
+        await lock.protect(() => this.#job({ dueMs, token: lock.token, signal: runSignal }));
       } catch (error) {
         // A job may throw in response to its aborted signal. That is not a failure.
-        if (!wasAborted(signal)) throw new JobFailure("the job has failed", { cause: error });
+        if (!wasAborted(runSignal)) throw new JobFailure("the job has failed", { cause: error });
       } finally {
         this.#reporter.onRunEnd();
       }
@@ -287,7 +291,7 @@ export class JobRunner implements Job {
       // A run whose signal has aborted may have stopped halfway, so it is not recorded. `wasAborted` does not check the
       // TTL anew, on purpose: a function that blocked the event loop beyond the TTL, and never read its signal, has
       // done all its work, and must not run again.
-      if (wasAborted(signal)) return this.#onAbortedRun(nextMs);
+      if (wasAborted(runSignal)) return this.#onAbortedRun(nextMs);
       const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
       // If another process has written the progress meanwhile, this write has no effect, and the next round reads that.
       await writeProgress(this.#store, version, done, abandoned);
@@ -312,7 +316,7 @@ export class JobRunner implements Job {
    */
   async #sleepUntil(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
-    const { offset, isConfirmed, jumps } = clock;
+    const { offset, isConfirmed, disruptions } = clock;
     while (clock.now() < timeMs) {
       // The job now goes by this clock, so from here on a single process that disagrees must not change its time.
       clock.isEstablished = true;
@@ -328,11 +332,15 @@ export class JobRunner implements Job {
       }
 
       await this.#poll.update(lastMs, signal);
-      if (clock.jumps !== jumps) return false;
+      if (clock.disruptions !== disruptions) return false;
       if (Math.abs(clock.offset - offset) > TOLERANCE_MS || clock.isConfirmed !== isConfirmed) return false;
     }
     return true;
   }
+}
+
+function checkMilliseconds(name: string, value: number, min: number): void {
+  if (!isCount(value) || value < min) throw mustBe(name, `an integer of at least ${min} (milliseconds)`, value);
 }
 
 function isAborted(error: unknown, signal: AbortSignal): boolean {

@@ -28,13 +28,20 @@ import { TOLERANCE_MS, type JobClock } from "./clock.js";
 import type { ClockPoll } from "./poll.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
-/** A period is *long overdue* if it is late by this many periods. `#neededPolls` has the exact rule. */
-const LONG_OUTAGE_PERIODS = 100;
+const MINUTE_MS = 60_000;
+const HOUR_MS = 3_600_000;
 const SHORT_OUTAGE_POLLS = 3;
 const LONG_OUTAGE_POLLS = 10;
 /** The pause before each poll of the wait. */
 const POLL_PAUSE_MS = 2000;
 const COUNT_TTL_MS = 600_000;
+
+/** A gap in a job's runs is a long outage if it exceeds an hour and two periods, or a minute and a hundred periods. */
+function longOutageMs(periodMs: number): number {
+  const forLongPeriods = Math.max(HOUR_MS, 2 * periodMs);
+  const forShortPeriods = Math.max(MINUTE_MS, 100 * periodMs);
+  return Math.min(forLongPeriods, forShortPeriods);
+}
 
 /** The wait of one holder of the job's lock. */
 export class OutageWait {
@@ -55,8 +62,11 @@ export class OutageWait {
     this.#key = `${store.prefix}.outage`;
   }
 
-  /** Polls once more if the period at `nextMs` is suspiciously late. Returns whether it did. */
-  async awaitsSecondOpinion(nextMs: number, periodMs: number, signal: AbortSignal): Promise<boolean> {
+  /**
+   * Does one step of the wait if the period at `nextMs` is suspiciously late: stores the count, pauses, and polls.
+   * Returns true if it did, in which case the caller must plan again. Returns false if the period may run.
+   */
+  async pollIfOverdue(nextMs: number, periodMs: number, signal: AbortSignal): Promise<boolean> {
     const { clerk, runtime } = this.#store;
     const needed = this.#neededPolls(nextMs, periodMs);
     this.#polls ??= needed > 0 ? await this.#earlierPolls(nextMs, signal) : 0;
@@ -68,7 +78,8 @@ export class OutageWait {
 
     const beganAt = runtime.clock.now();
     // Store the count before the poll, because this process may exit before the poll ends.
-    const count = JSON.stringify({ polls: ++this.#polls, timeMs: Math.round(this.#clock.now()) });
+    this.#polls++;
+    const count = JSON.stringify({ polls: this.#polls, timeMs: Math.round(this.#clock.now()) });
     await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
     await runtime.clock.sleep(POLL_PAUSE_MS, signal);
     this.#poll.reset();
@@ -83,10 +94,12 @@ export class OutageWait {
   #neededPolls(nextMs: number, periodMs: number): number {
     const clock = this.#clock;
     if (clock.isFake) return 0;
-    const longMs = Math.min(Math.max(3_600_000, 2 * periodMs), Math.max(60_000, LONG_OUTAGE_PERIODS * periodMs));
+
+    // A confirmed clock is not ahead. And if the job's origin is known too, the planner has already skipped the periods
+    // from before the job's creation. Only an outage is left as an explanation.
     const isCertain = clock.isConfirmed && clock.origin !== undefined;
     const overdueMs = clock.now() - nextMs;
-    if (overdueMs > longMs && !isCertain) return LONG_OUTAGE_POLLS;
+    if (overdueMs > longOutageMs(periodMs) && !isCertain) return LONG_OUTAGE_POLLS;
     return overdueMs > TOLERANCE_MS && !clock.isEstablished ? SHORT_OUTAGE_POLLS : 0;
   }
 

@@ -119,7 +119,7 @@ export class JobPlanner {
 
     // An earlier holder's estimate is passed on, unless this process has chosen the first period itself.
     const inheritedMs = this.#guessedOffset === undefined ? progress.createdMs : undefined;
-    return this.#clock.createdByJump ?? inheritedMs;
+    return this.#clock.creationByJumpedClockMs ?? inheritedMs;
   }
 
   /**

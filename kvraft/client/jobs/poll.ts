@@ -44,7 +44,7 @@ export class ClockPoll {
   #members = new Set<string>();
   #listedAt = -Infinity;
   #polledAt = -Infinity;
-  #seenJumps = 0;
+  #seenDisruptions = 0;
   #polls = 0;
   /**
    * The last poll that this process has replied to, the monotonic time of that reply, and the total of the machine's
@@ -75,8 +75,8 @@ export class ClockPoll {
   async update(lastMs: number | undefined, signal: AbortSignal): Promise<void> {
     const { clerk, prefix, runtime } = this.#store;
     this.#clock.check();
-    const { jumps } = this.#clock;
-    if (jumps !== this.#seenJumps) this.reset();
+    const { disruptions } = this.#clock;
+    if (disruptions !== this.#seenDisruptions) this.reset();
     const now = runtime.clock.now();
     if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
 
@@ -94,7 +94,7 @@ export class ClockPoll {
 
     this.#members = new Set(members);
     this.#listedAt = now;
-    this.#seenJumps = jumps;
+    this.#seenDisruptions = disruptions;
   }
 
   async #poll(expected: number, lastMs: number | undefined, signal: AbortSignal): Promise<void> {
@@ -154,11 +154,14 @@ export class ClockPoll {
     const { clerk, runtime } = this.#store;
     while (!signal.aborted) {
       try {
+        // Handle the current poll, if there is one, and then watch for later ones from the revision after that read.
         let from = 0;
-        await this.#onPoll(
-          await clerk.entry(this.#key, { signal, onRevision: (revision) => (from = revision + 1) }),
-          signal,
-        );
+        const onRevision = (revision: number): void => {
+          from = revision + 1;
+        };
+        const current = await clerk.entry(this.#key, { signal, onRevision });
+        await this.#onPoll(current, signal);
+
         for await (const { changes } of clerk.watch(this.#key, { from, signal })) {
           for (const change of changes) if (change.type === "put") await this.#onPoll(change.entry, signal);
         }

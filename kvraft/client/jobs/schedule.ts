@@ -54,9 +54,11 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
   const old = stored.schedule;
   const after = (timeMs: number): number => periodStart(schedule, timeMs) + periodMs;
   if (isSameSchedule(schedule, old)) return stored.nextMs ?? after(lastMs);
-  // If the schedule's offset has changed, a start within half a period of the last run is that same period, and is
-  // skipped.
-  const first = after(lastMs + Math.min(periodMs, old?.periodMs ?? periodMs) / 2);
+
+  // The schedule has changed or is unknown. A start within half a period of the last run would be that same period
+  // under another offset, so the first period to run starts later than that.
+  const shorterPeriodMs = Math.min(periodMs, old?.periodMs ?? periodMs);
+  const first = after(lastMs + shorterPeriodMs / 2);
 
   if (old === undefined) {
     // The old schedule is unknown, because a client of an earlier release wrote `.last`. If that time is no start of a
@@ -100,10 +102,12 @@ export async function writeProgress(
   progress: Schedule & Pick<Progress, "createdMs"> & { readonly lastMs: number; readonly nextMs: number },
   signal: AbortSignal,
 ): Promise<number | undefined> {
-  const write = async (...ops: TxnOp[]): Promise<number | undefined> =>
-    (await clerk.compare([[`${prefix}.last`, "version", "=", version]], ops, [], { signal })).results[0] as
-      | number
-      | undefined;
+  const write = async (...ops: TxnOp[]): Promise<number | undefined> => {
+    const { results } = await clerk.compare([[`${prefix}.last`, "version", "=", version]], ops, [], { signal });
+    // The first operation puts `.last`, and returns its new version. If the comparison failed, there are no results.
+    return results[0] as number | undefined;
+  };
+
   const last: TxnOp = ["put", `${prefix}.last`, String(progress.lastMs)];
   try {
     return await write(last, ["put", `${prefix}.schedule`, JSON.stringify(progress)]);

@@ -63,7 +63,7 @@ export const isTime = (value: unknown): value is number => Number.isSafeInteger(
  * Registers a job as running in this process until `closing` aborts, and warns if another job of the same name is
  * running. That is legal, but usually a mistake.
  */
-export function countJob({ runtime, name }: JobStore, closing: AbortSignal): void {
+export function registerJob({ runtime, name }: JobStore, closing: AbortSignal): void {
   const jobs = runtime[Internal.runningJobs];
   if (jobs === undefined) return;
   const others = jobs.get(name) ?? 0;

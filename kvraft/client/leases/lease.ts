@@ -302,7 +302,7 @@ export class LeaseKeepAlive implements Lease {
 
   /** Stops the keep-alives and tells the owner. It does not revoke the lease, which is left to `release`. */
   #giveUp(): void {
-    this.#store.leases.forget(this);
+    this.#store.leases.stopMonitoring(this);
     this.#clearTimers();
     this.#state = "lost";
     this.#abortSignal();

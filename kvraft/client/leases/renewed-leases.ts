@@ -64,20 +64,24 @@ export class RenewedLeases {
   add(lease: RenewedLease): void {
     this.#leases.add(lease);
     this.#live.add(lease);
-    this.#removeSkipListener ??= this.#runtime.clock[Internal.fake]?.onSkip(() =>
-      this.#live.forEach((each) => each.onSkip()),
-    );
+
+    // The clock has `Internal.fake` only if it follows a test's fake timers. One listener serves all leases.
+    const fakeTimers = this.#runtime.clock[Internal.fake];
+    this.#removeSkipListener ??= fakeTimers?.onSkip(() => {
+      for (const each of this.#live) each.onSkip();
+    });
+
     if (this.#suspendTimer === undefined && this.#runtime.suspendedMs !== undefined) this.#checkForSuspend();
   }
 
   delete(lease: RenewedLease): void {
     this.#leases.delete(lease);
-    this.forget(lease);
+    this.stopMonitoring(lease);
     if (this.#leases.size === 0) for (const resolve of this.#emptyWaiters.splice(0)) resolve();
   }
 
   /** Stops reporting suspends to a lease that is lost. Closing the clerk still revokes it. */
-  forget(lease: RenewedLease): void {
+  stopMonitoring(lease: RenewedLease): void {
     this.#live.delete(lease);
     if (this.#live.size > 0 || this.#suspendTimer === undefined) return;
     this.clock.clearTimeout(this.#suspendTimer);
@@ -127,8 +131,9 @@ export class RenewedLeases {
    * Called if a program passes an argument to a lease's `release`. It lives here so that each clerk warns only once.
    */
   warnOfArgument(): void {
-    if (!this.#hasWarnedOfArgument)
+    if (!this.#hasWarnedOfArgument) {
       this.#runtime.warn?.("release ignores its arguments; it waits at most for the lease's ttlMs");
+    }
     this.#hasWarnedOfArgument = true;
   }
 
