@@ -1,4 +1,5 @@
 // The advisory locks of one transaction, by which it takes its turn in the wait queues of keys (wait-queues.ts).
+// contention.ts decides which locks the transaction wants. `Locking` acquires and releases them, in these states:
 //
 //   optimistic -> queuing    It wants a lock that it does not hold.
 //   queuing    -> holding    It has got the last of its locks.
@@ -27,7 +28,7 @@ interface Holding {
   readonly locks: HeldLock[];
   /** Releases the locks, in case the transaction's function hangs. */
   readonly timer: TimerHandle;
-  /** Whether an attempt has failed with these locks, which shows that the time suffices for one. */
+  /** Whether a whole attempt has run, and failed, under these locks. If so, the timer is long enough for an attempt. */
   hasRetried: boolean;
 }
 
@@ -45,7 +46,10 @@ const REFUSED: State = { name: "refused" };
 const NONE: readonly never[] = [];
 
 export class Locking {
-  /** What the last attempt has read. For any other key, the transaction queues as an overwriter (wait-queues.ts). */
+  /**
+   * What the last attempt has read. The owner of this object sets it before each commit. The transaction queues for
+   * these keys as a *reader*, and for any other key as an *overwriter*, which writes the key without reading it.
+   */
   conditions: readonly (Condition | RangeCondition)[] = NONE;
   readonly #queues: WaitQueues;
   readonly #clock: Clock;
@@ -127,8 +131,8 @@ export class Locking {
   }
 
   /**
-   * Releases the locks that the transaction has. If it is queuing, it stays in the queue: a read that its function has
-   * left behind can cause a release at any time.
+   * Releases the locks that the transaction has. If it is still waiting for a further lock, that wait goes on. This
+   * can happen because a read that the transaction's function did not await may cause a release at any time.
    */
   release(): void {
     const state = this.#state;
@@ -164,7 +168,10 @@ export class Locking {
   }
 
   #hasRead(key: string): boolean {
-    return this.conditions.some(([read, field]) => (field === RANGE ? key.startsWith(read) : key === read));
+    // The condition of a listed range has the marker `RANGE`, and begins with a prefix instead of a key.
+    return this.conditions.some(([keyOrPrefix, marker]) =>
+      marker === RANGE ? key.startsWith(keyOrPrefix) : key === keyOrPrefix,
+    );
   }
 
   #become(next: State): void {

@@ -1,11 +1,13 @@
-// `incrementOnCommit` and `deleteRangeOnCommit`, and the checks of their arguments. They are functions, because
-// programs implement `Transaction`.
+// `incrementOnCommit` and `deleteRangeOnCommit`, and the checks of their arguments. They are functions and not
+// methods of `Transaction`, because a new method would break the programs that implement that interface.
 //
-// The `tx` may come from another installed copy of the package, of an earlier or a later release. So two of its methods
-// are a protocol between releases: keep their keys, arguments and results as they are. `Internal.bufferIncrement` takes
-// `[key, by, atLeast, atMost]`, with null for no bound, and a TTL. `Internal.bufferRangeDelete` takes a prefix and
-// `DeleteBounds`. Each returns false if `this` is only a wrapper of a `tx`. A new kind of step, or a new option, gets a
-// method of its own, which an older `tx` then visibly lacks.
+// Each of them calls a hidden method of the `tx`. The `tx` may come from another installed copy of the package, of an
+// earlier or a later release. So the two methods are a protocol between releases, and their keys, arguments and results
+// must not change:
+// - `Internal.bufferIncrement` takes `[key, by, atLeast, atMost]`, with null for no bound, and a TTL.
+// - `Internal.bufferRangeDelete` takes a prefix and `DeleteBounds`.
+// Each returns false if `this` is only a wrapper of a `tx`. A new kind of write, or a new option, needs a new method,
+// so that its absence from an older `tx` can be detected.
 
 import { Internal, InvalidArgumentError, mustBe, visibleJson } from "../../../runtime/index.js";
 import { checkSurplus } from "../../surplus-arguments.js";
@@ -34,9 +36,11 @@ const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (key
  * A transaction's writes apply in their order, and each increment counts as one. If the function reads the key, it gets
  * the sum so far, and conflicts with other writers as after any read. Steady increments can then starve it.
  *
- * An increment does not wait for its Clerk's earlier transactions that only increment the key, so it may overtake one
- * that reads other keys, or runs again. Below cluster version 5, the transaction reads the key and puts the sum, which
- * is slower. That keeps an existing TTL only from version 3 on.
+ * Transactions of one Clerk that only increment a key do not wait for each other on that key. A later transaction may
+ * therefore commit first, if the earlier one is still reading other keys or has to run again.
+ *
+ * Below cluster version 5, the transaction reads the key and puts the sum, which is slower. Below version 3, that put
+ * also removes the key's TTL.
  *
  * If a sum would be outside its bounds, the transaction writes nothing, and rejects with `OutOfBoundsError`. It runs
  * again instead if a key that it has read has changed.
@@ -112,14 +116,18 @@ function notATransaction(call: string): Error {
   );
 }
 
-/** A method is looked up here and not on `tx`, because a program's proxy could answer for it, or bind it. */
+/**
+ * The hidden methods are looked up on the prototype and not on `tx` itself. If `tx` is a program's proxy, it could
+ * otherwise supply a method of its own, or bind ours to the real `tx`, and so go unnoticed.
+ */
 function prototypeOf(tx: unknown): Partial<Attempt> | null {
   return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;
 }
 
 /**
- * Other calls only warn of most unknown options. Here an ignored `min` would sell what is not in stock, and an ignored
- * `exact` would delete further keys.
+ * Throws for any unknown option, although other calls mostly just warn. Ignoring one would do harm here. A program that
+ * writes `min` for `atLeast` would sell what is not in stock, and one that expects a watch's option `exact` to work
+ * here would delete a whole range instead of one key.
  */
 function knownOptions<T extends object>(call: string, options: T, known: readonly string[], example: string): T {
   if (typeof options !== "object" || Array.isArray(options)) {
@@ -133,6 +141,7 @@ function knownOptions<T extends object>(call: string, options: T, known: readonl
   return options;
 }
 
+/** Encodes a bound as an integer, or as null if it equals `none`, the infinity that means no bound. */
 function boundOf(name: string, bound: number, none: number): number | null {
   if (bound === none) return null;
   if (Number.isSafeInteger(bound)) return bound;

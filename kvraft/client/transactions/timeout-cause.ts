@@ -1,5 +1,10 @@
-// Explains the timeout of a transaction that was held up on a key. Each cause has its own remedy: `incrementOnCommit`
-// shortens a queue of transactions that read, but it starves a transaction that loses to other writers even more.
+// Explains the timeout of a transaction that was held up on a key. The explanation ends with advice, and the right
+// advice depends on the cause:
+// - The transaction waited in a long queue. `incrementOnCommit` may help, because increments need no turn on the key.
+// - Its commits kept failing, because other writers changed what it had read. Here `incrementOnCommit` would do harm:
+//   writers that use it no longer wait for this transaction, and change the key even more often.
+//
+// A *turn* on a key lasts from reaching the head of its queue to the reply to the commit (load-shedding.ts).
 
 import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
@@ -10,7 +15,10 @@ export type WaitKind = "key" | "range" | "lock";
 
 /** The waits and conflicts that a transaction has met before its timeout. */
 export interface Setbacks {
-  /** Its latest wait. Undefined if it has not waited, or if its own turn then took most of the time. */
+  /**
+   * Its latest wait. Undefined if waiting is not to blame: the transaction has not waited, or it has spent more than
+   * half of its timeout in its own turn.
+   */
   readonly wait: WaitReport | undefined;
   readonly waitKind: WaitKind;
   /** Whether it is known to read nothing. */
@@ -19,7 +27,10 @@ export interface Setbacks {
   readonly conflicts: number;
   /** The read that was last found to be outdated, if that is known. */
   readonly outdated: Condition | RangeCondition | undefined;
-  /** Whether other transactions queue for the key's lock, and this one has not lost while it held that lock. */
+  /**
+   * Whether its conflicts seem to come from other transactions, and not from plain writes. The signs are that the key's
+   * wait queue is in use, and that no attempt has failed while the transaction held the lock.
+   */
   readonly losesToTransactions: boolean;
   /** Whether it has kept losing while it held its locks, which shows that the other writers do not queue. */
   readonly isStarved: boolean;
@@ -30,7 +41,10 @@ export interface Setbacks {
   readonly timeoutMs: number;
 }
 
-/** Fewer failed commits in a row are normal, because a transaction queues at a lock only after up to three. */
+/**
+ * This many failed commits in a row point to other writers. Up to three are normal, because a transaction may try that
+ * often before it joins a wait queue.
+ */
 const MIN_LOSING_STREAK = 4;
 
 const INCREMENT_ADVICE =
@@ -38,6 +52,7 @@ const INCREMENT_ADVICE =
 const LOAD_ADVICE = "Make fewer or quicker calls there, or raise timeoutMs";
 const WRITES_ADVICE = "Make fewer writes there, or raise timeoutMs";
 const STARVATION_ADVICE = "They do not wait for its turn, so pause them until it has committed";
+/** Ranges have no wait queues. But if all writers of a range also write one common key, they take turns on that key. */
 export const RANGE_ADVICE =
   "Transactions take no turns on a range, so let each writer there use a transaction that also writes one key that this one reads";
 
@@ -47,18 +62,26 @@ export function explainTimeout(setbacks: Setbacks): string | undefined {
   if (wait === undefined) {
     return conflicts > 0 && !isSlow(setbacks.attemptMs, setbacks) ? blameConflicts(setbacks) : undefined;
   }
+
+  // The transaction waited for a lock, behind other Clerks.
   const place = placeOf(wait.key, waitKind === "range");
   if (waitKind === "lock") {
     if (conflicts > 0 && !setbacks.losesToTransactions) return blameConflicts(setbacks);
     return `It queued for ${place} behind the transactions of other Clerks. ${INCREMENT_ADVICE}`;
   }
-  // One conflict does not outweigh a wait among the clerk's own calls, because a first attempt often reads too early.
+
+  // The transaction waited behind calls of its own Clerk. A first attempt often reads a key before one of those calls
+  // writes it. So a single conflict is not blamed if the wait was real: it still lasted at the timeout, or other
+  // transactions had turns during it.
   const toleratedConflicts = wait.isWaiting || wait.othersHadTurns ? 1 : 0;
   if (conflicts > toleratedConflicts) return blameConflicts(setbacks);
+
   if (wait.losingStreak !== undefined && wait.losingStreak.commits >= MIN_LOSING_STREAK) {
     const changed = placeOfRead(wait.losingStreak.outdated);
     return `It waited for ${place} behind transactions that keep losing to other writers of ${changed}. ${WRITES_ADVICE}`;
   }
+
+  // If no other transaction had a turn, the cause may be one slow call ahead, and not the number of waiters.
   if (!wait.othersHadTurns) return `It waited for earlier calls of this Clerk on ${place}. ${LOAD_ADVICE}`;
   const advice = setbacks.isWriteOnly ? LOAD_ADVICE : INCREMENT_ADVICE;
   return `It contended for ${place}, for which ${wait.waiters} of this Clerk's transactions were waiting. ${advice}`;

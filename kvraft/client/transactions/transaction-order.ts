@@ -23,6 +23,7 @@ const MAX_FAILED_ATTEMPTS = 8;
 export class TransactionOrder {
   readonly claim: Claim;
   readonly #clock: Clock;
+  /** Whether the transaction's function is running. */
   #isInBody = false;
   #readsInFlight = 0;
   #failedAttempts = 0;
@@ -30,11 +31,12 @@ export class TransactionOrder {
   #isBlocking = false;
   #timer: TimerHandle | undefined;
 
-  constructor(clock: Clock, claim: (onBlocking: () => void) => Claim) {
+  /** `makeClaim` reserves the position. The claim calls `onBlocking` when a later call has to wait for it. */
+  constructor(clock: Clock, makeClaim: (onBlocking: () => void) => Claim) {
     this.#clock = clock;
-    this.claim = claim(() => {
+    this.claim = makeClaim(() => {
       this.#isBlocking = true;
-      this.#arm();
+      this.#startIdleTimer();
     });
   }
 
@@ -55,9 +57,9 @@ export class TransactionOrder {
   /** Notes a read of a key, or with `isPrefix` of the keys that begin with it. */
   read<T>(key: string, isPrefix: boolean, result: Promise<T>): Promise<T> {
     if (isPrefix) {
-      this.claim.addPrefix(key, false);
+      this.claim.addPrefix(key, /* isWrite: */ false);
     } else {
-      this.claim.add(key, false);
+      this.claim.add(key, /* isWrite: */ false);
     }
     this.#readsInFlight++;
     result.then(this.#onRead, this.#onRead);
@@ -65,7 +67,7 @@ export class TransactionOrder {
   }
 
   write(key: string): void {
-    this.claim.add(key, true);
+    this.claim.add(key, /* isWrite: */ true);
   }
 
   /** Counts a failed attempt. Returns whether the transaction has given up its position because of it. */
@@ -90,7 +92,7 @@ export class TransactionOrder {
 
   #onProgress(): void {
     this.#idleSince = this.#clock.now();
-    this.#arm();
+    this.#startIdleTimer();
   }
 
   get #isIdle(): boolean {
@@ -98,7 +100,7 @@ export class TransactionOrder {
   }
 
   /** Starts the idle timer, but only if a later call is waiting. Most transactions block no call and need no timer. */
-  #arm(): void {
+  #startIdleTimer(): void {
     if (!this.#isBlocking || !this.#isIdle || this.#timer !== undefined) return;
     const since = this.#idleSince;
     const check = (): void => {
@@ -106,7 +108,7 @@ export class TransactionOrder {
       if (this.#isIdle && this.#idleSince === since) {
         this.claim.release();
       } else {
-        this.#arm();
+        this.#startIdleTimer();
       }
     };
     this.#timer = this.#clock.setTimeout(check, Math.max(0, since + MAX_IDLE_MS - this.#clock.now()));

@@ -1,9 +1,12 @@
 // A clerk's view of the wait queues in which the transactions of all clients take turns on a key. A wait queue is an
 // ordinary lock, whose name is the key plus a suffix.
 //
-// Only a transaction that reads a key can lose a conflict on it, so its queue is in use only while such a reader is in
-// it. A transaction that only overwrites joins for the readers' sake, and marks its place, or overwriters would keep
-// each other queuing.
+// A queue has two kinds of waiters. A *reader* reads the key, and so can lose a conflict on it. An *overwriter* writes
+// the key without reading it. It cannot lose, and queues only so that it does not starve the readers.
+//
+// Transactions join a queue when they find it *in use*, which means that it contains a reader. Overwriters do not
+// count, or they would keep each other queuing long after the last reader has gone. The value of a waiter's key tells
+// its kind.
 
 import { KeyMap, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../../runtime/index.js";
 import { LOCKS } from "../../commands.js";
@@ -18,16 +21,17 @@ const TTL_MS = 3000;
 /** The lock's value for an overwriter. A reader has "", and so has any transaction of releases up to 0.11.0. */
 const OVERWRITER = "overwriter";
 /**
- * A check reads at most this many waiters. If it misses a reader, the overwriters stop joining, and the queue shrinks
- * until a check finds that reader.
+ * A check reads at most this many waiters, so it can miss a reader behind that many overwriters. That corrects itself:
+ * the queue then seems unused, no more overwriters join, and the reader moves up until a check finds it.
  */
 const MAX_CHECKED_WAITERS = 256;
 
+/** The operations of the clerk that wait queues need. */
 export interface ContentionStore {
   readonly runtime: Runtime;
   /**
-   * Returns null if the lease is lost during the wait. It does not try again, because on a very slow disk each further
-   * lease would be lost too.
+   * Acquires a lock. Returns null if the waiter's lease is lost during the wait. It does not try again, because on a
+   * very slow disk each further lease would be lost too.
    */
   lock(name: string, value: string, options: LockOptions): Promise<Lock | null>;
   /** Returns the values of the keys with this prefix, up to `limit` of them. */
@@ -66,6 +70,7 @@ export class WaitQueues {
     this.#store = store;
   }
 
+  /** Whether the key's wait queue is known to be in use. */
   hasQueue(key: string): boolean {
     return this.#recent.get(key)?.hasQueue === true || this.#handovers.get(key)?.held.isReader === true;
   }
@@ -112,10 +117,12 @@ export class WaitQueues {
   /** Keeps a finished transaction's lock for up to `waitMs`, so that the clerk's next transaction can take it over. */
   handOver(held: HeldLock, waitMs: number): void {
     const release = (): void => void this.takeOver(held.key)?.lock.release();
+    // A key has at most one handover, so an earlier one that was not taken over is released now.
     release();
     this.#handovers.set(held.key, { held, timer: this.#store.runtime.clock.setTimeout(release, waitMs) });
   }
 
+  /** Removes and returns the lock that was handed over for a key, if there is one. */
   takeOver(key: string): HeldLock | undefined {
     const handover = this.#handovers.get(key);
     if (handover !== undefined) this.#store.runtime.clock.clearTimeout(handover.timer);

@@ -1,4 +1,11 @@
-// The writes that an attempt of a transaction (transaction.ts) has buffered, and what they make of a key.
+// Buffers the writes of one attempt of a transaction (transaction.ts), and computes a key's value after those writes.
+//
+// A write's *position* is its index in the list that the commit sends. A key's *deciding writes* are a short list that
+// leads to the same value as all its buffered writes. For example, after
+//
+//     increment by 1, put "5", increment by 2, increment by 3
+//
+// they are `put "5", increment by 5`. The transaction's own reads use them, and so take constant time.
 
 import { KeyMap, type KvraftError } from "../../../runtime/index.js";
 import {
@@ -27,11 +34,11 @@ export const isIncrement = (write: Write | undefined): write is IncrementStep =>
 
 export const isRangeDelete = (write: Write): write is RangeDelete => write[0] === OpKind.deleteRange;
 
-/** The writes of one key since its last put or delete, which they include. */
+/** A summary of the buffered writes that name one key. */
 interface KeyWrites {
-  /** The position of the last one among all writes. */
+  /** The position of the key's last write. */
   readonly last: number;
-  /** Writes that give the same value. Increments are added up, so that a read takes constant time. */
+  /** The key's last put or delete, if it has one, followed by the later increments, which are added up. */
   readonly deciding: readonly Write[];
 }
 
@@ -39,10 +46,12 @@ export class WriteBuffer {
   /** The writes in the order in which the commit applies them. */
   readonly all: Write[] = [];
   readonly #byKey = new KeyMap<KeyWrites>();
+  /** The buffered range deletes. Undefined until there is one. */
   #deleted: DeletedRanges | undefined;
   /**
-   * The position of the last range delete that may cover other keys than `#deleted` says. Cluster version 1 sorts keys
-   * by UTF-16, which some bounds can tell from the order of bytes.
+   * The position of the last *ambiguous* range delete, or `NOT_DELETED` if there is none. `#deleted` compares keys as
+   * bytes, but cluster version 1 compares them as UTF-16. For some non-ASCII bounds the two orders disagree, and then
+   * it is not certain which keys the delete covers.
    */
   #ambiguousAt = NOT_DELETED;
 
@@ -80,7 +89,10 @@ export class WriteBuffer {
     return this.deciding(key).at(-1);
   }
 
-  /** Returns writes that decide a key's value so far. Later writes do not change the returned list. */
+  /**
+   * Returns a key's deciding writes, with a range delete as a delete of the key. Later writes do not change the
+   * returned list.
+   */
   deciding(key: string): readonly Write[] {
     const writes = this.#writesOf(key)?.deciding ?? [];
     return this.#deletedAt(key) === NOT_DELETED ? writes : [[OpKind.delete, key], ...writes];
@@ -112,7 +124,8 @@ function withIncrement(writes: readonly Write[], increment: IncrementStep): read
 }
 
 /**
- * Returns a key's value after its writes, or undefined if it is absent. The bounds are left to the commit.
+ * Returns a key's value after its writes, or undefined if it is absent. Only the commit checks the bounds of
+ * increments.
  * @throws NotIntegerError or OverflowError
  */
 export function valueAfter(writes: readonly Write[], stored: Value | undefined): Value | undefined {
