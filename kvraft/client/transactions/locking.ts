@@ -45,6 +45,10 @@ const OPTIMISTIC: State = { name: "optimistic" };
 const REFUSED: State = { name: "refused" };
 const NONE: readonly never[] = [];
 
+function canHaveLocks(state: State): state is Queuing | Holding {
+  return state.name === "queuing" || state.name === "holding";
+}
+
 export class Locking {
   /**
    * What the last attempt has read. The owner of this object sets it before each commit. The transaction queues for
@@ -99,6 +103,7 @@ export class Locking {
     this.#become(queuing);
     if (signal?.aborted === true) this.cancelWait();
     const stopListening = signal && onAbort(signal, () => this.cancelWait());
+
     try {
       for (const key of this.#wanted.toSorted()) {
         let held = this.#inherit(key, beganAt);
@@ -115,6 +120,7 @@ export class Locking {
     } finally {
       stopListening?.();
     }
+
     const timer = this.#clock.setTimeout(() => this.#onHoldTimeout(), this.#holdMs);
     this.#become({ name: "holding", locks: queuing.locks, timer, hasRetried: false });
   }
@@ -136,7 +142,7 @@ export class Locking {
    */
   release(): void {
     const state = this.#state;
-    if (state.name !== "queuing" && state.name !== "holding") return;
+    if (!canHaveLocks(state)) return;
     if (state.name === "holding") {
       this.#clock.clearTimeout(state.timer);
       this.#become(OPTIMISTIC);
@@ -157,14 +163,14 @@ export class Locking {
   /** Like `release`, but a single lock is kept for up to `waitMs`, for the clerk's next transaction. */
   handOver(waitMs: number): void {
     const state = this.#state;
-    if ("locks" in state && state.locks.length === 1) {
+    if (canHaveLocks(state) && state.locks.length === 1) {
       this.#queues.handOver(state.locks.pop() as HeldLock, Math.min(waitMs, INITIAL_HOLD_MS));
     }
     this.release();
   }
 
   get #locks(): readonly HeldLock[] {
-    return "locks" in this.#state ? this.#state.locks : NONE;
+    return canHaveLocks(this.#state) ? this.#state.locks : NONE;
   }
 
   #hasRead(key: string): boolean {
@@ -181,15 +187,21 @@ export class Locking {
   }
 
   /**
-   * Returns the lock that an earlier transaction has handed over, if this one may use it. A transaction that began
-   * after the lock was acquired must queue, or one busy clerk could keep the lock forever. A reader cannot use an
-   * overwriter's lock, for which the other clerks would not queue.
+   * Returns the lock that an earlier transaction of this clerk has handed over, if this one may use it. Otherwise it
+   * releases that lock and returns null.
    */
   #inherit(key: string, beganAt: number): HeldLock | null {
     const held = this.#queues.takeOver(key);
     if (held === undefined) return null;
+
+    // A reader cannot use an overwriter's lock, for which the other clerks would not queue.
     const isRightKind = held.isReader || !this.#hasRead(key);
-    if (isRightKind && this.#wanted.length === 1 && beganAt < held.acquiredAt) return held;
+    // Several locks must be acquired in the order of their keys, and this one was acquired already.
+    const isOnlyLock = this.#wanted.length === 1;
+    // A transaction that began after the lock was acquired must queue, or one busy clerk could keep the lock forever.
+    const isOldEnough = beganAt < held.acquiredAt;
+    if (isRightKind && isOnlyLock && isOldEnough) return held;
+
     void held.lock.release();
     return null;
   }

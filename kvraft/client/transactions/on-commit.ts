@@ -74,8 +74,10 @@ export function incrementOnCommit(
   if (atLeast > atMost) {
     throw new InvalidArgumentError(`${NAME}: atLeast (${atLeast}) is above atMost (${atMost}); swap them`);
   }
-  if (prototypeOf(tx)?.[Internal.bufferIncrement]?.call(tx, [key, by, ...bounds], ttlMs) === true) return;
-  throw notATransaction(NAME);
+
+  const bufferIncrement = prototypeOf(tx)?.[Internal.bufferIncrement];
+  const isBuffered = bufferIncrement?.call(tx, [key, by, ...bounds], ttlMs);
+  if (isBuffered !== true) throw notATransaction(NAME);
 }
 
 /**
@@ -106,7 +108,10 @@ export function deleteRangeOnCommit(
   const name = "deleteRangeOnCommit";
   checkSurplus(name, surplus);
   const bounds = knownOptions(name, options ?? {}, BOUNDS, '{ before: "logs/2026" }');
-  if (prototypeOf(tx)?.[Internal.bufferRangeDelete]?.call(tx, prefix, bounds) !== true) throw notATransaction(name);
+
+  const bufferRangeDelete = prototypeOf(tx)?.[Internal.bufferRangeDelete];
+  const isBuffered = bufferRangeDelete?.call(tx, prefix, bounds);
+  if (isBuffered !== true) throw notATransaction(name);
 }
 
 function notATransaction(call: string): Error {

@@ -8,10 +8,13 @@ import { KeyMap } from "../../../runtime/index.js";
 export class StaleReads {
   isStale = false;
   /**
-   * For each key that was read at the latest revision after waiting for a write, the revision that the read saw. A
-   * concurrent read may fix an older revision for the attempt, which then misses that write.
+   * For each key whose read waited for a write and then asked for the latest revision, the revision that it saw.
+   *
+   * This catches a race between the first reads of an attempt. The read of A waits for a write, and sees revision 8.
+   * Meanwhile the read of B has returned revision 7, which becomes the attempt's revision. So A is read again at 7, and
+   * may miss the write, although no write is pending any more.
    */
-  #seen: KeyMap<number> | undefined;
+  #revisionsAfterWrite: KeyMap<number> | undefined;
 
   /** Notes the read of a key at revision `at` (0: the latest). `followsWrite` says whether it waits for a write. */
   track<T extends readonly [revision: number, ...unknown[]]>(
@@ -20,10 +23,20 @@ export class StaleReads {
     followsWrite: boolean,
     read: Promise<T>,
   ): Promise<T> {
-    if (at !== 0) this.isStale ||= followsWrite || at < (this.#seen?.get(key) ?? 0);
-    if (at !== 0 || !followsWrite) return read;
+    const isAtFixedRevision = at !== 0;
+    if (isAtFixedRevision) {
+      const revisionAfterWrite = this.#revisionsAfterWrite?.get(key);
+      const missesFinishedWrite = revisionAfterWrite !== undefined && at < revisionAfterWrite;
+      if (followsWrite || missesFinishedWrite) this.isStale = true;
+      return read;
+    }
+
+    // A read of the latest revision is never stale itself, but it may be repeated at an older revision.
+    if (!followsWrite) return read;
     return read.then((found) => {
-      (this.#seen ??= new KeyMap()).set(key, found[0]);
+      const [revision] = found;
+      this.#revisionsAfterWrite ??= new KeyMap();
+      this.#revisionsAfterWrite.set(key, revision);
       return found;
     });
   }

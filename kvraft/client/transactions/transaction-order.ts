@@ -72,9 +72,11 @@ export class TransactionOrder {
 
   /** Counts a failed attempt. Returns whether the transaction has given up its position because of it. */
   onFailedAttempt(): boolean {
-    if (++this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#isBlocking || this.claim.sequence === undefined) {
-      return false;
-    }
+    this.#failedAttempts++;
+    if (this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#isBlocking) return false;
+
+    const isAlreadyReleased = this.claim.sequence === undefined;
+    if (isAlreadyReleased) return false;
     this.claim.release();
     return true;
   }

@@ -81,7 +81,10 @@ export class WaitQueues {
    */
   onCommit(key: string, isRetry: boolean, ownReaders: number): void {
     const recent = this.#recentOf(key);
-    if ((++recent.commits % CHECK_INTERVAL !== 0 && !isRetry) || recent.isChecking || recent.isDenied) return;
+    recent.commits++;
+    const isCheckDue = isRetry || recent.commits % CHECK_INTERVAL === 0;
+    if (!isCheckDue || recent.isChecking || recent.isDenied) return;
+
     recent.isChecking = true;
     void this.#hasOtherReaders(key, ownReaders)
       .then(
@@ -92,12 +95,15 @@ export class WaitQueues {
   }
 
   async #hasOtherReaders(key: string, ownReaders: number): Promise<boolean> {
-    // The first waiters decide, unless one of them is an overwriter.
-    for (const limit of [ownReaders + 1, MAX_CHECKED_WAITERS]) {
+    // The check has up to two steps. The first reads just one waiter more than the caller itself, which usually finds
+    // another reader or the end of the queue. Only if an overwriter is in the way does the second step read further.
+    const shortLimit = ownReaders + 1;
+    for (const limit of [shortLimit, MAX_CHECKED_WAITERS]) {
       const waiters = await this.#store.values(`${LOCKS}${key}${LOCK_SUFFIX}/`, limit, { timeoutMs: TTL_MS });
       const readers = waiters.filter((value) => value !== OVERWRITER);
       if (readers.length > ownReaders) return true;
-      if (waiters.length < limit) return false;
+      const hasSeenWholeQueue = waiters.length < limit;
+      if (hasSeenWholeQueue) return false;
     }
     return false;
   }
@@ -141,7 +147,8 @@ export class WaitQueues {
     if (recent !== undefined) return recent;
     // Forgetting all recent keys is harmless: a contended key's wait queue is found again within a few commits.
     if (this.#recent.size === MAX_RECENT_KEYS) this.#recent.clear();
-    this.#recent.set(key, (recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false }));
+    recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false };
+    this.#recent.set(key, recent);
     return recent;
   }
 }

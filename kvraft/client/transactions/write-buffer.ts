@@ -37,7 +37,7 @@ export const isRangeDelete = (write: Write): write is RangeDelete => write[0] ==
 /** A summary of the buffered writes that name one key. */
 interface KeyWrites {
   /** The position of the key's last write. */
-  readonly last: number;
+  readonly lastPosition: number;
   /** The key's last put or delete, if it has one, followed by the later increments, which are added up. */
   readonly deciding: readonly Write[];
 }
@@ -55,28 +55,42 @@ export class WriteBuffer {
    */
   #ambiguousAt = NOT_DELETED;
 
-  /**
-   * A put or delete replaces an earlier one of its key, unless a range delete of that key lies between them. An
-   * increment stays, because the commit must check its bounds.
-   */
   add(write: Write): void {
-    let last = this.all.length;
     if (isRangeDelete(write)) {
-      const [, ...span] = write;
-      (this.#deleted ??= new DeletedRanges()).add(span, last);
-      if (dependsOnOrder(write[DeleteRangeAt.from] + write[DeleteRangeAt.to])) this.#ambiguousAt = last;
+      this.#addRangeDelete(write);
     } else {
-      const key = write[OpAt.key];
-      const earlier = this.#writesOf(key);
-      const isReplaceable =
-        earlier !== undefined && earlier.last > this.#ambiguousAt && !isIncrement(this.all[earlier.last]);
-      if (isReplaceable && !isIncrement(write)) last = earlier.last;
-      this.#byKey.set(key, {
-        last,
-        deciding: isIncrement(write) ? withIncrement(earlier?.deciding ?? [], write) : [write],
-      });
+      this.#addKeyWrite(write);
     }
-    this.all[last] = write;
+  }
+
+  #addRangeDelete(write: RangeDelete): void {
+    const position = this.all.length;
+    const [, ...span] = write;
+    this.#deleted ??= new DeletedRanges();
+    this.#deleted.add(span, position);
+
+    const isAmbiguous = dependsOnOrder(write[DeleteRangeAt.from]) || dependsOnOrder(write[DeleteRangeAt.to]);
+    if (isAmbiguous) this.#ambiguousAt = position;
+    this.all.push(write);
+  }
+
+  /** An increment is appended to the list. A put or delete takes the place of the key's last write, if it can. */
+  #addKeyWrite(write: Write): void {
+    const key = write[OpAt.key];
+    const earlier = this.#writesOf(key);
+    const replacesEarlier = earlier !== undefined && !isIncrement(write) && this.#isReplaceable(earlier.lastPosition);
+    const position = replacesEarlier ? earlier.lastPosition : this.all.length;
+    const deciding = isIncrement(write) ? withIncrement(earlier?.deciding ?? [], write) : [write];
+
+    this.#byKey.set(key, { lastPosition: position, deciding });
+    this.all[position] = write;
+  }
+
+  #isReplaceable(position: number): boolean {
+    // An increment must stay, because the commit checks its bounds.
+    if (isIncrement(this.all[position])) return false;
+    // A write must not move ahead of a range delete that might cover its key.
+    return position > this.#ambiguousAt;
   }
 
   /** Returns the keys that a write names. A range delete names none. */
@@ -107,7 +121,7 @@ export class WriteBuffer {
   /** Returns undefined if the key has no writes, or if a range delete has followed them. */
   #writesOf(key: string): KeyWrites | undefined {
     const writes = this.#byKey.get(key);
-    return writes !== undefined && writes.last > this.#deletedAt(key) ? writes : undefined;
+    return writes !== undefined && writes.lastPosition > this.#deletedAt(key) ? writes : undefined;
   }
 
   #deletedAt(key: string): number {
@@ -115,11 +129,16 @@ export class WriteBuffer {
   }
 }
 
-/** Appends an increment to a key's writes. It joins the last one if that is an increment, and their sum is exact. */
+/**
+ * Appends an increment to a key's deciding writes. Two increments in a row are merged, if their sum is a safe integer.
+ */
 function withIncrement(writes: readonly Write[], increment: IncrementStep): readonly Write[] {
   const last = writes.at(-1);
-  const by = isIncrement(last) ? last[IncrementStepAt.by] + increment[IncrementStepAt.by] : NaN;
+  if (!isIncrement(last)) return [...writes, increment];
+
+  const by = last[IncrementStepAt.by] + increment[IncrementStepAt.by];
   if (!Number.isSafeInteger(by)) return [...writes, increment];
+  // The merged increment serves only for reads, so it needs no bounds.
   return [...writes.slice(0, -1), [INCREMENT_STEP, increment[OpAt.key], by, null, null]];
 }
 
@@ -134,11 +153,25 @@ export function valueAfter(writes: readonly Write[], stored: Value | undefined):
     if (!isIncrement(write)) {
       value = write[0] === OpKind.put ? write[PutAt.value] : undefined;
     } else {
-      value = String(accepted("transaction", write[OpAt.key], sumOf(value, write[IncrementStepAt.by])));
+      // `sumOf` returns a refusal for an invalid increment, and `accepted` throws the matching error.
+      const sumOrRefusal = sumOf(value, write[IncrementStepAt.by]);
+      value = String(accepted("transaction", write[OpAt.key], sumOrRefusal));
     }
   }
   return value;
 }
+
+/** What a key holds at some point while the buffered writes are applied. */
+interface KeyState {
+  /** Undefined if the key is absent. */
+  readonly value: Value | undefined;
+  readonly hasLease: boolean;
+  /** The position of the write that led to this state, or `BEFORE_ALL_WRITES` for the stored state. */
+  readonly position: number;
+}
+
+const BEFORE_ALL_WRITES = -1;
+const ABSENT: KeyState = { value: undefined, hasLease: false, position: BEFORE_ALL_WRITES };
 
 /**
  * Replaces each increment with a put of its sum, for a cluster version that lacks the step. `found` has the stored
@@ -148,11 +181,13 @@ export function withSums(
   writes: readonly Write[],
   found: KeyMap<EntryResult>,
 ): { puts: SimpleOp[] } | { refusal: IncrementRefusal } {
-  /** The state of each key after the write at `position`, which is -1 for the stored state. */
-  const states = new KeyMap<{ value: Value | undefined; hasLease: boolean; position: number }>();
+  const states = new KeyMap<KeyState>();
   for (const [key, [, row, ttlMs]] of found) {
-    states.set(key, { value: row?.[KeyValueAt.value] ?? undefined, hasLease: ttlMs !== undefined, position: -1 });
+    const value = row?.[KeyValueAt.value] ?? undefined;
+    states.set(key, { value, hasLease: ttlMs !== undefined, position: BEFORE_ALL_WRITES });
   }
+
+  // The writes are applied in their order, as the store would apply them.
   const deleted = new DeletedRanges();
   const puts: SimpleOp[] = [];
   for (const [position, write] of writes.entries()) {
@@ -162,25 +197,37 @@ export function withSums(
       puts.push(write);
       continue;
     }
+
     const key = write[OpAt.key];
-    const state = states.get(key);
-    const { value, hasLease = false } = state !== undefined && state.position >= deleted.positionOf(key) ? state : {};
+    const lastState = states.get(key) ?? ABSENT;
+    const isDeletedSince = deleted.positionOf(key) > lastState.position;
+    const state = isDeletedSince ? ABSENT : lastState;
+
     let put = write as SimpleOp;
     if (isIncrement(write)) {
-      const sum = boundedSumOf(value, write, position);
+      const sum = boundedSumOf(state.value, write, position);
       if (typeof sum !== "number") return { refusal: sum };
-      const created = write.slice(IncrementStepAt.lease) as [lease?: number, ttlMs?: number];
-      // Only a key that has a lease asks to keep it, because that needs cluster version 3.
-      const lifetime: typeof created = value === undefined ? created : hasLease ? [KEEP_LEASE] : [];
-      put = [OpKind.put, key, String(sum), ...lifetime];
+      put = [OpKind.put, key, String(sum), ...lifetimeOfSum(write, state)];
     }
     puts.push(put);
+
     const lease = put[0] === OpKind.put ? put[PutAt.lease] : undefined;
-    states.set(key, { value: valueAfter([put], value), hasLease: lease !== undefined, position });
+    states.set(key, { value: valueAfter([put], state.value), hasLease: lease !== undefined, position });
   }
   return { puts };
 }
 
+type LifetimeFields = [lease?: number, ttlMs?: number];
+
+/** Returns the lifetime for the put that replaces an increment. */
+function lifetimeOfSum(increment: IncrementStep, state: KeyState): LifetimeFields {
+  // The increment's own TTL applies only if it creates the key.
+  if (state.value === undefined) return increment.slice(IncrementStepAt.lease) as LifetimeFields;
+  // Only a key that has a lease asks to keep it, because that needs cluster version 3.
+  return state.hasLease ? [KEEP_LEASE] : [];
+}
+
+/** Returns the error for a refused increment. The refusal names the increment by its position in `writes`. */
 export function errorOfIncrement(writes: readonly Write[], [why, position, found]: IncrementRefusal): KvraftError {
   const [, key, by, atLeast, atMost] = writes[position] as IncrementStep;
   if (why === Refused.notInteger) return new NotIntegerError("transaction", key);
