@@ -1,28 +1,26 @@
 // Connects the attempts of a transaction (transaction.ts) to the clerk's requests, its call order and its contention
 // locks.
 //
-// An attempt reads at one revision, and commits with one command that checks those reads. The rest only avoids wasted
-// attempts and keeps the order of calls: `TransactionOrder` holds the transaction's place among its own clerk's calls,
-// `FinalCommits` gives that place up early, `Contender` queues it behind other clients after repeated conflicts, and
-// `StaleReads` and `HeldCommits` skip a commit that would fail.
+// An attempt reads at one revision, and commits with one command that checks those reads. That alone makes transactions
+// correct. The helpers here keep the order of the clerk's calls, and avoid wasted work:
+// - `TransactionOrder` reserves the transaction's place among its own clerk's calls. A request that has to wait for an
+//   earlier call of the clerk, and so has not been sent yet, is *held*.
+// - `FinalCommits` lets the clerk's later writes go ahead early, if a commit is certain not to be retried.
+// - `Contender` queues the transaction behind those of other clerks after repeated conflicts.
+// - `StaleReads` notices that a read has missed a write of this clerk, so that the commit would fail.
+// - `HeldCommits` cancels a held commit when an earlier transaction changes a key that it has read.
 
-import { Internal, KeySet, within, visibleJson, type CallOptions, type Stall } from "../../../runtime/index.js";
+import { Internal, KeySet, within, visibleJson } from "../../../runtime/index.js";
+import type { CallOptions, Runtime, Stall } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
-import {
-  isIncrementRefusal,
-  OpAt,
-  OpKind,
-  QueryKind,
-  type Condition,
-  type RangeCondition,
-  type SimpleOp,
-} from "../../commands.js";
+import { isIncrementRefusal, OpAt, OpKind, QueryKind } from "../../commands.js";
+import type { Compacted, Condition, EntryResult, ListResult, RangeCondition, SimpleOp } from "../../commands.js";
 import { checkTransactionBytes } from "../arguments.js";
 import type { TransactionOptions } from "../call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
 import { Contender, type Contention } from "./contention.js";
 import type { FinalCommits } from "./final-commits.js";
-import { listQueryOf } from "../ranges/ranges.js";
+import { listQueryOf, type Range } from "../ranges/ranges.js";
 import { StaleReads } from "./stale-reads.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
@@ -47,130 +45,223 @@ const lateWriteOf = (key: string): string =>
   `a transaction has committed a write of ${visibleJson(key)} that was made after its function had returned. ` +
   `Only a throw cancels a transaction; a return commits it. ${LATE_ADVICE}`;
 
-/** `name` is the call's name in error messages. */
+/**
+ * Runs `body` until an attempt commits, within the limits of `options`. `name` is the call's name in error messages.
+ */
 export function runTransaction<T>(
   transactor: Transactor,
   name: string,
   body: (tx: Transaction) => T | Promise<T>,
   options: TransactionOptions,
 ): Promise<T> {
-  const { client, contention, finalCommits, newLease } = transactor;
-  const { runtime } = contention.store;
-  const { clock } = runtime;
-  /** The key of the latest request, which tells a timeout in a sharded store which shard to describe. */
-  let lastKey: string | undefined;
-  let contender: Contender;
-  const describeStall = (timeoutMs: number): Stall => {
-    const lastReplies = client[Internal.describeStall](lastKey, timeoutMs);
-    const explanation = options.signal?.aborted === true ? undefined : contender.onTimeout();
-    return explanation === undefined ? lastReplies : { lastReplies, explanation };
-  };
-  const attempts = async (callOptions: CallOptions): Promise<T> => {
-    const order = new TransactionOrder(clock, (onBlocking) => client.claim(onBlocking));
-    contender = new Contender(contention, order, options.timeoutMs ?? Infinity);
-    // In a sharded store, all reads and writes must stay within the folder of the first key that the transaction reads.
-    let route: string | undefined;
-    let reads = new StaleReads();
-    /** The latest read or commit, which `onBegin` sets before `query` or `submit` returns. */
-    let lastCall: Call | undefined;
-    const onBegin = (begun: Call): void => void (lastCall = begun);
-    const trackedCall = (key?: string, span?: Span): InternalCallOptions =>
-      ({
-        name,
-        key,
-        span,
-        route,
-        claim: order.claim,
-        isTracked: true,
-        signal: callOptions.signal,
-        onBegin,
-      }) as InternalCallOptions;
-    const host: TransactionHost = {
-      read: (key, at) => {
-        route ??= key;
-        lastKey = key;
-        const read = query(client, [QueryKind.entry, key, at], trackedCall(key));
-        if (lastCall?.isHeld === true) contender.onHeld([key]);
-        return reads.track(key, at, order.claim.followsWrite(key), read);
-      },
-      list: (range, at) => {
-        const [prefix] = range.span;
-        route ??= prefix;
-        lastKey = prefix;
-        const call = trackedCall(undefined, { keys: [], prefixes: [prefix] });
-        const page = query(client, listQueryOf(range, at), call);
-        if (lastCall?.isHeld === true) contender.onRangeHeld(prefix);
-        return page;
-      },
-      newLease,
-      runtime,
-      endsAtReturn: Boolean(options.endAtReturn),
-      onLateReads: () => warnOnce(runtime, "late reads", LATE_READS),
-      onLateWrite: (key) => warnOnce(runtime, "a late write", lateWriteOf(key)),
-      lacksIncrements: false,
-      onLackingIncrements: () => finalCommits.onRefused(lastKey as string),
-      commit: async (conditions, writes) => {
-        // The exported type of a transaction does not name the increments.
-        const ops = writes as readonly SimpleOp[];
-        const op = [OpKind.transaction, conditions, ops, []] as const;
-        checkTransactionBytes(op);
-        lastKey = ops[0]?.[OpAt.key] ?? lastKey;
-        const span = spanOfCommit(conditions, writes);
-        const commuting = span[Internal.commuting];
-        const ordered = commuting === undefined ? span.keys : span.keys.filter((key) => !commuting.has(key));
-        if (!contender.prepareCommit(conditions, ordered, reads.isStale)) return false;
-        const sent = submit(client, op, trackedCall(undefined, span));
-        const call = lastCall;
-        if (call?.isHeld === true) contender.onHeld(span.keys, call);
-        contender.onCommitSent();
-        const answer = call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent;
-        if (conditions.length === 0) finalCommits.add(order.claim, span, answer);
-        const result = await answer;
-        if (result === null) return false;
-        contender.onCommitAnswered();
-        if (isIncrementRefusal(result)) throw errorOfIncrement(writes, result);
-        const [isTrue, revision] = accepted(name, onlyKeyOf(ops), result);
-        if (!isTrue) return false;
-        contention.heldCommits.cancelReadersOf(ops);
-        if (ops.length > 0) options.onRevision?.(revision);
-        return true;
-      },
-      onReadOnly: (revision) => options.onRevision?.(revision),
-      beforeRetry: () => {
-        route = undefined;
-        reads = new StaleReads();
-        return contender.beforeRetry(callOptions);
-      },
-      order,
-      signal: callOptions.signal,
-    };
+  const { clock } = transactor.contention.store.runtime;
+
+  // The host takes a place in the clerk's call order, so it is created only if `within` lets the call start. That is
+  // before any timeout can call `describeStall`.
+  let host: ClerkHost;
+  const run = async (callOptions: CallOptions): Promise<T> => {
+    host = new ClerkHost(transactor, name, options, callOptions);
     try {
       return await transact(body, host);
     } finally {
-      contender.end();
-      order.end();
+      host.end();
     }
   };
-  return client.track(() => within(clock, name, options, attempts, describeStall));
+  const describeStall = (timeoutMs: number): Stall => host.describeStall(timeoutMs);
+
+  // `track` makes the clerk's `close` wait for the transaction.
+  return transactor.client.track(() => within(clock, name, options, run, describeStall));
+}
+
+/** Sends the reads and commits of one transaction, for all its attempts. `TransactionHost` documents the members. */
+class ClerkHost implements TransactionHost {
+  readonly runtime: Runtime;
+  readonly order: TransactionOrder;
+  readonly newLease: () => number;
+  readonly endsAtReturn: boolean;
+  readonly signal: AbortSignal | undefined;
+  /** commit.ts sets this when it finds that the cluster version is too low for increments. */
+  lacksIncrements = false;
+
+  readonly #shared: Transactor;
+  readonly #name: string;
+  /** The options that the program has passed. */
+  readonly #options: TransactionOptions;
+  /** The options for the transaction's own waits. Their signal also aborts at the timeout. */
+  readonly #callOptions: CallOptions;
+  readonly #contender: Contender;
+
+  /** The first key that the attempt has read. In a sharded store, all its requests must stay in that key's folder. */
+  #route: string | undefined;
+  #staleReads = new StaleReads();
+  /** The key of the latest request. In a sharded store, it tells which shard a timeout or a refusal is about. */
+  #lastKey: string | undefined;
+  /**
+   * The client's record of the latest request. The client passes it to `#onBegin` before `query` or `submit` returns.
+   */
+  #lastCall: Call | undefined;
+
+  constructor(shared: Transactor, name: string, options: TransactionOptions, callOptions: CallOptions) {
+    this.#shared = shared;
+    this.#name = name;
+    this.#options = options;
+    this.#callOptions = callOptions;
+    this.runtime = shared.contention.store.runtime;
+    this.order = new TransactionOrder(this.runtime.clock, (onBlocking) => shared.client.claim(onBlocking));
+    this.#contender = new Contender(shared.contention, this.order, options.timeoutMs ?? Infinity);
+    this.newLease = shared.newLease;
+    this.endsAtReturn = Boolean(options.endAtReturn);
+    this.signal = callOptions.signal;
+  }
+
+  read(key: string, at: number): Promise<EntryResult | Compacted> {
+    this.#route ??= key;
+    this.#lastKey = key;
+
+    const read = query(this.#shared.client, [QueryKind.entry, key, at], this.#requestOptions(key));
+    if (this.#lastCall?.isHeld === true) this.#contender.onHeld([key]);
+    return this.#staleReads.track(key, at, this.order.claim.followsWrite(key), read);
+  }
+
+  list(range: Range, at: number): Promise<ListResult | Compacted> {
+    const [prefix] = range.span;
+    this.#route ??= prefix;
+    this.#lastKey = prefix;
+
+    const options = this.#requestOptions(/* key: */ undefined, { keys: [], prefixes: [prefix] });
+    const page = query(this.#shared.client, listQueryOf(range, at), options);
+    if (this.#lastCall?.isHeld === true) this.#contender.onRangeHeld(prefix);
+    return page;
+  }
+
+  async commit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): Promise<boolean> {
+    const { client, contention, finalCommits } = this.#shared;
+
+    // The store accepts increments in a transaction, but the public type of its command omits them. Hence the cast.
+    const thenOps = writes as readonly SimpleOp[];
+    const otherwiseOps = [] as const;
+    const command = [OpKind.transaction, conditions, thenOps, otherwiseOps] as const;
+    checkTransactionBytes(command);
+    this.#lastKey = thenOps[0]?.[OpAt.key] ?? this.#lastKey;
+
+    // The attempt ends here if its commit is bound to fail, or must first wait for its turn.
+    const span = spanOfCommit(conditions, writes);
+    const maySend = this.#contender.prepareCommit(conditions, keysThatNeedTurns(span), this.#staleReads.isStale);
+    if (!maySend) return false;
+
+    const sent = submit(client, command, this.#requestOptions(/* key: */ undefined, span));
+    const call = this.#lastCall;
+    if (call?.isHeld === true) this.#contender.onHeld(span.keys, call);
+    this.#contender.onCommitSent();
+
+    // A held commit can still be cancelled, and its answer is then null.
+    const answer = call?.isHeld === true ? contention.heldCommits.track(call, conditions, sent) : sent;
+    // A commit without conditions cannot conflict, so the clerk's later writes need not wait for its answer.
+    if (conditions.length === 0) finalCommits.add(this.order.claim, span, answer);
+    const result = await answer;
+    if (result === null) return false;
+
+    this.#contender.onCommitAnswered();
+    if (isIncrementRefusal(result)) throw errorOfIncrement(writes, result);
+    const [conditionsHeld, revision] = accepted(this.#name, onlyKeyOf(thenOps), result);
+    if (!conditionsHeld) return false;
+
+    contention.heldCommits.cancelReadersOf(thenOps);
+    if (thenOps.length > 0) this.#options.onRevision?.(revision);
+    return true;
+  }
+
+  onReadOnly(revision: number): void {
+    this.#options.onRevision?.(revision);
+  }
+
+  onLackingIncrements(): void {
+    // `FinalCommits` must no longer assume that a commit with increments succeeds in this shard at the first try.
+    this.#shared.finalCommits.onRefused(this.#lastKey as string);
+  }
+
+  /** This is an arrow function, because the attempt passes it on as a listener. */
+  readonly onLateReads = (): void => warnOnce(this.runtime, "late reads", LATE_READS);
+
+  onLateWrite(key: string): void {
+    warnOnce(this.runtime, "a late write", lateWriteOf(key));
+  }
+
+  beforeRetry(): Promise<void> {
+    this.#route = undefined;
+    this.#staleReads = new StaleReads();
+    return this.#contender.beforeRetry(this.#callOptions);
+  }
+
+  /** Returns the details for the error of a timeout or an abort. Only a timeout is explained by contention. */
+  describeStall(timeoutMs: number): Stall {
+    const lastReplies = this.#shared.client[Internal.describeStall](this.#lastKey, timeoutMs);
+    const explanation = this.#options.signal?.aborted === true ? undefined : this.#contender.onTimeout();
+    return explanation === undefined ? lastReplies : { lastReplies, explanation };
+  }
+
+  /** Gives up the transaction's locks, and its place in the clerk's call order. */
+  end(): void {
+    this.#contender.end();
+    this.order.end();
+  }
+
+  /** Returns the options for a request on one `key`, or on the keys and prefixes of `span`. */
+  #requestOptions(key?: string, span?: Span): InternalCallOptions {
+    return {
+      name: this.#name,
+      key,
+      span,
+      route: this.#route,
+      claim: this.order.claim,
+      // The client accepts the request even if it has begun to close since the transaction began.
+      isTracked: true,
+      signal: this.signal,
+      onBegin: this.#onBegin,
+    } as InternalCallOptions;
+  }
+
+  readonly #onBegin = (call: Call): void => {
+    this.#lastCall = call;
+  };
 }
 
 /**
  * Returns the keys and prefixes by which a commit is ordered among the clerk's calls. Those are only the written ones,
  * so that transactions which read a common key do not wait for each other.
+ *
+ * A key is *commuting* if the transaction does nothing with it but increment it. The order of such increments does not
+ * matter, so they do not wait for each other.
  */
 function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): Span {
   const keys: string[] = [];
   const prefixes: string[] = [];
   const incremented: string[] = [];
   for (const write of writes) {
-    const names = isIncrement(write) ? incremented : isRangeDelete(write) ? prefixes : keys;
-    names.push(write[OpAt.key]);
+    const key = write[OpAt.key];
+    if (isIncrement(write)) {
+      incremented.push(key);
+    } else if (isRangeDelete(write)) {
+      prefixes.push(key);
+    } else {
+      keys.push(key);
+    }
   }
   if (incremented.length === 0) return { keys, prefixes };
+
+  // An incremented key that is also put, deleted or read does not commute, and is ordered like any written key.
   const commuting = new KeySet(incremented);
   for (const key of keys) commuting.delete(key);
   for (const [key] of conditions) commuting.delete(key);
   for (const key of incremented) if (!commuting.has(key)) keys.push(key);
-  // A timeout names the last key that is blocked, and one that is only incremented is the least likely cause.
+
+  // The commuting keys go first, because a timeout names the last key that is blocked, and they are the least likely
+  // cause.
   return { keys: [...commuting.values(), ...keys], prefixes, [Internal.commuting]: commuting };
+}
+
+/** Returns the written keys on which a commit takes turns with other transactions: all but the commuting ones. */
+function keysThatNeedTurns(span: Span): readonly string[] {
+  const commuting = span[Internal.commuting];
+  return commuting === undefined ? span.keys : span.keys.filter((key) => !commuting.has(key));
 }
