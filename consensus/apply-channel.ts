@@ -54,7 +54,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   onApplied: () => void = () => {};
   /** @internal The driver sets this if its storage can read entries back. Otherwise no entry is ever paged. */
   paged: PagedSource | undefined;
-  readonly #log: CommittedLog;
+  readonly #source: CommittedLog;
   /** The entries that were last read from disk. */
   #readAhead: EntryRun | null = null;
   #isReading = false;
@@ -68,8 +68,8 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   /** Resolves the consumer's pending `next()`. Null unless the consumer is waiting. */
   #waiter: ((result: Result) => void) | null = null;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock">;
-  /** When `wake` last ended a wait of the consumer. A time slice runs from then until the consumer waits again. */
-  #sliceStartedAt = 0;
+  /** When the waiting consumer was last handed a message. Its time slice is measured from then. */
+  #lastWokenAt = 0;
   /** True while the channel yields to the event loop. It delivers nothing meanwhile, even if messages are ready. */
   #isYielding = false;
   /** The snapshot that the consumer is restoring. */
@@ -78,7 +78,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   #isClosed = false;
 
   constructor(log: CommittedLog, appliedIndex: number, runtime: Pick<Runtime, "atTurnEnd" | "clock">) {
-    this.#log = log;
+    this.#source = log;
     this.#runtime = runtime;
     this.appliedIndex = appliedIndex;
     this.#takenIndex = appliedIndex;
@@ -125,25 +125,24 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     return this.#isYielding ? undefined : this.#take();
   }
 
-  /** Pauses delivery until the end of this event-loop tick (`atTurnEnd`), if the time slice is used up. */
+  /** Pauses delivery until the end of this turn of the event loop, if the time slice is used up. */
   #yieldIfSliceUsed(): void {
     const { atTurnEnd, clock } = this.#runtime;
-    if (this.#isYielding || atTurnEnd === undefined || clock.now() - this.#sliceStartedAt < TIME_SLICE_MS) return;
+    if (this.#isYielding || atTurnEnd === undefined || clock.now() - this.#lastWokenAt < TIME_SLICE_MS) return;
     this.#isYielding = true;
     atTurnEnd(this.#resume);
   }
 
   /**
-   * Wakes the consumer at the very end of this event-loop tick. A follower learns of a commit in the same message as
-   * new entries. The leader is waiting for the new entries, so their disk write starts first, and the consumer applies
-   * the committed ones during that write.
+   * Wakes the consumer at the very end of this turn of the event loop, after storage has started its next write. A
+   * follower uses this, so that it applies committed entries while its disk is busy with the new ones.
    */
   wakeAtTurnEnd(): void {
     const { atTurnEnd } = this.#runtime;
     if (atTurnEnd === undefined) return this.wake();
 
-    // Storage starts that write in a microtask, after all `atTurnEnd` callbacks. To come later, the consumer must
-    // resume in a microtask too.
+    // The order at the end of a turn is: all `atTurnEnd` callbacks, then the microtask in which storage starts its
+    // write, then the microtask that is queued here. Resuming in the callback itself would be too early.
     if (!this.#isYielding) atTurnEnd(() => void MICROTASK.then(this.#resume));
     this.#isYielding = true;
   }
@@ -164,7 +163,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     if (this.#waiter === null || this.#isYielding) return;
     const message = this.#take();
     if (message === undefined) return;
-    this.#sliceStartedAt = this.#runtime.clock.now();
+    this.#lastWokenAt = this.#runtime.clock.now();
     this.#resolveWaiter({ value: message, done: false });
   }
 
@@ -195,7 +194,8 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   #take(): ApplyMsg | undefined {
     if (this.#isClosed) return undefined;
 
-    // The consumer has finished restoring the previous snapshot. `release` frees the bytes once a file holds them.
+    // If the previous message was a snapshot, the consumer has now restored it. Its bytes may leave memory, as soon as
+    // storage has written them to disk.
     this.#deliveredSnapshot?.data.release();
     this.#deliveredSnapshot = null;
 
@@ -239,7 +239,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
 
   /** Decodes the next batch of commands, and skips the entries without a command that precede it. */
   #decodeBatch(): void {
-    const { commitIndex, log } = this.#log;
+    const { commitIndex, log } = this.#source;
     if (this.#batch.length > 0) this.#batch = [];
     this.#batchPosition = 0;
     // An installed snapshot may have replaced the next entries. That snapshot is delivered instead, once it is durable.
@@ -247,7 +247,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
 
     let bytes = 0;
     for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH_COMMANDS; index++) {
-      const entry = this.#entryReadAhead(index) ?? log.entryAt(index);
+      const entry = this.#findInReadAhead(index) ?? log.entryAt(index);
       if (isPaged(entry)) return this.#readFrom(index);
 
       const { type, term, data } = entry;
@@ -263,7 +263,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   }
 
   /** Returns the entry at `index`, or undefined if the last read from disk did not include it. */
-  #entryReadAhead(index: number): Entry | undefined {
+  #findInReadAhead(index: number): Entry | undefined {
     return this.#readAhead?.entries[index - this.#readAhead.firstIndex];
   }
 
@@ -271,7 +271,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   #readFrom(firstIndex: number): void {
     if (this.#isReading) return;
     this.#isReading = true;
-    const { commitIndex, log } = this.#log;
+    const { commitIndex, log } = this.#source;
     const paged = this.paged as PagedSource;
 
     const lastIndex = Math.min(commitIndex, firstIndex + READ_AHEAD_ENTRIES - 1);

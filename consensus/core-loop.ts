@@ -28,7 +28,10 @@ export interface LoopHost<Q extends RequestMessage, A extends Message> {
   /** Performs a send, a reply or a restore, once the write that it depends on is durable. */
   release(effect: Gated<Q, A>): void;
   notify(effect: Notice<Q, A>): void;
-  /** Called after the core has handled a peer's request or a `tick` event, before the effects of that event run. */
+  /**
+   * Lets the host sample its replication lag. Called after the core has handled a peer's request or a `tick` event,
+   * before the effects of that event run.
+   */
   onRequestOrTick(): void;
   /** Called when all effects have run. */
   onEffectsDone(): void;
@@ -83,7 +86,8 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
       this.#core.step(this.#now(), event);
     } catch (error) {
       this.#failIfBroken(error);
-      // The core may have adopted a higher term before it refused the message, so its effects must still run.
+      // The core also throws to refuse an invalid message, which does not stop the server. It may have adopted the
+      // message's higher term first, so its effects must still run.
       this.run();
       throw error;
     }

@@ -105,7 +105,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   [Internal.preferredLeaders]: readonly number[] = [];
   readonly #transfers: TransferCalls;
   readonly #members: MemberCalls;
-  /** A simulation that is stuck lists the operations that are waiting. This function takes applyCh off that list. */
+  /** Undoes the registration of applyCh with `runtime.describeWaiting`, which only a simulated runtime has. */
   readonly #stopDescribingWait: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
@@ -203,7 +203,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const { state } = this.#core;
     if (this.#isKilled || !state.isLeader()) return { index: -1, term: state.term, isLeader: false };
 
-    // These bytes lie in a shared buffer that the next encoding overwrites, so `own` copies them below.
+    // The result is short-lived: the next encoding overwrites it. `#entryPool.own` makes the lasting copy.
     const bytes = encodeBriefly(command, "command");
     if (bytes.length > this.#maxEntryBytes) {
       const limit = `the limit for a log entry is ${this.#maxEntryBytes}`;
@@ -265,7 +265,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (this.#isKilled) return;
     checkSnapshotIndex(index, this.#channel.takenIndex);
 
-    // A storage that has `take` streams the chunks to disk. Otherwise they are collected in memory.
+    // Disk storage offers `take`, which writes the chunks to a file as they come. Otherwise collect them in memory.
     const data = await (this.#storage.take?.(index, chunks) ?? collectChunks(chunks));
     if (!this.#isKilled) this.#compact(index, data);
   }
@@ -367,7 +367,10 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#loop.run();
   }
 
-  /** Hints that the process of leader `id` has died, so that an election can begin before the timeout. */
+  /**
+   * Hints that the process of leader `id` has died, so that an election can begin before the timeout. The hint is
+   * ignored if the leader has been heard from after the time `since`.
+   */
   [Internal.suspectLeader](id: number, since: number): void {
     if (!this.#isKilled) this.#core[Internal.suspectLeader]?.(this.#now(), id, since);
     this.#loop.run();

@@ -28,8 +28,8 @@ export interface Engine<Q extends RequestMessage, A extends Message, S extends R
   makeCore(options: CoreOptions): ReplicaCore<Q, A, S>;
   senderOf(message: Q): number;
   /**
-   * Returns a copy of `message` with `data` as its snapshot chunk. The core leaves out the bytes of a chunk that is on
-   * disk, and the driver fills them in with this method before it sends the message.
+   * Fills in a snapshot chunk: returns a copy of `message` with `data` as the chunk's bytes. The core does no I/O, so
+   * it leaves out the bytes of a chunk that is on disk.
    */
   filled<M extends Q | A>(message: M, data: Uint8Array): M;
   /** @internal Returns the entries that a message asks its recipient to store, or null if there are none. */
@@ -50,13 +50,11 @@ export interface EntryRun {
  */
 export interface MemberOptions {
   /**
-   * Returns the endpoint of a member, or undefined if there is none yet. If this option is set, the endpoints in
-   * `peers` are not used, and this server also answers servers that are not in its member list.
+   * Returns the RPC endpoint (the `ClientEnd`) of a member, or undefined if there is none yet. It must reach only the
+   * server with `member.incarnation`. Otherwise a server that has lost its storage could vote under its old id.
    *
-   * `member.address` is "" for the first members, and for servers that are not in the list.
-   *
-   * The endpoint must reach only the server with `member.incarnation`. Otherwise a server that has lost its storage
-   * could vote under its old id.
+   * With this option, the endpoints in `peers` are not used, and this server also answers servers that are not in its
+   * member list. For those servers, and for the first members, `member.address` is "".
    */
   readonly endOf?: ((member: Member) => ClientEnd | undefined) | undefined;
   /**
@@ -65,11 +63,12 @@ export interface MemberOptions {
    */
   readonly incarnation?: string | undefined;
   /**
-   * True for a server that is not one of the first members. It starts with no members, and waits until a leader adds it
-   * with its `incarnation`. Give the same value at every start from the same storage.
+   * Whether this server joins a running cluster, instead of being one of the first members. A joining server waits
+   * until a leader adds it with its `incarnation`. Give the same value at every start from the same storage.
    *
-   * If your program learns only after the start whether the server is joining, pass a function. The server then starts
-   * with `peers` as its members, and calls the function whenever it might campaign.
+   * - `true`: the server starts with no members.
+   * - A function, for a program that learns the answer only after the start: the server starts with `peers` as its
+   *   members, and calls the function whenever it might campaign.
    */
   readonly isJoining?: boolean | (() => boolean) | undefined;
 }
@@ -106,8 +105,8 @@ export interface LogOptions extends MemberOptions {
   /** @internal Backpressure: while this returns true, messages with entries wait. Heartbeats and votes do not. */
   readonly isFull?: () => boolean;
   /**
-   * @internal After a snapshot, the log may keep entries that the snapshot covers, so that an absent follower can catch
-   * up from them. This limits their number, because each takes heap even if its data is on disk.
+   * @internal How many entries that a snapshot already covers the log may keep, so that an absent follower can catch up
+   * from them. Each takes heap, even if its data is on disk. Entries after the snapshot do not count.
    */
   readonly maxLogEntries?: number | undefined;
 }

@@ -32,8 +32,8 @@ async function readRows(paging: Paging, clock: Clock, from: number, to: number):
     try {
       return await paging.read(from, to);
     } catch (error) {
-      // Storage also throws DiskFullError if the process is out of file descriptors, which is the only cause in a read.
-      // That shortage may pass, so retry.
+      // A read cannot fill the disk. Here DiskFullError means that the process is out of file descriptors, which may
+      // pass, so retry.
       if (!(error instanceof DiskFullError)) throw error;
       await clock.sleep(RETRY_MS);
     }

@@ -6,14 +6,21 @@ import { CALL_OPTIONS, checkOptions, type CallOptions, type Clock } from "../run
 import { isSameList, type MemberList, type MembersView, type ReplicaState } from "./core/index.js";
 import { Pending } from "./pending.js";
 
+interface ChangeInProgress {
+  /** The id of the call that waits for the change. */
+  readonly id: number;
+  readonly next: MemberList;
+  /** The term in which the change began. */
+  readonly term: number;
+}
+
 /** The calls of a replicated log that read, change and follow its members. */
 export class MemberCalls {
   readonly #state: ReplicaState;
   readonly #notLeader: () => Error;
   readonly #calls: Pending<void>;
   readonly #listeners = new Set<() => void>();
-  /** The change in progress, and the term in which it began. */
-  #change: { readonly id: number; readonly next: MemberList; readonly term: number } | null = null;
+  #change: ChangeInProgress | null = null;
   /** The latest report from another server that proved that this server was removed (removal.ts). */
   #removalProof: { readonly list: MemberList; readonly index: number } | null = null;
   #seenMembersVersion: number;
@@ -33,6 +40,7 @@ export class MemberCalls {
     return {
       latest: history.at(Infinity),
       committed: history.at(commitIndex),
+      // The list by which votes are counted: `latest` in Raft, and `committed` in Paxos.
       inEffect: this.#state.members.list,
       isChanging: this.#state.isChangingMembers(),
       // Check the proof again, because a leader may have added this server back since the report.
@@ -46,10 +54,10 @@ export class MemberCalls {
   }
 
   /**
-   * Changes the members to `next`, and resolves once that is committed. `begin` hands the change to the core, and
-   * returns false if this server does not lead. `run` runs the core's effects.
+   * Changes the members to `next`, and resolves once that is committed. The driver supplies the two steps that touch
+   * the core. `propose` appends the change, and returns false if this server does not lead. `flush` sends it.
    */
-  async change(next: MemberList, options: CallOptions, begin: () => boolean, run: () => void): Promise<void> {
+  async change(next: MemberList, options: CallOptions, propose: () => boolean, flush: () => void): Promise<void> {
     checkOptions("changeMembers", options, CALL_OPTIONS);
     const { id, promise } = this.#calls.open(options);
     // The call is already rejected if, for example, its signal was aborted before it began.
@@ -57,14 +65,14 @@ export class MemberCalls {
 
     try {
       const { term } = this.#state;
-      if (!begin()) throw this.#notLeader();
+      if (!propose()) throw this.#notLeader();
       const copy = { generation: next.generation, members: next.members.map((member) => ({ ...member })) };
 
       // The core accepts a change only if the previous one is committed. That change is still recorded here if `update`
       // has not run since its commit, so resolve its call now.
       if (this.#change !== null) this.#calls.resolve(this.#change.id, undefined);
       this.#change = { id, next: copy, term };
-      run();
+      flush();
     } catch (error) {
       this.#calls.reject(id, error as Error);
     }
@@ -94,15 +102,7 @@ export class MemberCalls {
   }
 
   /** Resolves the call if its change is committed, and rejects it if this server no longer leads in the same term. */
-  #settleIfDecided({
-    id,
-    next,
-    term,
-  }: {
-    readonly id: number;
-    readonly next: MemberList;
-    readonly term: number;
-  }): void {
+  #settleIfDecided({ id, next, term }: ChangeInProgress): void {
     const state = this.#state;
     if (isSameList(state.memberHistory.at(state.commitIndex), next)) {
       this.#calls.resolve(id, undefined);

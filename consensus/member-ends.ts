@@ -43,13 +43,17 @@ export class MemberEnds {
   }
 
   /**
-   * Whether to handle a request from server `id`. A lagging server must follow a leader that its log does not name yet.
+   * Whether to handle a request from server `id`. If the members can change, any id is accepted, because this server
+   * may lag, and must then follow a leader that its log does not name yet.
    */
   accepts(id: number): boolean {
     return this.isDynamic || this.#ends.has(id);
   }
 
-  /** Returns the endpoint of server `id`. If `member` is given, its address is used instead of the member list's. */
+  /**
+   * Returns the endpoint of server `id`. The core passes `member` if it has newer details than its member list: a
+   * lagging Paxos server learns its leader's address from that leader's messages.
+   */
   get(id: number, member?: Member): ClientEnd | undefined {
     if (this.#endOf === undefined) return this.#ends.get(id);
     if (member !== undefined) return this.#endOf(member);
