@@ -251,13 +251,15 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
       if (isPaged(entry)) return this.#readFrom(index);
 
       const { type, term, data } = entry;
-      if (type === EntryType.command) {
-        this.#batch.push({ type: "command", index, term, command: decode(data) });
-      } else if (this.#batch.length === 0) {
+      const isCommand = type === EntryType.command;
+      if (!isCommand && this.#batch.length === 0) {
+        // No undelivered command precedes this entry, so the consumer can skip it right now.
         this.#takenIndex = index;
+        continue;
       }
 
-      if (this.#batch.length > 0) bytes += data.length;
+      if (isCommand) this.#batch.push({ type: "command", index, term, command: decode(data) });
+      bytes += data.length;
       if (bytes >= BATCH_BYTES) break;
     }
   }

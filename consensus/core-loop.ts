@@ -88,11 +88,11 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
       this.#failIfBroken(error);
       // The core also throws to refuse an invalid message, which does not stop the server. It may have adopted the
       // message's higher term first, so its effects must still run.
-      this.run();
+      this.runEffects();
       throw error;
     }
     if (event.type === "request" || event.type === "tick") this.#host.onRequestOrTick();
-    this.run();
+    this.runEffects();
   }
 
   /** Stops this server on a broken invariant, so that the damage cannot spread. The caller rethrows the error. */
@@ -101,7 +101,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
   }
 
   /** Runs the effects that the core has queued. Call it after every direct call into the core. */
-  run(): void {
+  runEffects(): void {
     // A write that completes synchronously re-enters this method. The outer call then runs the new effects.
     if (this.#isRunning) return;
 
@@ -184,7 +184,7 @@ export class CoreLoop<Q extends RequestMessage, A extends Message, S extends Rep
       this.#failIfBroken(error);
       throw error;
     }
-    this.run();
+    this.runEffects();
   };
 
   /**

@@ -29,6 +29,7 @@ import { ApplyChannel } from "./apply-channel.js";
 import { CoreLoop, type Gated, type Notice } from "./core-loop.js";
 import {
   resolveReplicaConfig,
+  type CoreOptions,
   type ElectionReason,
   type Entry,
   type LeaderCommit,
@@ -39,7 +40,7 @@ import {
   type ReplicaState,
   type RequestMessage,
 } from "./core/index.js";
-import type { Engine, EntryRun, ReplicaOptions } from "./engine.js";
+import type { Engine, EntryRun, LogOptions, ReplicaOptions } from "./engine.js";
 import { readEntries } from "./entry-reader.js";
 import { KilledError, NotLeaderError, StorageFailedError } from "./errors.js";
 import { Gate } from "./gate.js";
@@ -49,6 +50,7 @@ import { idsOf, MemberEnds } from "./member-ends.js";
 import { Messenger } from "./messenger.js";
 import { ObservedCore, OBSERVER_SOURCE, type ObserverSource, type ReplicaObserver } from "./observer.js";
 import { checkLogOptions } from "./options.js";
+import type { OpenCall } from "./pending.js";
 import { ReadCalls } from "./read-calls.js";
 import { removalPoll } from "./removal.js";
 import { blobOf, checkSnapshotIndex, collectChunks } from "./snapshot-input.js";
@@ -74,6 +76,27 @@ function defaultObserverOf(
 ): ReplicaObserver<RequestMessage, Message, ReplicaState> | undefined {
   return runtime[OBSERVER_SOURCE]?.();
 }
+
+/** Loads the stored state of server `me`, and returns it with everything else that its core starts from. */
+function loadCoreOptions(engineName: string, options: LogOptions, me: number, ids: readonly number[]): CoreOptions {
+  const { incarnation, isJoining, sendsChecksums, persister, runtime } = options;
+  return {
+    me,
+    members: ids,
+    incarnation,
+    isJoining,
+    sendsChecksums,
+    config: resolveReplicaConfig(options.config),
+    random: forkRandom(runtime.random, `${engineName.toLowerCase()} ${me}`),
+    stored: persister.load(),
+    memoryBytes: persister[Internal.paging]?.memoryBytes,
+    maxLogEntries: options.maxLogEntries,
+    now: runtime.clock.now(),
+  };
+}
+
+/** Returns the given entries with their data, which it reads from disk. */
+type EntryReader = (run: EntryRun) => Promise<Entry[]>;
 
 /** The argument of `retainAfter` with which storage keeps no entry that a snapshot covers. */
 const RETAIN_NONE = Infinity;
@@ -113,9 +136,9 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #observer: ReplicaObserver<Q, A, S> | undefined;
 
   constructor(engine: Engine<Q, A, S>, options: ReplicaOptions<Q, A, S>) {
-    const { incarnation, isJoining, sendsChecksums, runtime } = options;
-    const { myId: me, ids } = idsOf(options);
-    this.id = me;
+    const { runtime } = options;
+    const { myId, ids } = idsOf(options);
+    this.id = myId;
     this.#runtime = runtime;
     this.#storage = options.persister;
     this.#onFailure = options.onFailure;
@@ -124,19 +147,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#observer = options.observer ?? defaultObserverOf(runtime as ObserverSource);
 
     // Create the core from the stored state.
-    const coreOptions = {
-      me,
-      members: ids,
-      incarnation,
-      isJoining,
-      sendsChecksums,
-      config: resolveReplicaConfig(options.config),
-      random: forkRandom(runtime.random, `${engine.name.toLowerCase()} ${me}`),
-      stored: this.#storage.load(),
-      memoryBytes: this.#storage[Internal.paging]?.memoryBytes,
-      maxLogEntries: options.maxLogEntries,
-      now: runtime.clock.now(),
-    };
+    const coreOptions = loadCoreOptions(engine.name, options, myId, ids);
     const { electionTimeoutMaxMs, maxEntryBytes } = coreOptions.config;
     this.#maxEntryBytes = maxEntryBytes;
     const core = engine.makeCore(coreOptions);
@@ -147,16 +158,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     // to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
-
-    // A storage with `paging` can read entries back, so the log need not keep their data in memory. Both applyCh and
-    // the messages to other servers then read from disk.
-    const paging = this.#storage[Internal.paging];
-    let readForPeer: ((run: EntryRun) => Promise<Entry[]>) | undefined;
-    if (paging) {
-      const read = (run: EntryRun): Promise<Entry[]> => readEntries(paging, runtime.clock, run);
-      this.#channel.paged = { read, onFailed: (error) => this.#onStorageFailed(error) };
-      readForPeer = (run) => this.#readForPeer(read, run);
-    }
+    const readForPeer = this.#setUpPaging();
 
     // These hold the promises of the calls that wait for the core.
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
@@ -164,37 +166,71 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#members = new MemberCalls(state, runtime.clock, () => this.#notLeaderError());
 
     // Connect the core to its timer, its storage and the other servers.
-    const ends = new MemberEnds(options, state);
-    const pollRemoval = removalPoll({
-      state,
-      ends,
-      serviceName: engine.name,
-      intervalMs: electionTimeoutMaxMs,
-      calls: this.#members,
-    });
-    this.#loop = new CoreLoop(this.#core, this.#storage, runtime, {
-      release: (effect) => this.#release(effect),
-      notify: (effect) => this.#notify(effect),
-      onRequestOrTick: () => this.#sampleLag(),
-      onEffectsDone: () => this.#onEffectsDone(),
-      onTimer: () => pollRemoval(this.#now()),
-      onBroken: (error) => this.#fail(error),
-      onWriteFailed: (error) => this.#onStorageFailed(error),
-    });
+    const endpoints = new MemberEnds(options, state);
+    this.#loop = this.#makeLoop(engine.name, endpoints, electionTimeoutMaxMs);
     this.#messenger = new Messenger(engine, state, {
-      peers: ends,
+      peers: endpoints,
       gate: new Gate(runtime.clock, options.isFull ?? (() => false)),
       readEntries: readForPeer,
       step: (event) => this.#loop.step(event),
     });
     this.service = this.#messenger.service;
 
-    this.#stopDescribingWait = runtime.describeWaiting?.(() =>
-      this.#channel.isWaiting
-        ? [`applyCh of ${engine.name} server ${me} after index ${this.#channel.appliedIndex}`]
-        : [],
-    );
+    this.#stopDescribingWait = runtime.describeWaiting?.(() => this.#describeWait(engine.name));
     this.#loop.start();
+  }
+
+  /**
+   * Lets applyCh read entries back from disk, if the storage can do that ("paging"). The log then need not keep their
+   * data in memory. Returns the reader for messages to other servers, or undefined without paging.
+   */
+  #setUpPaging(): EntryReader | undefined {
+    const paging = this.#storage[Internal.paging];
+    if (!paging) return undefined;
+
+    const read: EntryReader = (run) => readEntries(paging, this.#runtime.clock, run);
+    this.#channel.paged = { read, onFailed: (error) => this.#onStorageFailed(error) };
+    return (run) => this.#readForPeer(read, run);
+  }
+
+  /** Reads entries from disk for a message to another server. */
+  async #readForPeer(read: EntryReader, run: EntryRun): Promise<Entry[]> {
+    try {
+      return await read(run);
+    } catch (error) {
+      if (run.firstIndex > this.#core.state.snapshotIndex) throw error;
+
+      // The snapshot covers the first entry, so storage was free to delete it. Drop all such entries from the log too.
+      // The core then sends the snapshot to the peer instead.
+      this.#core.dropRetained?.();
+      throw new KvraftError("BUSY", `entry ${run.firstIndex} has just been compacted; ask again`, { cause: error });
+    }
+  }
+
+  #makeLoop(engineName: string, endpoints: MemberEnds, electionTimeoutMaxMs: number): CoreLoop<Q, A, S> {
+    // A removed server gets no more messages. So a server without a leader asks the others whether it was removed.
+    const askIfRemoved = removalPoll({
+      state: this.#core.state,
+      ends: endpoints,
+      serviceName: engineName,
+      intervalMs: electionTimeoutMaxMs,
+      onReport: (list, commitIndex) => this.#members.onMembersReport(list, commitIndex),
+    });
+    return new CoreLoop(this.#core, this.#storage, this.#runtime, {
+      release: (effect) => this.#release(effect),
+      notify: (effect) => this.#notify(effect),
+      onRequestOrTick: () => this.#sampleLag(),
+      onEffectsDone: () => this.#onEffectsDone(),
+      onTimer: () => askIfRemoved(this.#now()),
+      onBroken: (error) => this.#fail(error),
+      onWriteFailed: (error) => this.#onStorageFailed(error),
+    });
+  }
+
+  /** Says what applyCh is waiting for. A simulation prints this if it gets stuck. */
+  #describeWait(engineName: string): string[] {
+    if (!this.#channel.isWaiting) return [];
+    return [`applyCh of ${engineName} server ${this.id} after index ${this.#channel.appliedIndex}`];
   }
 
   // ---- the service's side -------------------------------------------------------------------------------------------
@@ -215,7 +251,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (index === 0) return { index: -1, term: state.term, isLeader: false };
 
     const { term } = state;
-    this.#loop.run();
+    this.#loop.runEffects();
     this.#loop.scheduleFlush();
     return { index, term, isLeader: true };
   }
@@ -271,30 +307,21 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #compact(index: number, data: SnapshotBlob): void {
-    if (this.#core.compact(this.#now(), index, data)) this.#loop.run();
+    if (this.#core.compact(this.#now(), index, data)) this.#loop.runEffects();
+    // The snapshot's bytes may leave memory once they are on disk.
     data.release();
-
-    // The log may retain entries that the snapshot covers, so that a lagging follower can catch up without the
-    // snapshot. Storage must then keep them readable. But a snapshot that is small enough to stay in memory is cheap to
-    // send, so those entries are not worth their disk space.
-    const paging = this.#storage[Internal.paging];
-    if (!paging) return;
-    const isLarge = data.length > paging.memoryBytes;
-    paging.retainAfter(isLarge ? this.#core.state.log.lastIncludedIndex : RETAIN_NONE);
+    this.#retainCoveredEntries(data.length);
   }
 
-  /** Reads entries from disk for a message to another server. */
-  async #readForPeer(read: (run: EntryRun) => Promise<Entry[]>, run: EntryRun): Promise<Entry[]> {
-    try {
-      return await read(run);
-    } catch (error) {
-      if (run.firstIndex > this.#core.state.snapshotIndex) throw error;
-
-      // The snapshot covers the first entry, so storage was free to delete it. Drop all such entries from the log too.
-      // The core then sends the snapshot to the peer instead.
-      this.#core.dropRetained?.();
-      throw new KvraftError("BUSY", `entry ${run.firstIndex} has just been compacted; ask again`, { cause: error });
-    }
+  /**
+   * Tells storage which of the entries that a new snapshot covers it must keep. Sending a large snapshot is expensive,
+   * so storage then keeps all that the log still has, for lagging followers. After a small snapshot it keeps none.
+   */
+  #retainCoveredEntries(snapshotBytes: number): void {
+    const paging = this.#storage[Internal.paging];
+    if (!paging) return;
+    const isLarge = snapshotBytes > paging.memoryBytes;
+    paging.retainAfter(isLarge ? this.#core.state.log.lastIncludedIndex : RETAIN_NONE);
   }
 
   /** Stops sending snapshots up to `index` to other servers, because the service has found its state to be wrong. */
@@ -316,7 +343,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     return this.#startRead(this.#reads.openLeadershipCheck());
   }
 
-  #startRead({ id, promise }: ReturnType<ReadCalls["openLeadershipCheck"]>): Promise<void> {
+  #startRead({ id, promise }: OpenCall<void>): Promise<void> {
     // The call is already rejected if, for example, its signal was aborted before it began.
     if (!this.#reads.has(id)) return promise;
 
@@ -340,31 +367,36 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     } else if (target === this.id) {
       calls.resolve(id, undefined);
     } else {
-      // The wish holds the internal options of a transfer: which successors to prefer, and how long to wait.
-      const wish = { ...wishOf(options), preferred: this[Internal.preferredLeaders] };
-      const { keepsWaiting } = wish;
-      // The core waits for a stalled target while `keepsWaiting` returns true. End that wait too once the call has been
-      // aborted or has timed out.
-      if (keepsWaiting !== undefined) wish.keepsWaiting = () => calls.has(id) && keepsWaiting();
-
-      calls.begin(id, () => {
-        if (!this.#core.transfer(this.#now(), target, wish)) return false;
-        this.#loop.run();
-        return true;
-      });
+      this.#beginTransfer(id, target, options);
     }
     return promise;
   }
 
+  #beginTransfer(callId: number, target: number | undefined, options: CallOptions): void {
+    // kvraft's own callers may attach internal options (transfer-calls.ts). With `keepsWaiting`, the core goes on
+    // waiting for a stalled target as long as that function returns true. It must stop once the call is cancelled.
+    const coreOptions = { ...wishOf(options), preferred: this[Internal.preferredLeaders] };
+    const callerKeepsWaiting = coreOptions.keepsWaiting;
+    if (callerKeepsWaiting !== undefined) {
+      coreOptions.keepsWaiting = () => this.#transfers.has(callId) && callerKeepsWaiting();
+    }
+
+    this.#transfers.begin(callId, () => {
+      const hasTarget = this.#core.transfer(this.#now(), target, coreOptions);
+      if (hasTarget) this.#loop.runEffects();
+      return hasTarget;
+    });
+  }
+
   stepDown(): void {
     if (!this.#isKilled) this.#core.stepDown(this.#now());
-    this.#loop.run();
+    this.#loop.runEffects();
   }
 
   /** While it is suspended, this server is a follower that starts no election. */
   [Internal.suspend](isSuspended: boolean): void {
     if (!this.#isKilled) this.#core[Internal.suspend]?.(this.#now(), isSuspended);
-    this.#loop.run();
+    this.#loop.runEffects();
   }
 
   /**
@@ -373,7 +405,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
    */
   [Internal.suspectLeader](id: number, since: number): void {
     if (!this.#isKilled) this.#core[Internal.suspectLeader]?.(this.#now(), id, since);
-    this.#loop.run();
+    this.#loop.runEffects();
   }
 
   get [Internal.electionReason](): ElectionReason | undefined {
@@ -383,7 +415,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   /** Makes a leader tell its followers of each commit promptly for `durationMs`, so that they can serve reads. */
   announceCommits(durationMs: number): void {
     if (!this.#isKilled) this.#core.announceCommits?.(this.#now(), durationMs);
-    this.#loop.run();
+    this.#loop.runEffects();
   }
 
   members(): MembersView {
@@ -391,14 +423,14 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   changeMembers(next: MemberList, options: CallOptions = {}): Promise<void> {
-    const begin = (): boolean => !this.#isKilled && this.#core.changeMembers(this.#now(), next);
+    const propose = (): boolean => !this.#isKilled && this.#core.changeMembers(this.#now(), next);
     // The core sends a change only at a flush, as it does with commands. `flush` also runs the core's effects.
-    return this.#members.change(next, options, begin, this.#loop.flush);
+    return this.#members.change(next, options, propose, this.#loop.flush);
   }
 
   setFirstMembers(list: MemberList): void {
     if (!this.#isKilled) this.#core.setFirstMembers?.(this.#now(), list);
-    this.#loop.run();
+    this.#loop.runEffects();
   }
 
   onMembers(listener: () => void): () => void {

@@ -7,6 +7,11 @@ import { entryOf, isPaged, type Entry } from "./core/index.js";
 import type { EntryRun } from "./engine.js";
 
 const RETRY_MS = 100;
+/**
+ * Storage holds an entry as an array, its "row". In both engines, a row ends with these three fields of the entry: the
+ * term, the type and the data. Paxos stores a ballot before them.
+ */
+const ENTRY_FIELD_COUNT = 3;
 
 /**
  * Returns the same entries, with the data of the paged ones (core/paged-entries.ts) read back from storage.
@@ -19,9 +24,8 @@ export async function readEntries(paging: Paging, clock: Clock, { firstIndex, en
   return entries.map((entry, i) => {
     if (!isPaged(entry)) return entry;
     const row = rows[i];
-    // A row is an entry as storage holds it: an array that ends with the term, the type and the data. Paxos stores
-    // a ballot before those three. In both engines, the same index and term mean the same entry.
-    const stored = row && entryOf(row.slice(-3));
+    const stored = row && entryOf(row.slice(-ENTRY_FIELD_COUNT));
+    // In both engines, the same index and term mean the same entry.
     if (stored?.term === entry.term) return stored;
     throw new InvariantError(`entry ${firstIndex + i} of term ${entry.term} is no longer stored`);
   });

@@ -11,15 +11,13 @@ export class LagTracker {
   currentAsOfMs = -Infinity;
 
   update(latest: LeaderCommit | null, appliedIndex: number): void {
-    // If even the latest sample is applied, it supersedes the older one that was awaited.
-    if (latest !== null && appliedIndex >= latest.index) this.#awaited = latest;
-
-    if (this.#awaited !== null && appliedIndex >= this.#awaited.index) {
-      this.currentAsOfMs = Math.max(this.currentAsOfMs, this.#awaited.at);
-      this.#awaited = null;
+    const isLatestApplied = latest !== null && appliedIndex >= latest.index;
+    const sample = isLatestApplied ? latest : this.#awaited;
+    if (sample !== null) {
+      // Keep waiting for the same sample. Under constant load, the latest one would always be out of reach.
+      if (appliedIndex < sample.index) return;
+      this.currentAsOfMs = Math.max(this.currentAsOfMs, sample.at);
     }
-
-    // Keep an awaited sample until it is applied. Under constant load, the latest sample would always be out of reach.
-    this.#awaited ??= latest;
+    this.#awaited = latest;
   }
 }

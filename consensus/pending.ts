@@ -7,6 +7,12 @@ interface Waiter<T> {
   readonly stopWatching: (() => void) | undefined;
 }
 
+/** A call that `Pending.open` has registered, and the promise for its caller. */
+export interface OpenCall<T> {
+  readonly id: number;
+  readonly promise: Promise<T>;
+}
+
 /** Pending calls by id, each with its own timeout and abort signal. Settling an unknown id does nothing. */
 export class Pending<T> {
   readonly #clock: Clock;
@@ -30,7 +36,7 @@ export class Pending<T> {
   }
 
   /** Registers a new call. Its promise is settled by `resolve` or `reject`, or by its timeout or abort signal. */
-  open(options: CallOptions): { id: number; promise: Promise<T> } {
+  open(options: CallOptions): OpenCall<T> {
     const id = ++this.#count;
     // A call does not start if its options are invalid, its timeout is 0 or its signal is already aborted.
     const startError = refusal(this.#what, options);

@@ -6,7 +6,7 @@
 
 import type { Clock } from "../runtime/index.js";
 import type { ApplyChannel } from "./apply-channel.js";
-import { Pending } from "./pending.js";
+import { Pending, type OpenCall } from "./pending.js";
 
 /** Pending readBarrier calls (ReadIndex). The core confirms leadership, then the service must apply the read index. */
 export class ReadCalls extends Pending<void> {
@@ -26,7 +26,7 @@ export class ReadCalls extends Pending<void> {
   }
 
   /** Opens a read that resolves once leadership is confirmed, without waiting for the service to apply anything. */
-  openLeadershipCheck(): ReturnType<Pending<void>["open"]> {
+  openLeadershipCheck(): OpenCall<void> {
     const call = this.open({});
     const forget = (): void => void this.#leadershipChecks.delete(call.id);
     this.#leadershipChecks.add(call.id);

@@ -4,7 +4,6 @@
 
 import { isCount } from "../runtime/index.js";
 import { packMembers, unpackMembers, type MemberList, type ReplicaState } from "./core/index.js";
-import type { MemberCalls } from "./member-calls.js";
 import type { MemberEnds } from "./member-ends.js";
 
 export const MEMBERS_METHOD = "Members";
@@ -18,6 +17,18 @@ export function reportMembers({ commitIndex, memberHistory }: ReplicaState): rea
   return committedList.generation === 0 ? [commitIndex] : [commitIndex, packMembers(committedList)];
 }
 
+interface MembersReport {
+  readonly list: MemberList;
+  readonly commitIndex: number;
+}
+
+/** The inverse of `reportMembers`. Returns null if the reply has no list. Throws if the list is malformed. */
+function parseReport(reply: unknown): MembersReport | null {
+  if (!Array.isArray(reply) || reply.length < 2) return null;
+  const [commitIndex, members] = reply as unknown[];
+  return isCount(commitIndex) ? { list: unpackMembers(members), commitIndex } : null;
+}
+
 interface RemovalPollOptions {
   readonly state: ReplicaState;
   readonly ends: MemberEnds;
@@ -26,45 +37,38 @@ interface RemovalPollOptions {
   /** The least time between two polls. */
   readonly intervalMs: number;
   /** Receives each reported list, and decides whether it proves that this server was removed. */
-  readonly calls: MemberCalls;
+  readonly onReport: (list: MemberList, commitIndex: number) => void;
 }
 
 /**
  * Returns a function that asks the other members for their committed list, if this server knows no leader and a poll is
  * due. The driver calls it whenever the core's timer has fired.
  */
-export function removalPoll({
-  state,
-  ends,
-  serviceName,
-  intervalMs,
-  calls,
-}: RemovalPollOptions): (now: number) => void {
+export function removalPoll(options: RemovalPollOptions): (now: number) => void {
+  const { state, ends, serviceName, intervalMs, onReport } = options;
+
+  async function ask(id: number): Promise<void> {
+    let report: MembersReport | null;
+    try {
+      report = parseReport(await ends.get(id)?.call(`${serviceName}.${MEMBERS_METHOD}`, []));
+    } catch {
+      // The call fails on a server of an old release, which lacks the method. Ignore that, and a malformed reply too.
+      return;
+    }
+    if (report !== null) onReport(report.list, report.commitIndex);
+  }
+
   let nextAt = -Infinity;
   return (now) => {
     const { leader, me, members } = state;
     if (leader !== null || now < nextAt) return;
 
     // A cluster with fixed members needs no poll, and must send none: the tests of MIT's labs count the messages.
+    // The members may have changed if the program can supply endpoints for new servers, or the log holds a change.
     const mayHaveChanged = ends.isDynamic || members.list.generation > 0;
     if (!mayHaveChanged) return;
 
     nextAt = now + intervalMs;
     for (const { id } of members.list.members) if (id !== me) void ask(id);
   };
-
-  async function ask(id: number): Promise<void> {
-    let report: readonly [MemberList, number];
-    try {
-      const reply = await ends.get(id)?.call(`${serviceName}.${MEMBERS_METHOD}`, []);
-      if (!Array.isArray(reply) || reply.length < 2) return;
-      const [commitIndex, members] = reply as unknown[];
-      if (!isCount(commitIndex)) return;
-      report = [unpackMembers(members), commitIndex];
-    } catch {
-      // The call fails on a server of an old release, which lacks the method. Ignore that, and a malformed reply too.
-      return;
-    }
-    calls.onMembersReport(...report);
-  }
 }
