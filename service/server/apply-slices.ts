@@ -5,9 +5,8 @@
 // changed, and its readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot
 // starve them.
 //
-// A lease's keep-alive need not wait for a paused entry (`handleEarly` in queries.ts). If it overtakes a large write,
-// it can succeed although another node has already applied the lease's revocation. A lease's first keep-alive under a
-// new leader does wait for the write.
+// The start of a slice is also the place to check the heap. While a server is *loading*, from its start or a snapshot
+// until it has caught up with the log, it must fail with a clear error before V8 would run out of heap.
 
 import {
   Internal,
@@ -36,12 +35,13 @@ export class ApplySlices {
    */
   applying: Promise<void> | null = null;
   readonly #runtime: Runtime;
+  /** Throws a HeapTooSmallError if the heap is about to overflow. It is set only while the server is loading. */
   #checkHeap: (() => void) | undefined;
   readonly #slicer: TimeSlicer;
   readonly #status: ReplicatedLog["status"];
   readonly #logBytes: () => number;
   readonly #clock: Clock;
-  /** The time of the first pause since the loop last had nothing to apply. */
+  /** The time of the first pause since the loop last had nothing to apply. Infinity if it has not paused since. */
   #busySinceMs = Infinity;
 
   constructor(runtime: Runtime, status: ReplicatedLog["status"], logBytes: () => number) {
@@ -57,18 +57,23 @@ export class ApplySlices {
     });
   }
 
-  /** Checks the heap before each step, while the server catches up from its start or a snapshot at index `first`. */
+  /**
+   * Starts the heap checks, if the runtime has them. The load begins after the entry `first`, which is 0 or a
+   * snapshot's.
+   */
   beginLoad(first: number): void {
     const progress = (): number => {
       const { appliedIndex, lastIndex } = this.#status();
       return (appliedIndex - first) / (lastIndex - first);
     };
-    // The heap grows when a batch is decoded, not while it is applied, so the growth so far does not predict the next
-    // batch. An empty log has a progress of NaN.
+    // The check also needs the bytes of the log that are still to come. It cannot infer them from the heap's growth so
+    // far, because the heap grows in jumps, whenever a batch of entries is decoded. An empty log has a progress of NaN,
+    // which `|| 0` covers.
     const bytesLeft = (): number => this.#logBytes() * (1 - progress()) || 0;
     this.#checkHeap = this.#runtime[Internal.guardHeap]?.(progress, bytesLeft);
   }
 
+  /** Whether the heap is being checked. It never is if the runtime has no heap check. */
   get isLoading(): boolean {
     return this.#checkHeap !== undefined;
   }
@@ -82,7 +87,10 @@ export class ApplySlices {
     return this.#slicer.isSpent;
   }
 
-  /** Whether a read barrier is likely to take long. */
+  /**
+   * Whether the loop has been behind the commit index for a while. A read barrier waits for the loop, so it is slow
+   * too.
+   */
   get isBacklogged(): boolean {
     return this.#busySinceMs !== Infinity && this.#clock.now() - this.#busySinceMs >= BACKLOG_MS;
   }
@@ -136,7 +144,8 @@ export class ApplySlices {
   }
 
   /**
-   * Like `runSlice`, but it charges for time if that costs more. Simulated time stands still meanwhile, so runs stay
+   * Continues an entry until it ends or the slice is used up. It runs in small parts, and charges each part for its
+   * work or for its duration, whichever is more. Under the simulator's clock the duration is 0, so tests stay
    * deterministic.
    */
   #runSlice<R>(steps: Steps<R>): IteratorResult<void, R> {

@@ -1,19 +1,24 @@
 // Log compaction: decides when a server takes a snapshot, and streams it to the log.
 //
-// It also bounds the log. A snapshot of a large state takes long, and the log grows meanwhile. So that growth is tied
-// to the snapshot's progress: if the log gains too much, the snapshot first drops its throttle, and then new entries
-// wait. They wait for the next chunks only, not for the end of the snapshot, so writers slow down but do not stall.
+// A snapshot is normally *throttled*: it sleeps between its writes, so that clients keep most of the CPU. A snapshot of
+// a large state therefore takes long, and the log grows meanwhile. That growth is the log's *gain*. To bound the log,
+// the gain is tied to the bytes that the snapshot has written so far:
 //
-// For example, with `growsWithState`, `maxRaftState` is 64 MiB and the last snapshot took 200 MiB. The next one begins
-// when the log has grown by 200 MiB. When it has written 40 MiB, it runs unthrottled if the log has gained over 10 MiB
-// meanwhile. New entries wait if the gain is over 52 MiB, which is half of 64 + 40.
+//   gain above                      effect
+//   written / 4                     the snapshot runs without its throttle
+//   (maxRaftState + written) / 2    new entries wait, if the option `growsWithState` is set
+//
+// New entries wait only for the next chunks, not for the end of the snapshot, so writers slow down but do not stall.
+// For example, if the target size of the log, `maxRaftState`, is 64 MiB and 40 MiB are written, the two thresholds are
+// 10 and 52 MiB.
 //
 // A server that starts with a long log takes no snapshot until it has replayed that log, because the next start would
 // have to replay the rest again. The snapshot that has become due meanwhile is not throttled.
 //
-// A node with a port keeps up to 8 MiB of the replaced entries in memory, so a follower that lags by less needs no
-// snapshot. If the snapshot is larger than 32 MiB, the leader also keeps older entries, up to the snapshot's size, for
-// a follower that has answered in the last ten minutes. Restarting that follower then costs no snapshot transfer.
+// This file does not decide which of the compacted entries are kept for lagging followers. A node that listens on the
+// network keeps up to 8 MiB of them in memory. If the snapshot is larger than 32 MiB, the leader also keeps older
+// entries, up to the snapshot's size, for a follower that has answered in the last ten minutes. Restarting that
+// follower then costs no snapshot transfer.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { Internal, type Runtime } from "../../runtime/index.js";
@@ -31,9 +36,7 @@ const SNAPSHOT_AT = 0.75;
 const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
 /** A snapshot drops its throttle if the log gains more than this for each byte that the snapshot has written. */
 const UNTHROTTLED_GAIN = 1 / 4;
-/**
- * New entries wait if the log gains more than this for each byte, beyond a burst of this fraction of `maxRaftState`.
- */
+/** New entries wait if the log gains more than this fraction of the sum of `maxRaftState` and the bytes written. */
 const MAX_GAIN = 1 / 2;
 /** A smaller log is replayed within milliseconds, so no snapshot waits for that. */
 const NOTICEABLE_LOG_BYTES = 64 << 10;
@@ -52,7 +55,7 @@ interface CompactionOptions {
 }
 
 /** The server whose log is compacted. */
-interface Compacted {
+interface CompactingServer {
   readonly log: ReplicatedLog;
   readonly [Internal.access]: ReadableState;
   readonly lastApplied: number;
@@ -63,10 +66,10 @@ interface Compacted {
 export class Compaction {
   /** Whether snapshots have no throttle, for example because the server is about to stop. */
   isInHurry = false;
-  readonly #server: Compacted;
+  readonly #server: CompactingServer;
   readonly #machine: Replicated<never, unknown>;
   readonly #options: CompactionOptions;
-  readonly #begin: () => void;
+  readonly #onSnapshotDue: () => void;
   /** The smallest size of the log since the last snapshot, and the size of that snapshot. */
   #minLogBytes = 0;
   #snapshotBytes = 0;
@@ -85,11 +88,16 @@ export class Compaction {
   #writtenBytes = 0;
 
   /** `begin` is called when a snapshot is due, and must call `snapshot`. */
-  constructor(server: Compacted, machine: Replicated<never, unknown>, options: CompactionOptions, begin: () => void) {
+  constructor(
+    server: CompactingServer,
+    machine: Replicated<never, unknown>,
+    options: CompactionOptions,
+    begin: () => void,
+  ) {
     this.#server = server;
     this.#machine = machine;
     this.#options = options;
-    this.#begin = begin;
+    this.#onSnapshotDue = begin;
   }
 
   get isSaving(): boolean {
@@ -114,10 +122,13 @@ export class Compaction {
     const { maxRaftState, growsWithState } = this.#options;
     if (!growsWithState || maxRaftState <= 0) return false;
     if (this.#saving !== null && this.#gain() > MAX_GAIN * (maxRaftState + this.#writtenBytes)) return true;
-    // A log that is far too large also holds back new entries until the committed ones are applied, because no snapshot
-    // can compact them before. A rebuild is exempt: it applies nothing until the group has committed more.
-    const usualBytes = 2 * this.#targetBytes + maxRaftState;
-    if (this.#log.stateSize() <= usualBytes || this.#server[Internal.isRebuilding]) return false;
+
+    // Normally the log reaches its target size, and gains less than that again during a snapshot. `maxNormalBytes` adds
+    // a margin to that. A log that is even larger also holds back new entries until the committed ones are applied,
+    // because no snapshot can compact them before. A rebuild is exempt: it applies nothing until the group has
+    // committed more.
+    const maxNormalBytes = 2 * this.#targetBytes + maxRaftState;
+    if (this.#log.stateSize() <= maxNormalBytes || this.#server[Internal.isRebuilding]) return false;
     const { appliedIndex, commitIndex } = this.#log.status();
     return appliedIndex < commitIndex;
   };
@@ -126,7 +137,7 @@ export class Compaction {
     return this.#log.stateSize() - this.#gainFrom;
   }
 
-  /** See `Rsm.snapshot`. */
+  /** Resolves once a snapshot covers all entries that are applied now, or at once if the state is being replaced. */
   async snapshot(): Promise<void> {
     const index = this.#server.lastApplied;
     const compacting = this.#options[Internal.compactInstead]?.();
@@ -134,10 +145,13 @@ export class Compaction {
       await compacting;
       if (this.#log.status().killed) throw new StoppedError("this server was stopped");
     }
+
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
+
     // A state that is being replaced needs no snapshot. A restore starts from a snapshot, and a new snapshot follows
-    // each rebuild, which is the repair of a diverged replica.
+    // each rebuild, which is the repair of a diverged replica. If `refuse` returns a promise in place of null,
+    // `whenReadable` returns that promise, and does not wait or save.
     const refuse = (): Promise<void> | null => (this.#server.isRestoring ? Promise.resolve() : null);
     await this.#server[Internal.access].whenReadable<void>(() => this.#saveUnlessCovered(index), { refuse });
   }
@@ -155,27 +169,34 @@ export class Compaction {
     const index = this.#server.lastApplied;
     const machine = this.#machine;
     const { view: chunks, signal } = this.#server[Internal.access].freeze(() => machine.snapshot());
+
+    // A snapshot may begin before the log has its target size. Growth up to that size does not count as gain.
     this.#gainFrom = Math.max(this.#log.stateSize(), this.#targetBytes);
     this.#writtenBytes = 0;
     const followsReplay = this.#followsReplay;
     this.#followsReplay = false;
-    const isBehind = (): boolean =>
+    const isUnthrottled = (): boolean =>
       followsReplay || this.isInHurry || this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
+
+    // If the state machine's chunks are a point-in-time view ("stable"), they are written gradually, `pieceBytes` at a
+    // time, while entries are applied. Otherwise they must all be copied now.
     const stream = machine.hasStableSnapshots
-      ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isBehind)
+      ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isUnthrottled)
       : joinChunks(chunks);
     try {
-      await this.#log.saveSnapshot(index, this.#counted(stream, signal));
+      await this.#log.saveSnapshot(index, this.#countWritten(stream, signal));
     } catch (error) {
+      // The signal aborts if a restore or a rebuild replaces the state, which makes this snapshot pointless.
       if (signal.aborted && error === signal.reason) return;
       throw error;
     }
+
     this.#snapshotBytes = this.#writtenBytes;
     this.#minLogBytes = this.#log.stateSize();
-    if (this.#isLarge(this.#minLogBytes, 0)) this.#backlogEnd = this.#log.status().lastIndex;
+    if (this.#isWorthSnapshot(this.#minLogBytes, /* fromBytes */ 0)) this.#backlogEnd = this.#log.status().lastIndex;
   }
 
-  async *#counted(
+  async *#countWritten(
     buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
@@ -199,7 +220,10 @@ export class Compaction {
     if (this.#backlogEnd <= index) this.#backlogEnd = Infinity;
   }
 
-  /** Notes that a snapshot has failed. It is retried only when the log has grown again. */
+  /**
+   * Notes that a snapshot has failed. It is retried only when the log has grown again. With `growsWithState`, the
+   * log must grow by as much as the failed attempt wrote, just as it must after a successful one.
+   */
   onFailed(): void {
     this.#minLogBytes = this.#log.stateSize();
     this.#snapshotBytes = this.#writtenBytes;
@@ -215,23 +239,29 @@ export class Compaction {
   #snapshotIfDue(): void {
     const bytes = this.#log.stateSize();
     if (bytes < this.#minLogBytes) this.#minLogBytes = bytes;
-    const isLarge = this.#isLarge(bytes, this.#minLogBytes);
+    const isLarge = this.#isWorthSnapshot(bytes, this.#minLogBytes);
     const hasManyEntries = this.#newEntries >= (this.#options.maxLogEntries ?? Infinity);
+
+    // The first call after a start marks the end of the replay. A snapshot that is due now has been waiting for that.
     if (this.#replayEnd > 0) this.#followsReplay = isLarge || hasManyEntries;
     this.#replayEnd = 0;
-    if (isLarge) this.#beginSnapshot();
-    if (hasManyEntries) this.#beginSnapshot();
+
+    // Either reason is enough. If both hold, the second call finds the first one's snapshot in progress.
+    if (isLarge) this.#beginUnlessBusy();
+    if (hasManyEntries) this.#beginUnlessBusy();
   }
 
   /**
-   * Takes a follow-up snapshot once a lagging server has applied its backlog. Its previous snapshot could compact only
-   * the entries applied by then, and left the log large.
+   * Takes a snapshot that has been waiting for the server to catch up. There are two such cases:
+   * - The server has replayed the long log that it started with.
+   * - A lagging server has applied its backlog. Its previous snapshot could compact only the entries applied by then,
+   *   and left the log large.
    */
   snapshotIfCaughtUp(): void {
     if (this.#replayEnd > 0) this.#snapshotIfReplayed();
     if (this.#backlogEnd === Infinity) return;
     const { appliedIndex, killed } = this.#log.status();
-    if (appliedIndex >= this.#backlogEnd && !killed && !this.#server.isRestoring) this.#beginSnapshot();
+    if (appliedIndex >= this.#backlogEnd && !killed && !this.#server.isRestoring) this.#beginUnlessBusy();
   }
 
   /** The service may never see the entry at `#replayEnd`: it may be a no-op, or a leader may have truncated it. */
@@ -242,13 +272,13 @@ export class Compaction {
   }
 
   /** Returns whether a log that has grown from `fromBytes` to `bytes` is worth a snapshot. */
-  #isLarge(bytes: number, fromBytes: number): boolean {
+  #isWorthSnapshot(bytes: number, fromBytes: number): boolean {
     const { maxRaftState: limit, growsWithState } = this.#options;
     const step = Math.max(limit * SNAPSHOT_STEP, growsWithState ? this.#snapshotBytes : 0);
     return limit > 0 && bytes >= Math.max(limit * SNAPSHOT_AT, fromBytes + step);
   }
 
-  #beginSnapshot(): void {
-    if (this.#saving === null && this.#options[Internal.compactInstead]?.() === undefined) this.#begin();
+  #beginUnlessBusy(): void {
+    if (this.#saving === null && this.#options[Internal.compactInstead]?.() === undefined) this.#onSnapshotDue();
   }
 }

@@ -64,8 +64,8 @@ export class QueryHandler<Q, A> {
   readonly #sharedBarrier: () => Promise<Reply | null>;
   /**
    * The read barrier for historical reads, skipped if a majority confirmed the leader recently. It still waits for the
-   * end of the event-loop tick. The transport shares the server fairly by limiting each caller's requests in progress,
-   * and a request that is answered at once would escape that limit.
+   * end of the event-loop tick. The transport keeps one client from starving the others by limiting the requests in
+   * progress, and a request that is answered at once would escape that limit.
    */
   readonly #historicalBarrier: () => Promise<Reply | null>;
   readonly #waitForTickEnd: () => Promise<void>;
@@ -91,6 +91,10 @@ export class QueryHandler<Q, A> {
   /**
    * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases
    * to expire. It returns null, or resolves to null, if the queries must go through `handle` instead.
+   *
+   * So a lease's keep-alive need not wait for a large write that is half applied. If it overtakes that write, it can
+   * succeed although another node has already applied the lease's revocation. A lease's first keep-alive under a new
+   * leader does wait for the write.
    */
   handleEarly(read: Read<Q>): Promise<Reply | null> | null {
     const leader = this.#leader;

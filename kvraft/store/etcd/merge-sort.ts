@@ -1,6 +1,8 @@
-// Bottom-up merge sort for etcd's sorted ranges. Unlike `Array.sort` it can pause: it is a generator that yields the
-// amount of work that it has done, as those in ranges.ts do. It sorts indexes outside V8's heap. Every replica refuses
-// a transaction whose work exceeds a limit, so the amounts must not change.
+// Bottom-up merge sort for etcd's sorted ranges. It sorts indexes in typed arrays, which take no space in V8's heap.
+//
+// Unlike `Array.sort` it can pause: it is a generator that yields the amount of work that it has done, as those in
+// ranges.ts do. These amounts must never change. Each replica adds them up and refuses a transaction that exceeds a
+// limit, so replicas that counted differently would diverge.
 
 import type { ItemRefs } from "../item-refs.js";
 import type { NumberList } from "../number-list.js";
@@ -23,21 +25,22 @@ export function byNumber(numbers: Pick<NumberList, "at">): Comparator {
 export function* sortRefs(
   items: ItemRefs,
   comparator: Comparator,
-  sign = 1,
+  direction = 1,
   limit = Infinity,
 ): Generator<number, void, void> {
-  const order = yield* sortIndexes(items.length, comparator, sign, limit);
+  const order = yield* sortIndexes(items.length, comparator, direction, limit);
   items.reorder((index) => order[index] as number);
 }
 
 /**
- * Returns the indexes below `length` in sorted order. The sort is stable. Each merge keeps only the first `limit`
- * indexes, so a small limit takes linear time, and the result has no meaning beyond it.
+ * Returns the indexes below `length` in sorted order. `direction` is 1 for ascending and -1 for descending order. The
+ * sort is stable. Each merge keeps only the first `limit` indexes, so a small limit takes linear time, and the result
+ * has no meaning beyond it.
  */
 export function* sortIndexes(
   length: number,
   comparator: Comparator,
-  sign: number,
+  direction: number,
   limit: number,
 ): Generator<number, Uint32Array, void> {
   let work = 0;
@@ -49,14 +52,18 @@ export function* sortIndexes(
       const leftEnd = Math.min(start + kept, length);
       const rightEnd = Math.min(start + width + kept, length);
       // The first pass fills in the indexes, because a loop of its own could not pause.
-      if (width === 1) for (let i = start; i < rightEnd; i++) runs[i] = i;
-      for (let i = start, j = start + width, at = start; at - start < limit && (i < leftEnd || j < rightEnd); at++) {
-        let isRight = i === leftEnd;
-        if (!isRight && j < rightEnd) {
-          work += comparator.workOf(runs[j] as number, runs[i] as number);
-          isRight = sign * comparator.compare(runs[j] as number, runs[i] as number) < 0;
+      if (width === 1) for (let left = start; left < rightEnd; left++) runs[left] = left;
+      for (
+        let left = start, right = start + width, at = start;
+        at - start < limit && (left < leftEnd || right < rightEnd);
+        at++
+      ) {
+        let takesRight = left === leftEnd;
+        if (!takesRight && right < rightEnd) {
+          work += comparator.workOf(runs[right] as number, runs[left] as number);
+          takesRight = direction * comparator.compare(runs[right] as number, runs[left] as number) < 0;
         }
-        merged[at] = runs[isRight ? j++ : i++] as number;
+        merged[at] = runs[takesRight ? right++ : left++] as number;
         if (work < LUMP) continue;
         yield work;
         work = 0;

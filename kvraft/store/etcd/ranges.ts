@@ -4,6 +4,9 @@
 // pause between slices (reads.ts), and `apply` to refuse a transaction that would hold up the log (writes.ts). The work
 // must therefore depend only on the visible keys, and not on how a replica's blocks are laid out or on which garbage it
 // has collected.
+//
+// etcd gives a range as `key` and `rangeEnd`. A `rangeEnd` of "" means `key` alone, "\0" means all keys from `key` on,
+// and any other means [key, rangeEnd).
 
 import { mustPause } from "../../../runtime/index.js";
 import {
@@ -25,6 +28,7 @@ import { NumberList } from "../number-list.js";
 import { undecoded, type StoredValue } from "../items/stored-value.js";
 import { byNumber, LUMP, sortIndexes, sortRefs, type Comparator } from "./merge-sort.js";
 
+/** A computation that yields the work it has done since its last yield. A yield of 0 only offers a pause. */
 export type Work<T> = Generator<number, T, void>;
 
 /** The keys of a store at one revision. An empty `to` means unbounded. */
@@ -148,7 +152,7 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
   let more = false;
   let work = 0;
   for (const item of itemsIn(keys, key, rangeEnd)) {
-    if (item !== null && passes(item, step)) {
+    if (item !== null && passesFilters(item, step)) {
       more = items.length === wanted;
       if (more) break;
       items.push(item);
@@ -184,7 +188,7 @@ function* firstOf(items: ItemRefs, count: number): Work<ItemRefs> {
   return first;
 }
 
-function passes(item: Item, step: RangeStep): boolean {
+function passesFilters(item: Item, step: RangeStep): boolean {
   const modified = item.modified || 1;
   const created = item.created || 1;
   const isTooLate =
@@ -193,8 +197,8 @@ function passes(item: Item, step: RangeStep): boolean {
   return !isTooLate && modified >= step[RangeStepAt.minModified] && created >= step[RangeStepAt.minCreated];
 }
 
-/** The number by which each numeric `SortTarget` sorts. */
-const SORT_NUMBERS: Record<number, number> = {
+/** For each numeric `SortTarget`, the `CompareTarget` that names the same field of a key. */
+const COMPARE_TARGET_OF: Record<number, number> = {
   [SortTarget.version]: CompareTarget.version,
   [SortTarget.created]: CompareTarget.created,
   [SortTarget.modified]: CompareTarget.modified,
@@ -202,7 +206,9 @@ const SORT_NUMBERS: Record<number, number> = {
 
 /** Returns what a sort reads of an item in each comparison: its number, or the length of its value. */
 function sortNumberOf(item: Item, target: number): number {
-  return target === SortTarget.value ? item.value.length : (numberOf(item, SORT_NUMBERS[target] as number) as number);
+  return target === SortTarget.value
+    ? item.value.length
+    : (numberOf(item, COMPARE_TARGET_OF[target] as number) as number);
 }
 
 function byValue(items: ItemRefs, lengths: NumberList): Comparator {
@@ -210,15 +216,19 @@ function byValue(items: ItemRefs, lengths: NumberList): Comparator {
     compare(a, b) {
       const one = items.at(a);
       const other = items.at(b);
+      // The store packs many items into shared byte arrays, called pages. Two values in pages are compared in place.
+      // Otherwise `borrowValue` gets each value without copying it.
       return compareInPages(one, other) ?? compareValues(borrowValue(one), borrowValue(other));
     },
     workOf: (a, b) => 1 + (lengths.at(a) + lengths.at(b)) / BYTES_PER_WORK,
   };
 }
 
-/** Sorts items by one of the numeric `SortTarget`s, and returns the first `limit`. */
-export function* sortItems(items: readonly Item[], target: number, sign: number, limit: number): Work<Item[]> {
+/**
+ * Sorts items by one of the numeric `SortTarget`s, and returns the first `limit`. `direction` is 1, or -1 to descend.
+ */
+export function* sortItems(items: readonly Item[], target: number, direction: number, limit: number): Work<Item[]> {
   const comparator = byNumber({ at: (index) => sortNumberOf(items[index] as Item, target) });
-  const order = yield* sortIndexes(items.length, comparator, sign, limit);
+  const order = yield* sortIndexes(items.length, comparator, direction, limit);
   return items.slice(0, limit).map((_, index) => items[order[index] as number] as Item);
 }

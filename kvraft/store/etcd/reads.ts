@@ -1,8 +1,10 @@
 // Read-only etcd transactions on one replica, outside of the log.
 //
-// A small read runs at once on the live store. A large one starts over on a copy-on-write snapshot and pauses between
-// slices, so it sees one revision however long it takes. An earlier revision is that state with an overlay of the keys
-// that have changed since. A result of many keys is not copied: it refers to the items of such a snapshot.
+// A read first tries the live store, for one slice of work. If it does not finish, it starts over on a copy-on-write
+// snapshot of the store, and pauses between slices. So it sees one revision however long it takes.
+//
+// A result of few keys is copied into rows. A result of many keys is not: it refers to the items in the store's memory,
+// which a snapshot then protects from later writes.
 
 import type { WorkBudget } from "../../../runtime/index.js";
 import { BranchesAt, branchesOf, Failure, RangeFlag, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
@@ -51,7 +53,7 @@ interface Source {
   readonly oldest: number;
   /** The changes after the oldest revision that the transaction reads. */
   readonly changes: PastChanges;
-  /** The number of keys that the read has found so far. */
+  /** The number of keys that the read has found so far, in all of its ranges. */
   found: number;
 }
 

@@ -31,13 +31,16 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
   protected readonly backlog = new Queue<P>();
   /** The dispatch of the first revision in the backlog, if it has begun. */
   #current: Generator<void> | undefined;
-  #dispatches = 0;
+  #lastDispatchId = 0;
 
   constructor(budget: WorkBudget) {
     this.budget = budget;
   }
 
-  /** Returns the changes of a revision, and undefined for each step that finds none. */
+  /**
+   * Returns the changes of a revision. If finding the next change takes long, the iterator may return undefined in
+   * between. That costs one unit of the budget, and lets the dispatch pause.
+   */
   protected abstract changesOf(pending: P): Iterable<C | undefined>;
 
   protected abstract keyOf(change: C): ByteString;
@@ -47,7 +50,8 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
 
   /**
    * Accounts for the change that has just been added to a group. Returns false if the group must drop its changes
-   * instead.
+   * instead. It is also called for a group that has already dropped its changes, and must then return true, so that the
+   * subscribers are told only once.
    */
   protected abstract account(pending: P, group: WatchGroup<S, C>, bytes: number): boolean;
 
@@ -102,20 +106,26 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
     return false;
   }
 
+  /**
+   * Collects one revision's changes in the groups that watch them, and delivers them. Yields when the budget is spent.
+   */
   protected *dispatch(pending: P): Generator<void> {
     const { budget } = this;
-    const dispatch = ++this.#dispatches;
+    const dispatchId = ++this.#lastDispatchId;
     const touched: WatchGroup<S, C>[] = [];
+
     for (const change of this.changesOf(pending)) {
       const groups = change === undefined ? [] : this.groups.containing(this.keyOf(change));
       const bytes = groups.length === 0 ? 0 : this.bytesOf(change as C, groups.length);
       for (const group of groups) {
-        if (group.dispatch !== dispatch) {
-          group.dispatch = dispatch;
+        // On its first change in this revision, a group starts a new list.
+        if (group.dispatch !== dispatchId) {
+          group.dispatch = dispatchId;
           group.changes = [];
           group.bytes = 0;
           touched.push(group);
         }
+
         group.changes?.push(change as C);
         if (!this.account(pending, group, bytes)) {
           group.changes = null;
@@ -125,6 +135,7 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
       }
       if (budget.spend(1)) yield;
     }
+
     if (touched.length > 0) yield* this.deliver(pending, touched);
     for (const group of touched) group.changes = null;
   }

@@ -2,8 +2,10 @@
 // this shares with etcd's watches.
 //
 // Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work`
-// continues in slices. Prefixes and rows are the Clerk's text. The dispatcher matches their bytes, which do not depend
-// on the cluster version.
+// continues in slices.
+//
+// Subscribers and rows name keys as text, as the Clerk does. The dispatcher matches keys as bytes, so this class
+// converts them (kvraft/keys.ts).
 
 import { getOrMake, WorkBudget } from "../../../runtime/index.js";
 import type { RevisionRow } from "../../commands.js";
@@ -73,7 +75,9 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
 
   /** Whether any stored key with this prefix may be watched. */
   watches(prefix: string): boolean {
-    // From a byte of 0xEE on, the form of a stored key depends on the cluster version.
+    // `prefix` is in the form in which the store keeps keys, with one character for each byte. Cluster version 1 stores
+    // some bytes as other characters, up to U+01FF, but only from the first byte of 0xEE or above on. Cut the prefix
+    // there, so that it is the same in every version. A shorter prefix can only match more watches.
     return this.overlaps(prefix.replace(/[\u00ee-\u01ff].*/s, ""));
   }
 
@@ -127,7 +131,9 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
 
   /** One revision's changes under a prefix must fit into a reply, in bytes and in number. */
   protected account(_pending: Published, group: Group, bytes: number): boolean {
+    // The group has already dropped its changes. Returning false again would tell its subscribers twice.
     if (group.changes === null) return true;
+
     group.bytes += bytes;
     return group.bytes <= this.#maxReplyBytes && group.changes.length <= MAX_REVISION_CHANGES;
   }
@@ -135,9 +141,9 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
   protected *deliver({ revision }: Published, groups: readonly Group[]): Generator<void> {
     for (const { bytes, changes, subscribers } of groups) {
       if (changes === null) continue;
-      const row: StoredRevision = [revision, ...changes];
+      const revisionChanges: StoredRevision = [revision, ...changes];
       for (const subscriber of subscribers) {
-        if (subscriber.next <= revision) subscriber.onChanges(row, bytes);
+        if (subscriber.next <= revision) subscriber.onChanges(revisionChanges, bytes);
         if (this.budget.spend(1)) yield;
       }
     }

@@ -123,10 +123,10 @@ const heightOf = (node: Node<Range> | null): number => node?.height ?? 0;
 function rebalance<T extends Range>(node: Node<T>): Node<T> {
   const tilt = heightOf(node.left) - heightOf(node.right);
   if (Math.abs(tilt) < 2) return update(node);
-  const [high, low] = tilt > 0 ? (["left", "right"] as const) : (["right", "left"] as const);
-  const child = node[high] as Node<T>;
-  if (heightOf(child[low]) > heightOf(child[high])) node[high] = rotate(child, low, high);
-  return rotate(node, high, low);
+  const [tallSide, shortSide] = tilt > 0 ? (["left", "right"] as const) : (["right", "left"] as const);
+  const child = node[tallSide] as Node<T>;
+  if (heightOf(child[shortSide]) > heightOf(child[tallSide])) node[tallSide] = rotate(child, shortSide, tallSide);
+  return rotate(node, tallSide, shortSide);
 }
 
 /** Makes the child on side `up` the root of the subtree. */

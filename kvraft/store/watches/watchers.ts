@@ -1,6 +1,10 @@
 // The server's side of a watch that is a plain long poll: a `changes` query that waits until a key with its prefix
 // changes. From cluster version 2 on, clients multiplex their watches over a stream instead
 // (kvraft/server/stream-hub.ts).
+//
+// A poll's result has one of two forms:
+// - `[next, revisions]`: each of `revisions` is `[revision, ...changed rows]`, and the client continues at `next`.
+// - `[oldest]`: the changes before the revision `oldest` are not available, as after a compaction.
 
 import type { Value } from "../../values.js";
 import type { ChangeRow, QueryResult } from "../../commands.js";
@@ -8,7 +12,7 @@ import type { Fanout, Subscriber } from "./fanout.js";
 import type { Item } from "../items/items.js";
 import type { StoredRevision } from "../items/stored-rows.js";
 
-/** An item and a change as `Watchers.tell` takes them. Their keys are text. */
+/** The arguments of the deprecated `Watchers.tell`, by which a caller reports changes. Their keys are text. */
 type ToldItem = Omit<Item, "base" | "value"> & { readonly value: Value };
 interface ToldChange {
   readonly revision: number;
@@ -38,7 +42,8 @@ class LongPoll implements Subscriber {
   }
 
   onTooLarge(revision: number): void {
-    // A result of one element tells the client that the revisions before this one are compacted.
+    // A poll has no way to send a revision in parts. So the client is told that it is compacted: either way, the client
+    // cannot get these changes, and must list the keys again.
     this.#watchers.complete(this, [revision + 1]);
   }
 }
@@ -74,8 +79,10 @@ export class Watchers {
   }
 
   /**
-   * Answers the polls of the keys that one command has changed. `backwards` has the newest change first, `next` is the
-   * revision after the command, and `now` returns a key's current item.
+   * Answers the polls of the keys that one command has changed.
+   * @param backwards The command's changes, newest first.
+   * @param next The revision after the command's own.
+   * @param now Returns a key's current item, or undefined if the key is absent.
    * @deprecated The store does this itself in `apply`.
    */
   tell(backwards: readonly ToldChange[], next: number, now: (key: string) => ToldItem | undefined): void {
@@ -90,6 +97,7 @@ export class Watchers {
         rows.set(key, before === null ? null : [key]);
       }
     }
+
     const changed = [...rows.values()].filter((row) => row !== null);
     for (const poll of this.#polls) {
       const own = changed.filter(([key]) => key.startsWith(poll.prefix));
@@ -98,8 +106,8 @@ export class Watchers {
   }
 
   /**
-   * Times out idle long polls; call it periodically. A poll that was already waiting at the previous call gets an empty
-   * reply, which tells its client to continue from revision `next`.
+   * One turn of the timer that times out idle long polls; call it periodically. A poll that was already waiting at the
+   * previous call gets an empty reply, which tells its client to continue from revision `next`.
    */
   turn(next: number): void {
     for (const poll of this.#polls) {
@@ -124,6 +132,7 @@ export class Watchers {
   }
 
   #release(poll: LongPoll, next: number): void {
+    // If revisions still wait to be dispatched, the poll has not seen them, so its client must continue at the first.
     this.complete(poll, [this.#fanout.firstPending ?? next, []]);
   }
 
