@@ -4,33 +4,29 @@
 // snapshot of the store, and pauses between slices. So it sees one revision however long it takes.
 //
 // A result of few keys is copied into rows. A result of many keys is not: it refers to the items in the store's memory,
-// which a snapshot then protects from later writes.
+// which a snapshot then protects from later writes. past-keys.ts has the view of an earlier revision.
 
 import type { WorkBudget } from "../../../runtime/index.js";
 import { BranchesAt, branchesOf, Failure, RangeFlag, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
 import type {
   Branches,
-  ByteString,
   EtcdStep,
   EtcdTxnResult,
   Failed,
   RangeResult,
   RangeStep,
   StepResult,
+  TxnStep,
 } from "../../etcd-commands.js";
 import { PastChanges } from "../history/change-log.js";
 import type { VisibleItems } from "../item-map.js";
-import { lazyItemBefore, type ItemRefs } from "../item-refs.js";
-import type { Item } from "../items/items.js";
-import { PackedMap } from "../packed-map.js";
+import type { ItemRefs } from "../item-refs.js";
 import type { StoreView } from "../reads.js";
+import { keysAt, SCAN_WORK } from "./past-keys.js";
 import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";
 
 /** One slice visits this many keys, which takes a few milliseconds. */
 export const SLICE_WORK = 8192;
-/** Scanning a change of the history takes this fraction of the time for visiting a key. */
-const SCAN_WORK = 1 / 8;
-const SCAN_LUMP = 2048;
 /** One read copies at most this many keys into rows, which spares a small read the snapshot. */
 export const MAX_COPIED_ROWS = 128;
 
@@ -54,7 +50,7 @@ interface Source {
   /** The changes after the oldest revision that the transaction reads. */
   readonly changes: PastChanges;
   /** The number of keys that the read has found so far, in all of its ranges. */
-  found: number;
+  keysFound: number;
 }
 
 /**
@@ -69,26 +65,39 @@ export function* readTxn(
 ): Generator<void, EtcdTxnResult | Failed, void> {
   const { compacted, history, items, revision } = view;
   const oldest = Math.max(compacted, history.oldest - 1);
-  const first = rangesIn([...txn[BranchesAt.success], ...txn[BranchesAt.failure]]).reduce(
-    (min, step) =>
-      step[RangeStepAt.revision] >= oldest && step[RangeStepAt.revision] > 0
-        ? Math.min(min, step[RangeStepAt.revision])
-        : min,
-    revision,
-  );
-  const changes = first < revision ? history.after(first) : NO_CHANGES;
-  const source = { keys: keysOf(items), revision, oldest, changes, found: 0 };
-  budget?.spend(source.changes.length * SCAN_WORK);
-  const quick = isSurelyLarge(items, txn) ? undefined : slice(run(source, txn), budget);
-  if (quick !== undefined && source.found <= MAX_COPIED_ROWS) return quick;
-  // The snapshot also keeps later writes from changing the pages to which a quick result refers.
-  const snapshot = items.copy();
-  if (quick !== undefined) return quick;
-  for (const work = run({ ...source, keys: keysOf(snapshot), found: 0 }, txn); ;) {
+  const earliestRead = earliestRevisionRead(txn, oldest, revision);
+  const changes = earliestRead < revision ? history.after(earliestRead) : NO_CHANGES;
+  const live = { keys: keysOf(items), revision, oldest, changes, keysFound: 0 };
+  budget?.spend(changes.length * SCAN_WORK);
+
+  if (!isSurelyLarge(items, txn)) {
+    const result = runOneSlice(run(live, txn), budget);
+    if (result !== undefined) {
+      // A result of many keys refers to the store's memory. Taking a snapshot makes later writes copy that memory
+      // instead of changing it. The snapshot itself is not needed.
+      if (live.keysFound > MAX_COPIED_ROWS) items.copy();
+      return result;
+    }
+  }
+
+  // The read is too large for one slice, so start over on a snapshot.
+  const work = run({ ...live, keys: keysOf(items.copy()), keysFound: 0 }, txn);
+  for (;;) {
     yield;
-    const result = slice(work);
+    const result = runOneSlice(work);
     if (result !== undefined) return result;
   }
+}
+
+/** Returns the lowest revision, from `oldest` on, that a range in any branch asks for, and at most `current`. */
+function earliestRevisionRead(txn: Branches, oldest: number, current: number): number {
+  let earliest = current;
+  for (const step of rangesIn([...txn[BranchesAt.success], ...txn[BranchesAt.failure]])) {
+    // A revision of 0 stands for the current one.
+    const wanted = step[RangeStepAt.revision];
+    if (wanted > 0 && wanted >= oldest) earliest = Math.min(earliest, wanted);
+  }
+  return earliest;
 }
 
 /**
@@ -97,8 +106,12 @@ export function* readTxn(
  */
 function isSurelyLarge(items: VisibleItems, [compares, [step, ...others]]: Branches): boolean {
   if (compares.length + others.length > 0 || step?.[0] !== StepKind.range) return false;
-  const [, key, rangeEnd, limit, , , , flags] = step;
-  if (rangeEnd === "" || (limit > 0 && limit <= SLICE_WORK) || (flags & RangeFlag.countOnly) !== 0) return false;
+
+  const [, key, rangeEnd, limit] = step;
+  const isOneKey = rangeEnd === "";
+  const hasSmallLimit = limit > 0 && limit <= SLICE_WORK;
+  const isCountOnly = (step[RangeStepAt.flags] & RangeFlag.countOnly) !== 0;
+  if (isOneKey || hasSmallLimit || isCountOnly) return false;
   return items.countIn(...boundsOfRange(key, rangeEnd)) > SLICE_WORK;
 }
 
@@ -116,24 +129,24 @@ function keysOf(visible: VisibleItems): Keys {
 }
 
 /** Runs one slice, and returns the result if the work is done. */
-function slice<T>(work: Work<T>, budget?: WorkBudget): T | undefined {
+function runOneSlice<T>(work: Work<T>, budget?: WorkBudget): T | undefined {
   for (let done = 0; done < SLICE_WORK;) {
     const next = work.next();
     if (next.done === true) return next.value;
-    done += next.value + 1;
-    budget?.spend(next.value + 1);
+
+    // Each yield costs one more unit, so that a long series of yields of 0 also ends the slice.
+    const cost = next.value + 1;
+    done += cost;
+    budget?.spend(cost);
   }
   return undefined;
 }
 
 function rangesIn(steps: readonly EtcdStep[]): RangeStep[] {
-  return steps.flatMap((step) =>
-    step[0] === StepKind.txn
-      ? rangesIn([...step[TxnStepAt.success], ...step[TxnStepAt.failure]])
-      : step[0] === StepKind.range
-        ? [step]
-        : [],
-  );
+  return steps.flatMap((step) => {
+    if (step[0] === StepKind.txn) return rangesIn([...step[TxnStepAt.success], ...step[TxnStepAt.failure]]);
+    return step[0] === StepKind.range ? [step] : [];
+  });
 }
 
 function* run(source: Source, txn: Branches): Work<EtcdTxnResult | Failed> {
@@ -142,105 +155,39 @@ function* run(source: Source, txn: Branches): Work<EtcdTxnResult | Failed> {
   return yield* runBranch(source, txn, path.reverse());
 }
 
+/** `path` has the outcomes of the comparisons of this and the later transactions, with the next one at its end. */
 function* runBranch(source: Source, [, success, failure]: Branches, path: boolean[]): Work<EtcdTxnResult | Failed> {
   const { oldest, revision } = source;
   const succeeded = path.pop() as boolean;
+  // A read-only transaction has no puts or deletes.
+  const steps = (succeeded ? success : failure) as readonly (RangeStep | TxnStep)[];
   const results: StepResult[] = [];
-  for (const step of (succeeded ? success : failure) as readonly (
-    | RangeStep
-    | (EtcdStep & { 0: typeof StepKind.txn })
-  )[]) {
+  for (const step of steps) {
     if (step[0] === StepKind.txn) {
       const result = yield* runBranch(source, branchesOf(step), path);
       if ("failure" in result) return result;
       results.push(result);
       continue;
     }
+
     const at = step[RangeStepAt.revision] || revision;
     if (at > revision) return { failure: Failure.futureRevision };
     if (at < oldest) return { failure: Failure.compacted };
-    const keys =
-      at === revision
-        ? source.keys
-        : yield* keysAt(source, at, ...boundsOfRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]));
+    let { keys } = source;
+    if (at !== revision) {
+      const [from, to] = boundsOfRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
+      keys = yield* keysAt(keys, source.changes, at, from, to);
+    }
+
     const [items, more, count] = yield* findRange(keys, step);
     const keysOnly = isKeysOnly(step);
-    source.found += items.length;
+    source.keysFound += items.length;
     const result: LocalRangeResult =
-      source.found > MAX_COPIED_ROWS
+      source.keysFound > MAX_COPIED_ROWS
         ? [revision, null, more, count, { items, keysOnly }]
         : [revision, items.map((item) => etcdRowOf(item, keysOnly)), more, count];
     results.push(result as RangeResult);
     yield 1;
   }
   return [revision, succeeded, results];
-}
-
-/** A key that has changed since the revision that is read, with the index of its first change since then. */
-interface Changed {
-  readonly key: ByteString;
-  readonly value: number;
-}
-
-/** Returns the keys in [from, to) as they were at `revision`. The result knows no other range. */
-function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, to: ByteString): Work<Keys> {
-  const firstChanges = new PackedMap();
-  // An append records only the old length. If a key's first change is one, this has the index of its next change that
-  // holds the whole text, or `inStore`.
-  const wholeTexts = new PackedMap();
-  const inStore = changes.length;
-  let count = keys.countIn(from, to);
-  for (let i = 0; i < changes.length; i++) {
-    if (i % SCAN_LUMP === SCAN_LUMP - 1) yield SCAN_LUMP * SCAN_WORK;
-    const key = changes.keyAt(i);
-    if (key < from || (to !== "" && key >= to)) continue;
-    yield 0;
-    const isKnown = firstChanges.get(key) !== undefined;
-    if (isKnown && wholeTexts.get(key) !== inStore) continue;
-    const { before, appendedAt, revision: changedAt } = changes.at(i);
-    if (changedAt <= revision) continue;
-    if (!isKnown) {
-      firstChanges.set(key, i);
-      if (appendedAt >= 0) wholeTexts.set(key, inStore);
-      count += Number(before !== null) - Number(keys.get(key) !== undefined);
-      yield 3;
-    } else if (appendedAt < 0 && before !== null) {
-      wholeTexts.set(key, i);
-    }
-  }
-  const wholeItemOf = (key: ByteString): Item => {
-    const index = wholeTexts.get(key) as number;
-    return (index === inStore ? keys.get(key) : lazyItemBefore(changes, index)) as Item;
-  };
-  const itemOf = ({ key, value: index }: Changed): Item | undefined =>
-    lazyItemBefore(changes, index, () => wholeItemOf(key)) ?? undefined;
-  return {
-    get(key) {
-      const value = firstChanges.get(key);
-      return value === undefined ? keys.get(key) : itemOf({ key, value });
-    },
-    countIn: () => count,
-    from: (key) => merge(keys.from(key), firstChanges.from(key), itemOf),
-  };
-}
-
-/** Merges the present items with the changed keys, which replace them. Yields null for a key that did not exist yet. */
-function* merge(
-  present: Iterable<Item | null>,
-  changed: Iterator<Changed, void>,
-  itemOf: (changed: Changed) => Item | undefined,
-): Generator<Item | null> {
-  const items = present[Symbol.iterator]() as Iterator<Item | null, void>;
-  let item = items.next().value;
-  let other = changed.next().value;
-  while (item !== undefined || other !== undefined) {
-    if (other === undefined || item === null || (item !== undefined && item.key < other.key)) {
-      yield item ?? null;
-      item = items.next().value;
-      continue;
-    }
-    yield itemOf(other) ?? null;
-    if (item?.key === other.key) item = items.next().value;
-    other = changed.next().value;
-  }
 }
