@@ -45,12 +45,15 @@ export class ApplySlices {
   #busySinceMs = Infinity;
 
   constructor(runtime: Runtime, status: ReplicatedLog["status"], logBytes: () => number) {
-    const { clock, [Internal.applySlice]: applySlice = { work: SLICE_WORK, pauseMs: 0 } } = runtime;
+    const { clock } = runtime;
     this.#status = status;
     this.#logBytes = logBytes;
     this.#clock = clock;
     this.#runtime = runtime;
     this.beginLoad(0);
+
+    // Tests in the simulator may set smaller slices and longer pauses, so that small entries pause too.
+    const applySlice = runtime[Internal.applySlice] ?? { work: SLICE_WORK, pauseMs: 0 };
     this.#slicer = new TimeSlicer(applySlice.work, (run) => {
       const timer = clock.setTimeout(run, applySlice.pauseMs);
       return () => clock.clearTimeout(timer);
@@ -126,7 +129,9 @@ export class ApplySlices {
       onApplied(first.value);
       return undefined;
     }
-    return (this.applying = this.#resume(steps, onApplied));
+
+    this.applying = this.#resume(steps, onApplied);
+    return this.applying;
   }
 
   async #resume<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> {
@@ -155,7 +160,10 @@ export class ApplySlices {
       const next = runSlice(steps, part);
       const timeAsWork = Math.floor(((this.#clock.now() - begunMs) / MAX_SLICE_MS) * SLICE_WORK);
       this.#slicer.spend(Math.max(part.spent, timeAsWork));
-      if (next.done === true || this.#slicer.isSpent || !part.isSpent) return next;
+      if (next.done === true || this.#slicer.isSpent) return next;
+
+      // An entry that yields before its part is used up asks for a pause of its own accord.
+      if (!part.isSpent) return next;
     }
   }
 

@@ -279,6 +279,10 @@ export class Compaction {
   }
 
   #beginUnlessBusy(): void {
-    if (this.#saving === null && this.#options[Internal.compactInstead]?.() === undefined) this.#onSnapshotDue();
+    if (this.#saving !== null) return;
+
+    // The hook may start a compaction of its own, which replaces this snapshot.
+    const ownCompaction = this.#options[Internal.compactInstead]?.();
+    if (ownCompaction === undefined) this.#onSnapshotDue();
   }
 }

@@ -44,31 +44,40 @@ export function* sortIndexes(
   limit: number,
 ): Generator<number, Uint32Array, void> {
   let work = 0;
+  // Each pass merges neighbouring runs of `width` indexes from `runs` into `merged`.
   let runs = new Uint32Array(length);
   let merged = new Uint32Array(length);
-  for (let width = 1; width < length; width *= 2, [runs, merged] = [merged, runs]) {
+
+  for (let width = 1; width < length; width *= 2) {
     const kept = Math.min(width, limit);
     for (let start = 0; start < length; start += 2 * width) {
       const leftEnd = Math.min(start + kept, length);
       const rightEnd = Math.min(start + width + kept, length);
       // The first pass fills in the indexes, because a loop of its own could not pause.
-      if (width === 1) for (let left = start; left < rightEnd; left++) runs[left] = left;
-      for (
-        let left = start, right = start + width, at = start;
-        at - start < limit && (left < leftEnd || right < rightEnd);
-        at++
-      ) {
-        let takesRight = left === leftEnd;
-        if (!takesRight && right < rightEnd) {
+      if (width === 1) for (let i = start; i < rightEnd; i++) runs[i] = i;
+
+      let left = start;
+      let right = start + width;
+      for (let taken = 0; taken < limit; taken++) {
+        const hasLeft = left < leftEnd;
+        const hasRight = right < rightEnd;
+        if (!hasLeft && !hasRight) break;
+
+        // A tie takes the left index, which keeps the sort stable.
+        let takesRight = !hasLeft;
+        if (hasLeft && hasRight) {
           work += comparator.workOf(runs[right] as number, runs[left] as number);
           takesRight = direction * comparator.compare(runs[right] as number, runs[left] as number) < 0;
         }
-        merged[at] = runs[takesRight ? right++ : left++] as number;
-        if (work < LUMP) continue;
-        yield work;
-        work = 0;
+        merged[start + taken] = runs[takesRight ? right++ : left++] as number;
+
+        if (work >= LUMP) {
+          yield work;
+          work = 0;
+        }
       }
     }
+    [runs, merged] = [merged, runs];
   }
   return runs;
 }

@@ -43,26 +43,41 @@ export interface Keys {
 const COUNTED_PER_WORK = 1024;
 const BYTES_PER_WORK = 256;
 
+/** The two special values of etcd's `rangeEnd`. */
+const SINGLE_KEY = "";
+const TO_LAST_KEY = "\0";
+
 /** Converts etcd's form of a range to a half-open one. An empty `to` means unbounded. */
 export function boundsOfRange(key: ByteString, rangeEnd: ByteString): [from: ByteString, to: ByteString] {
-  return [key, rangeEnd === "" ? `${key}\0` : rangeEnd === "\0" ? "" : rangeEnd];
+  // Appending a zero byte gives the next possible key.
+  if (rangeEnd === SINGLE_KEY) return [key, `${key}\0`];
+  return [key, rangeEnd === TO_LAST_KEY ? "" : rangeEnd];
 }
 
-/** A key of release 0.1 has revision 0, which means "absent" to etcd's clients, so it shows 1. */
 export function etcdRowOf(item: Item, keysOnly = false): EtcdRow {
-  const { key, created, modified, version, base, lease } = item;
-  return [key, keysOnly ? "" : item.value, created || 1, modified || 1, version - base, lease];
+  const { key, created, modified, lease } = item;
+  return [key, keysOnly ? "" : item.value, etcdRevision(created), etcdRevision(modified), etcdVersionOf(item), lease];
+}
+
+/** A key that release 0.1 wrote has revision 0. That means "absent" to etcd's clients, so they see 1 instead. */
+function etcdRevision(revision: number): number {
+  return revision || 1;
+}
+
+/** etcd's version starts at 1 when a key is created. The store's own version starts after `base`. */
+function etcdVersionOf({ version, base }: Item): number {
+  return version - base;
 }
 
 function itemsIn(keys: Keys, key: ByteString, rangeEnd: ByteString): Iterable<Item | null> {
-  if (rangeEnd !== "") return upTo(keys.from(key), rangeEnd);
+  if (rangeEnd !== SINGLE_KEY) return upTo(keys.from(key), rangeEnd);
   const item = keys.get(key);
   return item === undefined ? [] : [item];
 }
 
 function* upTo(items: Iterable<Item | null>, rangeEnd: ByteString): Generator<Item | null> {
   for (const item of items) {
-    if (item !== null && rangeEnd !== "\0" && !isBelow(item, rangeEnd)) return;
+    if (item !== null && rangeEnd !== TO_LAST_KEY && !isBelow(item, rangeEnd)) return;
     yield item;
   }
 }
@@ -71,13 +86,15 @@ const toBytes = (value: StoredValue): Uint8Array =>
   typeof value === "string" ? Buffer.from(value) : (undecoded(value) as Uint8Array);
 const compareOrdered = <T>(a: T, b: T): number => (a < b ? -1 : a > b ? 1 : 0);
 
-/**
- * Compares in byte order. Most strings are in that order already, and encoding them would cost more than the
- * comparison.
- */
+/** Compares in the order of UTF-8 bytes. */
 function compareValues(a: StoredValue, b: StoredValue): number {
-  const isSameOrder = typeof a === "string" && typeof b === "string" && !(dependsOnOrder(a) && dependsOnOrder(b));
-  return isSameOrder ? compareOrdered(a, b) : Buffer.compare(toBytes(a), toBytes(b));
+  if (typeof a === "string" && typeof b === "string") {
+    // JavaScript orders strings by UTF-16 code units, which is much cheaper than encoding them. That order can differ
+    // from byte order only if both strings have a code unit from U+D800 on, which is what `dependsOnOrder` tests.
+    const mayOrdersDiffer = dependsOnOrder(a) && dependsOnOrder(b);
+    if (!mayOrdersDiffer) return compareOrdered(a, b);
+  }
+  return Buffer.compare(toBytes(a), toBytes(b));
 }
 
 // ---- comparisons ----------------------------------------------------------------------------------------------------
@@ -117,13 +134,18 @@ function* holds(keys: Keys, compare: EtcdCompare, onValue: ValueObserver | undef
       : compareOrdered(numberOf(item, target), operand);
     if (!satisfies(order, result)) return false;
   }
-  // An absent key has 0 for all numbers, and fails every comparison of values.
-  return !isEmpty || (!isValue && satisfies(compareOrdered(0, operand), result));
+  if (!isEmpty) return true;
+
+  // The range has no key. An absent key fails every comparison of values, and has 0 for all numbers.
+  if (isValue) return false;
+  return satisfies(compareOrdered(0, operand), result);
 }
 
-function numberOf({ base, created, lease, modified, version }: Item, target: number): number | bigint {
-  if (target === CompareTarget.version) return version - base;
-  return target === CompareTarget.lease ? lease : (target === CompareTarget.created ? created : modified) || 1;
+/** Returns the field of an item that a numeric `CompareTarget` names. */
+function numberOf(item: Item, target: number): number | bigint {
+  if (target === CompareTarget.version) return etcdVersionOf(item);
+  if (target === CompareTarget.lease) return item.lease;
+  return etcdRevision(target === CompareTarget.created ? item.created : item.modified);
 }
 
 function satisfies(order: number, result: number): boolean {
@@ -140,25 +162,35 @@ export const isKeysOnly = (step: RangeStep): boolean => (step[RangeStepAt.flags]
  * Filters, sorts and then limits the keys of a range. `count` is the size of the range, whatever the limit and filters.
  */
 export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, more: boolean, count: number]> {
-  const [, key, rangeEnd, limit, , order, target, flags] = step;
-  const count = rangeEnd === "" ? Number(keys.get(key) !== undefined) : keys.countIn(...boundsOfRange(key, rangeEnd));
+  const [, key, rangeEnd, limit] = step;
+  const target = step[RangeStepAt.sortTarget];
+  const isDescending = step[RangeStepAt.sortOrder] === SortOrder.descend;
+  const isCountOnly = (step[RangeStepAt.flags] & RangeFlag.countOnly) !== 0;
+
+  const count =
+    rangeEnd === SINGLE_KEY ? Number(keys.get(key) !== undefined) : keys.countIn(...boundsOfRange(key, rangeEnd));
   if (count > COUNTED_PER_WORK) yield count / COUNTED_PER_WORK;
   const items = new ItemRefs();
-  if ((flags & RangeFlag.countOnly) !== 0 || count === 0) return [items, false, count];
-  const isDescending = order === SortOrder.descend;
+  if (isCountOnly || count === 0) return [items, false, count];
+
+  // Collect the keys, which come in ascending order. A sort needs all of them. A limit of 0 means none.
   const needsSort = count > 1 && (isDescending || target !== SortTarget.key);
   const wanted = needsSort || limit === 0 ? Infinity : limit;
-  const numbers = new NumberList();
+  const sortNumbers = new NumberList();
   let more = false;
-  let work = 0;
+  let visited = 0;
   for (const item of itemsIn(keys, key, rangeEnd)) {
     if (item !== null && passesFilters(item, step)) {
-      more = items.length === wanted;
-      if (more) break;
+      if (items.length === wanted) {
+        more = true;
+        break;
+      }
       items.push(item);
-      if (needsSort && target !== SortTarget.key) numbers.push(sortNumberOf(item, target));
+      if (needsSort && target !== SortTarget.key) sortNumbers.push(sortNumberOf(item, target));
     }
-    if (++work % LUMP === 0) {
+
+    visited++;
+    if (visited % LUMP === 0) {
       yield LUMP;
     } else if (mustPause()) {
       // Skipping deleted keys (tombstones) takes time. It must not count as work, because replicas purge them at
@@ -166,16 +198,22 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
       yield 0;
     }
   }
-  if (work > 1) yield work % LUMP;
+  // Yield the work since the last full lump. A range that has visited just one key is free.
+  if (visited > 1) yield visited % LUMP;
   if (!needsSort) return [items, more, count];
+
+  // Sort the keys, and only then apply the limit.
   const { length } = items;
   if (target === SortTarget.key) {
     items.reorder((index) => length - 1 - index);
   } else {
-    const comparator = target === SortTarget.value ? byValue(items, numbers) : byNumber(numbers);
+    const comparator = target === SortTarget.value ? byValue(items, sortNumbers) : byNumber(sortNumbers);
     yield* sortRefs(items, comparator, isDescending ? -1 : 1, limit || Infinity);
   }
-  return limit > 0 && length > limit ? [yield* firstOf(items, limit), true, count] : [items, false, count];
+  if (limit === 0 || length <= limit) return [items, false, count];
+
+  const firstItems = yield* firstOf(items, limit);
+  return [firstItems, true, count];
 }
 
 /**
@@ -184,13 +222,16 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
  */
 function* firstOf(items: ItemRefs, count: number): Work<ItemRefs> {
   const first = new ItemRefs();
-  while (first.push(items.at(first.length)) < count) yield 0;
+  for (let index = 0; index < count; index++) {
+    if (index > 0) yield 0;
+    first.push(items.at(index));
+  }
   return first;
 }
 
 function passesFilters(item: Item, step: RangeStep): boolean {
-  const modified = item.modified || 1;
-  const created = item.created || 1;
+  const modified = etcdRevision(item.modified);
+  const created = etcdRevision(item.created);
   const isTooLate =
     (step[RangeStepAt.maxModified] > 0 && modified > step[RangeStepAt.maxModified]) ||
     (step[RangeStepAt.maxCreated] > 0 && created > step[RangeStepAt.maxCreated]);

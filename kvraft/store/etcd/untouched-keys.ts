@@ -1,5 +1,5 @@
 // A view of the keys that the earlier steps of an etcd transaction have neither put nor deleted. With it, the dry run
-// in writes.ts predicts what later steps will read, without changing the store.
+// (txn-dry-run.ts) predicts what later steps will read, without changing the store.
 
 import { bisect } from "../../../runtime/index.js";
 import type { ByteString } from "../../etcd-commands.js";
@@ -29,17 +29,17 @@ export class UntouchedKeys implements Keys {
     let start = from;
     let end = to || END;
     if (end <= start) return;
+
+    // Merge the new range with the touched ranges that it overlaps.
     const first = this.#firstEndingAfter(from);
-    let last = first;
-    for (
-      let range = this.#touched[last];
-      range !== undefined && range[RangeAt.from] <= end;
-      range = this.#touched[++last]
-    ) {
+    let overlapped = 0;
+    for (; first + overlapped < this.#touched.length; overlapped++) {
+      const range = this.#touched[first + overlapped] as Range;
+      if (range[RangeAt.from] > end) break;
       if (range[RangeAt.from] < start) start = range[RangeAt.from];
       if (range[RangeAt.to] > end) end = range[RangeAt.to];
     }
-    this.#touched.splice(first, last - first, [start, end]);
+    this.#touched.splice(first, overlapped, [start, end]);
   }
 
   isTouched(key: ByteString): boolean {
@@ -70,7 +70,11 @@ export class UntouchedKeys implements Keys {
     let start = from;
     for (let at = this.#firstEndingAfter(from); start < to; at++) {
       const range = this.#touched[at];
-      if (range === undefined || range[RangeAt.from] >= to) return yield [start, to];
+      if (range === undefined || range[RangeAt.from] >= to) {
+        yield [start, to];
+        return;
+      }
+
       if (start < range[RangeAt.from]) yield [start, range[RangeAt.from]];
       this.#onSeek();
       start = range[RangeAt.to];

@@ -13,8 +13,8 @@ import { RangeTree, type Range } from "./range-tree.js";
 /** The subscribers of one range. */
 export interface WatchGroup<S, C> extends Range {
   readonly subscribers: Set<S>;
-  /** The number of the last dispatch that has touched the range. */
-  dispatch: number;
+  /** The id of the last dispatch that has touched the range. */
+  lastDispatchId: number;
   /** The changes that the running dispatch has collected. Null if they were too many. */
   changes: C[] | null;
   /** The bytes that the subclass has counted for `changes`. */
@@ -74,7 +74,7 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
   protected subscribe(range: Range, subscriber: S): void {
     let group = this.groups.get(range);
     if (group === undefined) {
-      group = { from: range.from, to: range.to, subscribers: new Set(), dispatch: 0, changes: null, bytes: 0 };
+      group = { from: range.from, to: range.to, subscribers: new Set(), lastDispatchId: 0, changes: null, bytes: 0 };
       this.groups.add(group);
     }
     group.subscribers.add(subscriber);
@@ -119,15 +119,16 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
       const bytes = groups.length === 0 ? 0 : this.bytesOf(change as C, groups.length);
       for (const group of groups) {
         // On its first change in this revision, a group starts a new list.
-        if (group.dispatch !== dispatchId) {
-          group.dispatch = dispatchId;
+        if (group.lastDispatchId !== dispatchId) {
+          group.lastDispatchId = dispatchId;
           group.changes = [];
           group.bytes = 0;
           touched.push(group);
         }
 
         group.changes?.push(change as C);
-        if (!this.account(pending, group, bytes)) {
+        const fits = this.account(pending, group, bytes);
+        if (!fits) {
           group.changes = null;
           yield* this.reportMissed(group.subscribers, pending.revision, pending.revision);
         }

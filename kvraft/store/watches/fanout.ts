@@ -86,7 +86,11 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
    */
   publish(revision: number, rows: Iterable<StoredRow>): void {
     this.backlog.push({ revision, rows });
-    if (this.backlog.length > 1 || !this.drain()) return;
+    // If earlier revisions are waiting, `work` will get to this one.
+    if (this.backlog.length > 1) return;
+
+    const isUnfinished = this.drain();
+    if (!isUnfinished) return;
     if (this.onBacklog === undefined) {
       while (this.work());
     } else {

@@ -21,7 +21,7 @@ interface Node<T> {
   /** The highest `to` in this subtree. */
   end: string;
   /** The highest `to` of this node and its left subtree. It saves a search two string comparisons per level. */
-  leftEnd: string;
+  leftOrOwnEnd: string;
 }
 
 export class RangeTree<T extends Range> {
@@ -61,7 +61,7 @@ export class RangeTree<T extends Range> {
         node = node.left;
         continue;
       }
-      if (key < node.leftEnd) {
+      if (key < node.leftOrOwnEnd) {
         if (node.left !== null && key < node.left.end) this.#collect(node.left, key, found);
         if (key < node.range.to) found.push(node.range);
       }
@@ -91,7 +91,7 @@ function compare(a: Range, b: Range): number {
 }
 
 function insert<T extends Range>(node: Node<T> | null, range: T): Node<T> {
-  if (node === null) return { range, left: null, right: null, height: 1, end: range.to, leftEnd: range.to };
+  if (node === null) return { range, left: null, right: null, height: 1, end: range.to, leftOrOwnEnd: range.to };
   if (compare(range, node.range) < 0) {
     node.left = insert(node.left, range);
   } else {
@@ -140,7 +140,7 @@ function rotate<T extends Range>(node: Node<T>, up: "left" | "right", down: "lef
 function update<T extends Range>(node: Node<T>): Node<T> {
   const { left, range, right } = node;
   node.height = 1 + Math.max(heightOf(left), heightOf(right));
-  node.leftEnd = left !== null && left.end > range.to ? left.end : range.to;
-  node.end = right !== null && right.end > node.leftEnd ? right.end : node.leftEnd;
+  node.leftOrOwnEnd = left !== null && left.end > range.to ? left.end : range.to;
+  node.end = right !== null && right.end > node.leftOrOwnEnd ? right.end : node.leftOrOwnEnd;
   return node;
 }

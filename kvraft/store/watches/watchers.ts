@@ -101,7 +101,8 @@ export class Watchers {
     const changed = [...rows.values()].filter((row) => row !== null);
     for (const poll of this.#polls) {
       const own = changed.filter(([key]) => key.startsWith(poll.prefix));
-      if (own.length > 0 && poll.next < next) this.complete(poll, [next, [[next - 1, ...own]]]);
+      const revision = next - 1;
+      if (own.length > 0 && poll.next < next) this.complete(poll, [next, [[revision, ...own]]]);
     }
   }
 
