@@ -1,11 +1,14 @@
 // Ordering barriers on keys and key prefixes, with which key-order.ts keeps one client's overlapping calls in order. A
 // barrier works like a lock: an operation holds it while pending, and a call with a higher sequence number waits at it.
-// Two operations meet at a barrier only if their keys overlap. A `ticket` stands for one operation.
+// Two operations meet at a barrier only if their keys overlap.
+//
+// An *operation* is a call, or a group of calls such as a transaction. Its `ticket` is the object that stands for it
+// here. A `name` is a key or a prefix.
 
 import { getOrMake, KeyMap } from "../../runtime/index.js";
 import { SequenceQueue } from "./sequence-queue.js";
 
-/** An operation that holds barriers or waits at one. */
+/** The ticket of an operation. It may hold any number of barriers, and may wait at one. */
 export interface Holder {
   readonly sequence: number;
   waiting: Link | undefined;
@@ -14,13 +17,14 @@ export interface Holder {
 }
 
 /**
- * An entry in the queue of an ordering barrier: either an operation that blocks later calls on a key, or a blocked
- * call.
+ * Ties a ticket to one barrier, either as a holder or as a waiter.
  */
 export class Link {
+  // `SequenceQueue` keeps an element's place in these three fields.
   previous: this | undefined;
   next: this | undefined;
   heapIndex = -1;
+
   readonly sequence: number;
   readonly ticket: Holder;
   readonly barrier: Barrier;
@@ -110,25 +114,28 @@ class PrefixTable extends Table {
 /**
  * The barriers of one kind of conflict, on keys and on prefixes.
  *
- * A prefix must also find the holders of the keys and prefixes under it. For each length of prefix that has been
- * searched, every holder therefore also holds a barrier on its key's prefix of that length. So a call waits at one
- * barrier however many calls it overlaps, and a client that uses no prefixes pays nothing.
+ * A call on a prefix must wait for the holders of all keys and prefixes under it. To find them without a scan, there is
+ * an index for each length of prefix that has been searched. For example, a search for "a/" indexes the length 2. From
+ * then on, the holders of "a/x" and "b/y" also hold index barriers on "a/" and "b/". So a call waits at one barrier
+ * however many calls it overlaps, and a client that uses no prefixes pays nothing.
  */
 export class Barriers {
   readonly #keys = new Table();
   readonly #prefixes = new PrefixTable();
-  /** The extra barriers on the prefixes of held names. `#lengths` holds the prefix lengths that they cover. */
-  readonly #under = new Table();
-  readonly #lengths = new Set<number>();
+  /** The index barriers of all indexed lengths. */
+  readonly #index = new Table();
+  readonly #indexedLengths = new Set<number>();
 
   /**
    * Makes `ticket` block later calls on a key or prefix. Returns the list of its links, which continues with `others`.
    */
   hold(ticket: Holder, name: string, isPrefix: boolean, others: Link | undefined): Link {
-    if (this.#lengths.size > 0 && this.isEmpty) this.#lengths.clear();
+    // While nothing is held the index is empty, so drop its lengths. Otherwise one search would cost time forever.
+    if (this.#indexedLengths.size > 0 && this.isEmpty) this.#indexedLengths.clear();
+
     const link = new Link(ticket, (isPrefix ? this.#prefixes : this.#keys).open(name), others);
     link.barrier.add(link);
-    if (this.#lengths.size > 0) for (const length of this.#lengths) this.#holdUnder(link, length);
+    if (this.#indexedLengths.size > 0) for (const length of this.#indexedLengths) this.#holdInIndex(link, length);
     return link;
   }
 
@@ -136,8 +143,8 @@ export class Barriers {
   find(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
     if (!isPrefix) return this.#keys.find(name, sequence) ?? this.#prefixes.find(name, sequence);
     if (this.isEmpty) return undefined;
-    if (!this.#lengths.has(name.length)) this.#index(name.length);
-    return this.#under.find(name, sequence) ?? this.#prefixes.find(name, sequence);
+    if (!this.#indexedLengths.has(name.length)) this.#indexLength(name.length);
+    return this.#index.find(name, sequence) ?? this.#prefixes.find(name, sequence);
   }
 
   /** Returns the operations that hold this very key, in any order. */
@@ -154,18 +161,21 @@ export class Barriers {
     return this.#keys.barriers.size + this.#prefixes.barriers.size === 0;
   }
 
-  #index(length: number): void {
-    this.#lengths.add(length);
+  #indexLength(length: number): void {
+    this.#indexedLengths.add(length);
     for (const { barriers } of [this.#keys, this.#prefixes]) {
-      for (const barrier of barriers.values()) for (const link of barrier) this.#holdUnder(link, length);
+      for (const barrier of barriers.values()) for (const link of barrier) this.#holdInIndex(link, length);
     }
   }
 
-  /** The new link follows `link` in its holder's list, so both are released together. */
-  #holdUnder(link: Link, length: number): void {
+  /**
+   * Makes the holder of `link` also hold the index barrier on the first `length` characters of its name. The new link
+   * follows `link` in the holder's list, so both are released together.
+   */
+  #holdInIndex(link: Link, length: number): void {
     const { name } = link.barrier;
     if (name.length < length) return;
-    link.sibling = new Link(link.ticket, this.#under.open(name.slice(0, length)), link.sibling);
+    link.sibling = new Link(link.ticket, this.#index.open(name.slice(0, length)), link.sibling);
     link.sibling.barrier.add(link.sibling);
   }
 }

@@ -16,7 +16,10 @@ export interface BatcherOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly atTurnEnd: Runtime["atTurnEnd"];
-  /** Maximum bytes of one request on the fastest link (send-window.ts). A single call may exceed it. */
+  /**
+   * Maximum bytes of one request. On a slow link the batchers use a lower limit (request-size.ts). A single call may
+   * exceed either.
+   */
   readonly maxBytes: number;
   readonly gate: VersionGate | undefined;
   servers: Servers;
@@ -42,7 +45,8 @@ export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRule
   /** @internal Like `minRules`, for a query. */
   [Internal.minQueryRules]?(query: never): number;
   /**
-   * The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own.
+   * Returns the state machine version of a replica in the client's process. The client needs it if the leader runs
+   * release 0.1.0, which does not report the version in force.
    */
   localRules?(): number;
 }

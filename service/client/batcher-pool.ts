@@ -1,9 +1,16 @@
-// Chooses the batcher for a client's call. A batcher combines calls into requests, and retries them (batcher.ts). A
-// Clerk from `makeClerk` has just one batcher for its commands, so a first reading can go on to command-batcher.ts.
+// Chooses the batcher for a client's call. A batcher combines calls into requests, and retries them (batcher.ts).
 //
 // The clients of one connection share a pool. Few batchers make large batches, and many keep one slow request from
 // delaying the others. Each batcher has its own session, and only a session keeps commands in order. So a client
 // changes its batcher only if all of its pending commands move together, and none of them has been sent.
+//
+// The pool chooses by these properties of a batcher:
+//
+//   idle        it has no calls
+//   gathering   it has queued calls, and is about to send them in a request that has room for more
+//   busy        it waits for a reply, so a new call would have to wait too
+//   full        its queued calls already fill a request that several clients share
+//   slow        its current request will take long, because it is large or the link has a high latency
 
 import {
   forkRandom,
@@ -64,8 +71,8 @@ export interface BatcherPoolOptions {
    */
   readonly gate?: VersionGate | undefined;
   /**
-   * @internal Creates the router that takes over all calls once a server says that it holds a shard map, or at once
-   * without `servers`.
+   * @internal Creates the router of a sharded service, which takes over all calls. The pool calls it once a server says
+   * that it holds a shard map. If `servers` is empty, the pool calls it at the start.
    */
   readonly makeRouter?: (() => CallRouter) | undefined;
 }
@@ -96,12 +103,14 @@ export class BatcherPool {
    */
   readonly #targetSize: number;
   readonly #splitQueriesAt: number;
-  readonly #slowWriteBatchers: (() => number) | undefined;
+  readonly #targetSizeForSlowWrites: (() => number) | undefined;
+
   readonly #commands: CommandBatcher[] = [];
   readonly #queries: QueryBatcher[] = [];
   readonly #urgent: QueryBatcher[] = [];
   /** Idle batchers for long polls. The next long poll reuses one, together with its timers. */
   readonly #idlePollers: LongPoller[] = [];
+
   #roundRobin = 0;
   #sessionsScarceUntil = -Infinity;
   /** @internal Once it is set, the pool's clients send all calls through it. */
@@ -117,17 +126,20 @@ export class BatcherPool {
     if (servers.length === 0 && !this[Internal.router]) {
       throw new InvalidArgumentError("a client needs at least one server");
     }
+
     this.#runtime = runtime;
     const clock = realClockOf(runtime.clock);
     this.#targetSize = targetSize;
     this.#splitQueriesAt = options.splitQueriesAt ?? Infinity;
-    this.#slowWriteBatchers = slowWriteBatchers;
+    this.#targetSizeForSlowWrites = slowWriteBatchers;
+
     const methods = methodsOf(name);
     this.#options = {
       methods,
       clock,
       random: forkRandom(runtime.random, `client of ${name}`),
       atTurnEnd: runtime.atTurnEnd,
+      // A request always takes its first call, so a limit of one byte gives each call a request of its own.
       maxBytes: isBatching ? Math.min(maxBytes, MAX_REQUEST_BYTES) : 1,
       servers: serversOf(servers, { clock, methods }),
       pollRetries: new RetryPacer(clock),
@@ -138,6 +150,7 @@ export class BatcherPool {
       onWaiting,
       gate,
     };
+
     (servers as Partial<ChangingServers>).onChange?.((changed) => (this.servers = changed));
   }
 
@@ -155,11 +168,11 @@ export class BatcherPool {
    */
   forCommand(last: CommandBatcher | undefined, bytes: number): CommandBatcher {
     const make = (): CommandBatcher => new CommandBatcher(this.#options, this.#runtime);
-    if (this.#slowWriteBatchers === undefined) return this.#choose(this.#commands, last, bytes, make);
+    if (this.#targetSizeForSlowWrites === undefined) return this.#choose(this.#commands, last, bytes, make);
     const { window, clock } = this.#options;
     const areSessionsScarce = clock.now() < this.#sessionsScarceUntil;
     // Writes count as slow if their round trips are long (`isLinkLong`).
-    const targetSize = window.isLinkLong && !areSessionsScarce ? this.#slowWriteBatchers() : 1;
+    const targetSize = window.isLinkLong && !areSessionsScarce ? this.#targetSizeForSlowWrites() : 1;
     if (targetSize > 1) return this.#choose(this.#commands, last, bytes, make, targetSize);
     // Otherwise all clients go back to the first batcher if it can take their commands, because more requests cost more
     // CPU time.
@@ -238,20 +251,22 @@ export class BatcherPool {
 
   /** Each batcher has a session, so a pool that has grown for slow writes returns to its first batcher. */
   #onSessionsScarce(): void {
-    if (this.#slowWriteBatchers === undefined) return;
+    if (this.#targetSizeForSlowWrites === undefined) return;
     this.#sessionsScarceUntil = this.#options.clock.now() + SCARCE_SESSIONS_MS;
     for (const batcher of this.#commands.slice(1)) batcher.releaseSession();
   }
 
   /**
-   * Hands the pending calls of all batchers to the router in one step, so that no later call can overtake them. A
-   * sharded service applies none of the copies that are still in flight. `denied` is the batcher that has just learned
-   * of the sharding. Any other long poll moves to the router only when it gets such a reply itself.
+   * Hands the pending calls of all batchers to the router in one step, so that no later call can overtake them. That is
+   * safe even for requests that are in flight, because a sharded service applies none of them.
+   *
+   * `informed` is the batcher that has just learned of the sharding. It may be a long poller, and the pool has no list
+   * of those that are in use. So each other long poll moves to the router only when it gets such a reply itself.
    */
-  #redirect(denied: Pick<Batcher, "takeAll">, makeRouter: BatcherPoolOptions["makeRouter"]): boolean {
+  #redirect(informed: Pick<Batcher, "takeAll">, makeRouter: BatcherPoolOptions["makeRouter"]): boolean {
     const router = (this[Internal.router] ??= makeRouter?.());
     if (router === undefined) return false;
-    const batchers = [...this.#commands, ...this.#queries, ...this.#urgent, denied];
+    const batchers = [...this.#commands, ...this.#queries, ...this.#urgent, informed];
     for (const call of batchers.flatMap((batcher) => batcher.takeAll())) router.add(call);
     return true;
   }

@@ -2,8 +2,12 @@
 // writes. A key is *busy* from when a read has to wait for such writes until all its calls have their results. A `Step`
 // is one call on that key. Its `ending` is its result or error, which the caller gets only when it is *delivered*.
 //
-// A read takes the newest of three states of the key: that after the last write, that of the probe, and that of a
-// logged get. If the newest state lacks the value, a *lookup* fetches it from the store's history.
+// A *forwarded* read is never sent. It takes the newest of three states of the key:
+// - the state that the last successful write before it has left,
+// - the state that the *probe* has found, which is one query for all waiting reads (prober.ts), and
+// - the state that a *logged get* has found, which is a read through the log between two writes (logged-gets.ts).
+//
+// If the newest state lacks the value, as after an append, a *lookup* fetches it from the store's history.
 
 import { watchDeadline } from "../../../runtime/index.js";
 import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
@@ -24,16 +28,13 @@ export class Answerer {
   readonly #host: Host;
   readonly #key: string;
   readonly #deliver: (step: Step) => void;
-  /**
-   * The calls that wait for their turn. Each has ended, or is covered by a probe: the one query that reads the key for
-   * all waiting reads (prober.ts).
-   */
+  /** The calls that wait for their turn to be delivered. Each has ended, or has been handed over by the prober. */
   readonly #steps = new SequenceQueue<Step>();
   /** The newest state that the calls before `#steps` have revealed. */
   #state: KeyState = { revision: 0 };
   /**
-   * Whether a write after `#state` has lost its result because the session expired. Only a logged get, a read that goes
-   * through the log (logged-gets.ts), can then tell the key's state.
+   * Whether a write after `#state` has lost its result because the session expired. Only a logged get can then tell
+   * the key's state.
    */
   #isStateInDoubt = false;
   #isAdvancing = false;
@@ -95,7 +96,8 @@ export class Answerer {
     if (error !== undefined) {
       this.#isStateInDoubt ||= error instanceof SessionExpiredError;
     } else if (!isRefusal(result)) {
-      // A commit that only increments the key may have overtaken an earlier one.
+      // A later write usually has the higher revision. But increments of a key do not wait for each other, so a
+      // transaction that only increments the key may have committed before an earlier one.
       this.#state = newerOf(this.#state, stateAfter(op, result as ResultOf<Write>));
       this.#isStateInDoubt = false;
     }

@@ -10,8 +10,11 @@ import { Prober } from "./prober.js";
 import { abandon, Step, type Host } from "./step.js";
 
 /**
- * The calls of one Clerk on one key, from the first read that has to wait until every caller has its result. It
- * connects the three parts that read-forwarding.ts describes.
+ * The calls of one Clerk on one key, from the first read that has to wait until every caller has its result. Each call
+ * is a `Step`, and the work is divided among three parts:
+ * - The `Prober` reads the key once for all waiting reads, so that the writes behind them can be sent.
+ * - `LoggedGets` reads the key between two writes, if a read needs more than their results reveal.
+ * - The `Answerer` computes the results of the reads, and gives all callers their results in order.
  */
 export class BusyKey {
   readonly #host: Host;
@@ -50,7 +53,7 @@ export class BusyKey {
     this.#prober.add(step);
   }
 
-  /** Takes a call's result or error, which the caller gets in its turn. */
+  /** Takes a call's result or error, which the caller gets after those of the key's earlier calls. */
   end(call: Call, ending: Ending, jointTurn?: JointTurn): void {
     const step = this.#steps.get(call) as Step;
     step.ending = ending;
@@ -78,7 +81,7 @@ export class BusyKey {
 
   #deliver(step: Step): void {
     this.#host.inTurn(() => {
-      // A call whose deadline has cut its wait short is delivered again in its turn.
+      // This can run twice for one call: when its deadline cuts its wait short, and again when its turn comes.
       if (!this.#steps.has(step.call)) return;
       step.ending?.deliver();
       this.#forget(step);

@@ -1,3 +1,6 @@
+// A Clerk gives callers their results in the order of their calls on each key (answerer.ts). A call's *turn* is the
+// moment at which its caller gets the result.
+
 /** The queue of one key's calls, which can go on once its oldest call has had its turn. */
 export interface KeyQueue {
   advance(): void;
@@ -8,24 +11,27 @@ export interface KeyQueue {
  * it holds up all of them, or a later put of one key would resolve first while a read of another is slow.
  */
 export class JointTurn {
-  readonly #keys: number;
+  readonly #queueCount: number;
   readonly #arrived = new Set<KeyQueue>();
   readonly #woken: KeyQueue[];
 
-  /** All turns of one Clerk share the list `woken`. */
-  constructor(keys: number, woken: KeyQueue[]) {
-    this.#keys = keys;
+  /** `woken` is a work list of the queues that may advance. All joint turns of one Clerk share it: see `arrive`. */
+  constructor(queueCount: number, woken: KeyQueue[]) {
+    this.#queueCount = queueCount;
     this.#woken = woken;
   }
 
   /** Notes that the call is the oldest in `queue`, and returns whether its turn has come. */
   arrive(queue: KeyQueue): boolean {
-    if (this.#arrived.size === this.#keys) return true;
-    if (this.#arrived.add(queue).size < this.#keys) return false;
-    // One turn can bring on the next. Only the first runs the list, so a long chain of them cannot overflow the stack.
-    const isFirst = this.#woken.length === 0;
+    if (this.#arrived.size === this.#queueCount) return true;
+    if (this.#arrived.add(queue).size < this.#queueCount) return false;
+
+    // All queues may now advance. That can complete another joint turn, and so call this method again. To keep a long
+    // chain of turns from overflowing the stack, a nested call only appends to the list, and the outermost call's loop
+    // visits the new entries too.
+    const isOutermost = this.#woken.length === 0;
     this.#woken.push(...this.#arrived);
-    if (isFirst) {
+    if (isOutermost) {
       for (const each of this.#woken) each.advance();
       this.#woken.length = 0;
     }

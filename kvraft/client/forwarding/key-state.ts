@@ -6,27 +6,34 @@ import { stepsIn } from "../../command-table.js";
 import { KeyValueAt, OpAt, OpKind, PutAt } from "../../commands.js";
 import type { ResultOf, TimedKeyValue, TransactionOp, Value, WriteOp } from "../../commands.js";
 
-/** A write that begins with its key. Its result is a revision, which may be negated, or begins with one. */
+/** A write of a single key. On the wire it is a tuple: its kind, its key, and further arguments. */
 export type KeyWrite = Extract<WriteOp, { readonly 1: string }>;
 
 /** The command of a `compare`, or of a transaction's commit. */
 type Commit = Extract<WriteOp, { readonly 0: typeof OpKind.transaction }>;
 export type Write = KeyWrite | Commit;
 
-/** The steps of each pending commit by their keys. A large commit may have as many busy keys as steps. */
-const stepsByKey = new WeakMap<Commit, KeyMap<TransactionOp[]>>();
+/**
+ * Caches the operations of each pending commit by their keys. Otherwise a large commit would be scanned once for each
+ * of its keys.
+ */
+const operationsByKey = new WeakMap<Commit, KeyMap<TransactionOp[]>>();
 
-/** Returns the parts of a write that concern one of its keys: the write itself, or some steps of a commit. */
+/** Returns the parts of a write that concern one of its keys: the write itself, or some operations of a commit. */
 export function partsOn(key: string, op: Write): readonly (KeyWrite | TransactionOp)[] {
   if (op[0] !== OpKind.transaction) return [op];
-  let byKey = stepsByKey.get(op);
+  let byKey = operationsByKey.get(op);
   if (byKey === undefined) {
-    stepsByKey.set(op, (byKey = new KeyMap()));
-    for (const step of stepsIn(op)) getOrMake(byKey, step[OpAt.key], () => []).push(step);
+    operationsByKey.set(op, (byKey = new KeyMap()));
+    for (const operation of stepsIn(op)) getOrMake(byKey, operation[OpAt.key], () => []).push(operation);
   }
   return byKey.get(key) ?? [];
 }
 
+/**
+ * Returns the revision in a write's result. The result is a tuple that begins with the revision, or the revision
+ * itself. A delete or a touch negates it to say that the key was absent.
+ */
 export const revisionIn = (result: ResultOf<KeyWrite>): number =>
   typeof result === "number" ? Math.abs(result) : result[0];
 
@@ -46,16 +53,21 @@ export function newerOf(first: KeyState, second: KeyState | undefined): KeyState
   return second === undefined || first.revision > second.revision ? first : second;
 }
 
-/** Whether `stateAfter` knows the value. After other writes it depends on what other clients have written. */
+/**
+ * Whether a write and its result tell the key's new value. An append does not, for example, because the new value
+ * depends on what other clients have written.
+ */
 export function revealsValue([kind]: Write): boolean {
   return kind === OpKind.put || kind === OpKind.putFor || kind === OpKind.increment || kind === OpKind.delete;
 }
 
+/** Returns what a successful write reveals about its key. It never reveals the version of an existing key. */
 export function stateAfter(op: Write, result: ResultOf<Write>): KeyState {
   if (op[0] === OpKind.transaction) {
     const [, committedAt] = result as ResultOf<Commit>;
     return { revision: committedAt };
   }
+
   const revision = revisionIn(result as ResultOf<KeyWrite>);
   if (op[0] === OpKind.put || op[0] === OpKind.putFor) return { revision, value: op[PutAt.value] };
   if (op[0] === OpKind.delete) return stateOfRow(revision, null);

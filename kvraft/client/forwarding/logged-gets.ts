@@ -1,12 +1,14 @@
-// Step 2 of read forwarding (read-forwarding.ts). A *logged get* is a read that goes through the log as a transaction,
-// and so reveals a key's value between two pending writes of one Clerk. A `Step` is one call on that key. The *probe*
-// of step 1 is one query that reads the key for all waiting reads. A read that is not forwarded is sent *in its turn*,
-// after the earlier writes have finished.
+// Step 2 of read forwarding (read-forwarding.ts), by which a Clerk answers a read from the results of its own writes.
 //
-// The result of a logged get is lost if the session
-// expires during an outage, or if another client grows the value beyond 1 MiB meanwhile. If the history has dropped the
-// value too, the read fails with COMPACTED rather than show a later write. In a store without a history, the read can
-// also wait behind the Clerk's later writes of other keys.
+// Some results do not reveal what a read needs: an append does not return the new value, and no write returns the key's
+// version. The Clerk then submits a *logged get*: a transaction that only reads the key. It is a command, so it keeps
+// its place between the Clerk's writes, and the later writes need not wait for its result. For example:
+//
+//   the program calls   append, get, get, append
+//   the log receives    append, logged get, append     and the logged get answers both reads
+//
+// A `Step` is one call on the key. A write is *covered* once the prober (step 1, prober.ts) has passed it on to this
+// file. A read that cannot have a logged get is sent as an ordinary query, after the earlier writes have finished.
 
 import type { Call } from "../../../service/internal.js";
 import { AppendAt, isRefusal, KeyValueAt, OpKind, ReadResultAt } from "../../commands.js";
@@ -16,36 +18,41 @@ import { partsOn, revealsValue, stateOfRow, type KeyState } from "./key-state.js
 import { isError, type Host, type LoggedGet, type Step } from "./step.js";
 
 /**
- * The size limit of a logged get, whose result the servers cache in the session. A larger value is read in its turn.
+ * The size limit of a logged get, whose result the servers cache in the session. An ordinary query reads a larger
+ * value.
  */
 const MAX_LOGGED_GET_BYTES = 4096;
 /** A Clerk remembers this many keys with large values, so that it does not fetch them for probes that cannot help. */
 const MAX_LARGE_KEYS = 256;
 
-/** The results that a read needs from a logged get. */
+/** What a read requires of a logged get. */
 export interface Need {
-  /** The sequence number of the last earlier write whose result does not reveal what the read returns, or 0. */
+  /** The logged get must follow the write at this position in the Clerk's call order. 0 means that none is needed. */
   readonly after: number;
   /** An estimate of the value's size. */
   readonly bytes: number;
 }
 
 /**
- * Puts gets into the log between the writes of one key. In the calls append, get,
- * get, append, one logged get between the appends answers both reads.
+ * Puts gets into the log between the writes of one key.
+ *
+ * The result of a logged get is lost if the session expires during an outage, or if another client grows the value
+ * beyond 1 MiB meanwhile. The read then looks in the store's history (answerer.ts). If the history has dropped the
+ * value too, the read fails with COMPACTED rather than show a later write. In a store without a history, the read can
+ * also wait behind the Clerk's later writes of other keys.
  */
 export class LoggedGets {
   readonly #host: Host;
   readonly #key: string;
   readonly #onResult: () => void;
-  /**
-   * The sequence number of the last write that step 1 has passed on (a *covered* write, prober.ts), and that of the
-   * last such write whose result does not reveal the value, such as an append.
-   */
+
+  /** The position of the last covered write in the Clerk's call order, or 0 if there is none. */
   #lastWrite = 0;
+  /** Likewise, for the last covered write whose result does not reveal the value, such as an append. */
   #lastHidingWrite = 0;
   /** An estimate of the value's size after the covered writes. */
   #valueBytes = 0;
+  /** The newest logged get, unless it has failed. */
   #latest: LoggedGet | undefined;
 
   constructor(host: Host, key: string, onResult: () => void) {
@@ -54,7 +61,7 @@ export class LoggedGets {
     this.#onResult = onResult;
   }
 
-  /** Notes a write that a probe covers. */
+  /** Notes a newly covered write. */
   noteWrite({ call, op }: Step): void {
     this.#lastWrite = call.sequence;
     if (!revealsValue(op)) {
@@ -77,7 +84,7 @@ export class LoggedGets {
     this.#latest = undefined;
   }
 
-  /** Notes the size of the value that a read has fetched in its turn. */
+  /** Notes the size of the value that a read has fetched as an ordinary query. */
   noteResult({ kind, forwarded, ending }: Step): void {
     if (kind !== "read" || forwarded !== undefined || ending?.error !== undefined) return;
     this.noteValue(valueIn(ending?.result as ReadResult | EntryResult));
@@ -98,42 +105,46 @@ export class LoggedGets {
 
   /** Returns the need of a read that follows the writes noted so far. */
   needOf({ call }: Step): Need {
+    // No write reveals the version, so a read of the version needs a logged get after any write.
     const after = call.options.reads === "version" ? this.#lastWrite : this.#lastHidingWrite;
     return { after, bytes: this.#valueBytes };
   }
 
   /** Whether a read needs a new logged get, but cannot have one now. */
   cannotProvide({ call }: Step, need: Need): boolean {
-    if (this.#meets(need)) return false;
+    if (this.#isSatisfied(need)) return false;
     const { largeKeys, control } = this.#host;
-    // A claim is a running transaction's place in the order of calls. A logged get behind it would wait for the
-    // transaction's function, and a read must not wait for that.
+
+    // A running transaction *claims* the keys that it uses, and later commands on them wait until it has finished. A
+    // logged get is a command, so it would wait for the transaction's function. A read must not wait for that.
     return need.bytes > MAX_LOGGED_GET_BYTES || largeKeys.has(this.#key) || control.followsClaim(call);
   }
 
   /** Submits a logged get at the place of a read that needs one. Returns false if the read must be sent instead. */
   provide(read: Step, need: Need): boolean {
     if (this.cannotProvide(read, need)) return false;
-    if (!this.#meets(need)) this.#latest = this.#submit(read.call, need.bytes);
+    if (!this.#isSatisfied(need)) this.#latest = this.#submit(read.call, need.bytes);
     return true;
   }
 
   /**
-   * Returns the latest logged get for one more read. The read needs it if the writes between the logged get and the
-   * read fail.
+   * Returns the latest logged get, and counts one more read that may need it. Even a read that follows a put may: in
+   * the calls append, get, put, get, the second get returns the value after the append if the put fails.
    */
   share(): LoggedGet | undefined {
     if (this.#latest !== undefined) this.#latest.readers++;
     return this.#latest;
   }
 
-  #meets({ after }: Need): boolean {
+  /** Whether the latest logged get, which has the position of the read that it was submitted for, is late enough. */
+  #isSatisfied({ after }: Need): boolean {
     return after <= (this.#latest?.call.sequence ?? 0);
   }
 
   /**
-   * Submits a logged get, and counts the value's `bytes` as its size. A session caches the results of only one request,
-   * so the size limit of a request then also bounds that cache.
+   * Submits a logged get. Its command is tiny, but the servers cache its result, along with all other results of the
+   * session's last request. To bound that cache, the command counts as `bytes`, the size of the value, toward the size
+   * limit of its request.
    */
   #submit(read: Call, bytes: number): LoggedGet {
     const get = [OpKind.transaction, [], [[OpKind.get, this.#key]], []];

@@ -1,7 +1,10 @@
 // Step 1 of read forwarding (read-forwarding.ts). When writes of a key are queued behind reads that wait for earlier
 // writes, the Clerk sends one query, the *probe*, for all those reads. Once it has its result, the queued writes can be
-// sent. A *fence* is a call on the key that is neither a plain read nor a write, such as an `entry`. No probe passes a
-// pending fence.
+// sent.
+//
+// A `Step` is one call on the key. It is a read, a write, or a *fence*, which is any other call, such as `Clerk.entry`.
+// No probe passes a pending fence. A call's `sequence` is its position in the Clerk's call order, and the call `isHeld`
+// while it is unsent because it waits for earlier calls.
 
 import { SequenceQueue, type Call } from "../../../service/internal.js";
 import { setsTtl } from "../../command-table.js";
@@ -19,8 +22,8 @@ interface Probe {
 }
 
 /**
- * Sends the probes of one key, one at a time. Each probe *covers* the calls that
- * have come since the last one, and hands them to the `Answerer`.
+ * Sends the probes of one key, one at a time. Each probe *covers* the calls that have come since the last one, and
+ * hands them to the `Answerer`.
  */
 export class Prober {
   readonly #host: Host;
@@ -44,11 +47,12 @@ export class Prober {
   }
 
   add(step: Step): void {
-    // A commit has the position at which its transaction began, which may lie before covered reads. Their logged gets
-    // would miss it, so the later reads must not share those. As a fence, it keeps them waiting.
+    // A transaction's commit arrives late, but has the position at which the transaction began. If reads after that
+    // position are already covered, their logged gets (logged-gets.ts) do not reflect the commit, and further reads
+    // must not reuse them. So the commit becomes a fence, which makes further reads wait until it has ended.
     if (step.kind === "write" && step.sequence <= this.#lastCovered) step.kind = "fence";
     this.#uncovered.add(step);
-    if (step.kind === "read") step.mayBeOverdue = this.#isTtlRunning;
+    if (step.kind === "read") step.mayBeOverdue = this.#isTtlWriteInFlight;
     if (step.kind !== "write") return;
     if (partsOn(this.#key, step.op).some(setsTtl)) {
       const { call, sequence } = step;
@@ -68,7 +72,7 @@ export class Prober {
   }
 
   /** Whether a write that sets the key's TTL is in flight. Writes are sent in order, so the oldest one tells. */
-  get #isTtlRunning(): boolean {
+  get #isTtlWriteInFlight(): boolean {
     const oldest = this.#ttlWrites.first;
     return oldest !== undefined && isInFlight(oldest.call);
   }
@@ -99,13 +103,13 @@ export class Prober {
 
   /**
    * Covers the calls up to the last write, but stops at a call that must wait. Reads after the last write delay no
-   * write, so they need no probe. A call `isHeld` while it is unsent and waits for earlier calls.
+   * write, so they need no probe.
    */
   #cover({ reads }: Probe): void {
     if (this.#answerer.isEmpty) this.#loggedGets.forgetWrites();
     while (this.#uncoveredWrites > 0) {
       const step = this.#uncovered.first as Step;
-      if (step.kind === "fence" || this.#waitsElsewhere(step)) return;
+      if (step.kind === "fence" || this.#isBlockedCommit(step)) return;
       if (step.kind === "write") {
         this.#loggedGets.noteWrite(step);
       } else if (step.call.isHeld) {
@@ -120,16 +124,19 @@ export class Prober {
   }
 
   /**
-   * Whether a commit waits for a running transaction, maybe on another key. The calls that pass such a commit, such as
-   * increments, would wait for its turn if it were covered.
+   * Whether this is a commit that waits for another running transaction, maybe on another key. Some later calls, such
+   * as increments, may be sent before that commit. If it were covered, their callers would still have to wait for it,
+   * because the `Answerer` delivers results in order.
    */
-  #waitsElsewhere({ call }: Step): boolean {
+  #isBlockedCommit({ call }: Step): boolean {
     return call.span !== undefined && call.isHeld && this.#host.control.followsClaim(call);
   }
 
   #mustWait(read: Step): boolean {
-    // On a stalled disk, the TTL of a write in flight may be long over. Only a probe after that write can tell.
-    if (read.mayBeOverdue && this.#isTtlRunning) return true;
+    // If the disk stalls, a write can be in flight for longer than the TTL that it sets. Its result would then show a
+    // value that had expired before the read began. Only a probe that is sent after that write can tell.
+    if (read.mayBeOverdue && this.#isTtlWriteInFlight) return true;
+
     // A range delete acts as a fence. It is not a step, because it may cover any number of busy keys.
     return this.#host.control.followsRange(read.call);
   }

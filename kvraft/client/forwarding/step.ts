@@ -1,5 +1,10 @@
 // The types that the parts of read forwarding share. With read forwarding, a Clerk answers a read from the results of
-// its own earlier writes. read-forwarding.ts explains that, and the terms *busy key*, *probe* and *logged get*.
+// its own earlier writes. read-forwarding.ts explains how. In short:
+//
+//   busy key     a key on which a read has had to wait for earlier calls
+//   probe        one query that reads the key for all waiting reads; it *covers* those reads and the writes around them
+//   logged get   a read that goes through the log, between two writes
+//   turn         the moment at which a caller gets its result, which is after the callers of the key's earlier calls
 
 import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runtime/index.js";
 import { endEarly, type Call, type Ending, type OrderControl, type Sequenced } from "../../../service/internal.js";
@@ -22,20 +27,26 @@ export interface Host {
 
 /** One of the program's calls on a busy key. It waits in the `Prober` first, and then in the `Answerer`. */
 export class Step implements Sequenced {
+  // `SequenceQueue` keeps an element's place in these three fields.
   previous: this | undefined;
   next: this | undefined;
   heapIndex = -1;
+
+  /** The call's position among the calls of its Clerk. */
   readonly sequence: number;
   readonly call: Call;
   /**
-   * A write is a command without prefixes, so a commit is one too. A fence is any other call on the key, such as an
-   * `entry`, or a command that joins the key's calls too late to be covered. No probe passes a pending fence.
+   * - "write": a command on named keys, such as a put or a transaction's commit.
+   * - "read": a query that needs only the key's value or version, and so can be forwarded.
+   * - "fence": any other call, such as a range delete or `Clerk.entry`. No probe passes a pending fence. The `Prober`
+   *   also makes a write a fence if the write's position lies before calls that are already covered.
    */
   kind: "write" | "read" | "fence";
-  /** The command of a write. The step keeps it, because `call` drops its reference when it ends. */
+  /** The command of a write; meaningless for a query. The step keeps it, because `call` drops it when it ends. */
   readonly op: Write;
   /** When the call began, if it has a timeout. */
   readonly beganAt: number;
+
   /** Whether the step has moved on to the `Answerer`. */
   isCovered = false;
   /** Set if the call is a write that sets the key's TTL. */
@@ -44,6 +55,7 @@ export class Step implements Sequenced {
   mayBeOverdue = false;
   /** Set once a read is forwarded. Such a read is never sent. */
   forwarded: Forwarded | undefined;
+  /** The call's result or error, once the call has ended. */
   ending: Ending | undefined;
   /** Set if the call has several keys, and must wait for an earlier call on one of them. */
   jointTurn: JointTurn | undefined;
@@ -85,8 +97,12 @@ export interface LoggedGet {
   state: KeyState | undefined;
 }
 
+/** Tells an error from the result of a probe, logged get or lookup, which is always an array. */
 export const isError = (outcome: unknown): outcome is Error => !Array.isArray(outcome);
+
+/** In a sharded store, a second client sends the call, and only the call's `carrier` knows whether it has done so. */
 export const isInFlight = (call: Call): boolean => !call.isOver && (call.carrier.hasSent?.() ?? call.wasSent);
+
 export const isCancelled = ({ error }: Ending): boolean => error instanceof TimeoutError || error instanceof AbortError;
 
 /** This error never reaches a caller. */
