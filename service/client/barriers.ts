@@ -133,7 +133,8 @@ export class Barriers {
     // While nothing is held the index is empty, so drop its lengths. Otherwise one search would cost time forever.
     if (this.#indexedLengths.size > 0 && this.isEmpty) this.#indexedLengths.clear();
 
-    const link = new Link(ticket, (isPrefix ? this.#prefixes : this.#keys).open(name), others);
+    const table = isPrefix ? this.#prefixes : this.#keys;
+    const link = new Link(ticket, table.open(name), others);
     link.barrier.add(link);
     if (this.#indexedLengths.size > 0) for (const length of this.#indexedLengths) this.#holdInIndex(link, length);
     return link;
@@ -182,25 +183,36 @@ export class Barriers {
 
 /** Makes `ticket` wait at a barrier, until `unhold` returns it. */
 export function waitAt(barrier: Barrier, ticket: Holder): void {
-  (barrier.waiters ??= new SequenceQueue()).add((ticket.waiting = new Link(ticket, barrier)));
+  ticket.waiting = new Link(ticket, barrier);
+  barrier.waiters ??= new SequenceQueue();
+  barrier.waiters.add(ticket.waiting);
   barrier.first?.ticket.onBlocking?.();
 }
 
-/** Releases a list of ordering barriers. Appends the calls that they no longer block to `woken`, and returns it. */
+/**
+ * Releases a list of ordering barriers. Appends the tickets that they no longer block to `woken`, and returns it. The
+ * list is created only when it is needed.
+ */
 export function unhold<H extends Holder>(links: Link | undefined, woken: H[] | undefined): H[] | undefined {
   for (let link = links; link !== undefined; link = link.sibling) {
     const { barrier } = link;
-    const { waiters } = barrier;
     barrier.remove(link);
-    for (let next = waiters?.first; next !== undefined && !barrier.stops(next.sequence); next = waiters?.first) {
-      waiters?.remove(next);
-      next.ticket.waiting = undefined;
-      (woken ??= []).push(next.ticket as H);
+
+    // Wake the waiters, oldest first, that no remaining holder precedes.
+    while (barrier.waiters?.first !== undefined) {
+      const waiter = barrier.waiters.first;
+      if (barrier.stops(waiter.sequence)) break;
+      barrier.waiters.remove(waiter);
+      waiter.ticket.waiting = undefined;
+      woken ??= [];
+      woken.push(waiter.ticket as H);
     }
+
+    // Drop a barrier that has no holder left. Otherwise tell the oldest holder if it now keeps others waiting.
     const holder = barrier.first;
     if (holder === undefined) {
       barrier.table.drop(barrier.name);
-    } else if (waiters?.first !== undefined) {
+    } else if (barrier.waiters?.first !== undefined) {
       holder.ticket.onBlocking?.();
     }
   }

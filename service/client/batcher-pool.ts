@@ -15,7 +15,6 @@
 import {
   forkRandom,
   getOrMake,
-  hasMethod,
   Internal,
   InvalidArgumentError,
   realClockOf,
@@ -24,25 +23,16 @@ import {
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { bytesOf, type Call, type CallOwner, type CallRouter } from "./call.js";
 import { CommandBatcher } from "./command-batcher.js";
-import type { Servers } from "./servers.js";
-import { Failover, type FailoverOptions } from "./failover.js";
-import { LastReplies } from "./last-replies.js";
+import type { LastReplies } from "./last-replies.js";
 import type { Batcher, BatcherOptions, VersionGate, Waiting } from "./batcher.js";
 import { LARGE_BYTES, SHARED_BYTES } from "./request.js";
 import { Method } from "../messages.js";
 import { QueryBatcher, LongPoller, UrgentBatcher } from "./query-batcher.js";
 import { RetryPacer } from "./retry-pacer.js";
-import { Route } from "./route.js";
 import { MAX_REQUEST_BYTES, SendWindow } from "./send-window.js";
-import { FIRST_RULES } from "../versions.js";
+import { serversOf, type ChangingServers } from "./servers.js";
 
-/** The endpoints of a cluster whose members may change. A client follows the changes. */
-export interface ChangingServers extends ReadonlyArray<ClientEnd> {
-  /** The id of the server behind each endpoint. It is empty while the members are unknown. */
-  readonly ids: readonly number[];
-  /** Registers the function that receives each later list. */
-  readonly onChange: (listener: (servers: ChangingServers) => void) => void;
-}
+export type { ChangingServers };
 
 export interface BatcherPoolOptions {
   /** The name of the RPC service. It must match the name that the servers use. */
@@ -169,26 +159,41 @@ export class BatcherPool {
   forCommand(last: CommandBatcher | undefined, bytes: number): CommandBatcher {
     const make = (): CommandBatcher => new CommandBatcher(this.#options, this.#runtime);
     if (this.#targetSizeForSlowWrites === undefined) return this.#choose(this.#commands, last, bytes, make);
+
+    // Writes count as slow if their round trips are long. They are then spread over more batchers.
     const { window, clock } = this.#options;
     const areSessionsScarce = clock.now() < this.#sessionsScarceUntil;
-    // Writes count as slow if their round trips are long (`isLinkLong`).
-    const targetSize = window.isLinkLong && !areSessionsScarce ? this.#targetSizeForSlowWrites() : 1;
-    if (targetSize > 1) return this.#choose(this.#commands, last, bytes, make, targetSize);
+    if (window.isLinkLong && !areSessionsScarce) {
+      const targetSize = this.#targetSizeForSlowWrites();
+      if (targetSize > 1) return this.#choose(this.#commands, last, bytes, make, targetSize);
+    }
+
     // Otherwise all clients go back to the first batcher if it can take their commands, because more requests cost more
-    // CPU time.
+    // CPU time. While sessions are scarce, they do so even if that batcher is slow.
     const [first] = this.#commands;
-    const mayReturn =
-      bytes < LARGE_BYTES && first !== undefined && !first.isFull && (areSessionsScarce || !first.isSlow);
-    return mayReturn ? first : this.#choose(this.#commands, last, bytes, make);
+    const fitsFirst = first !== undefined && bytes < LARGE_BYTES && !first.isFull;
+    if (fitsFirst && (areSessionsScarce || !first.isSlow)) return first;
+    return this.#choose(this.#commands, last, bytes, make);
   }
 
+  /** Picks a batcher for a query. `last` is the batcher of the client's previous query. */
   forQuery(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
-    if (last !== undefined && this.#splitQueriesAt !== Infinity) {
-      if (last.queuedCalls < this.#splitQueriesAt && !last.isBusy) return last;
-      const other = (this.#queries[last === this.#queries[0] ? 1 : 0] ??= new QueryBatcher(this.#options));
-      return other.isBusy || (!last.isBusy && other.queuedCalls >= last.queuedCalls) ? last : other;
-    }
+    if (last !== undefined && this.#splitQueriesAt !== Infinity) return this.#alternate(last);
     return this.#choose(this.#queries, last, bytes, () => new QueryBatcher(this.#options));
+  }
+
+  /** Chooses between two query batchers, for the double buffering of the option `splitQueriesAt`. */
+  #alternate(last: QueryBatcher): QueryBatcher {
+    if (last.queuedCalls < this.#splitQueriesAt && !last.isBusy) return last;
+
+    const otherIndex = last === this.#queries[0] ? 1 : 0;
+    this.#queries[otherIndex] ??= new QueryBatcher(this.#options);
+    const other = this.#queries[otherIndex];
+
+    // Prefer a batcher that is not busy, and then the one with the shorter queue.
+    if (other.isBusy) return last;
+    if (last.isBusy) return other;
+    return other.queuedCalls < last.queuedCalls ? other : last;
   }
 
   /** Picks a batcher for a query that must not wait behind other queries, such as a keep-alive. */
@@ -199,21 +204,6 @@ export class BatcherPool {
   /** Returns a dedicated batcher for a long poll, so that the poll delays no other query. */
   forLongPoll(): LongPoller {
     return this.#idlePollers.pop() ?? new LongPoller(this.#options);
-  }
-
-  /** @deprecated Use `lastReplies`. */
-  get lastWords(): LastReplies {
-    return this.lastReplies;
-  }
-
-  /** @deprecated Use `forQuery`. */
-  forQuestion(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
-    return this.forQuery(last, bytes);
-  }
-
-  /** @deprecated Use `forLongPoll`. */
-  forOne(): LongPoller {
-    return this.forLongPoll();
   }
 
   /** Returns the batcher of a long poll to the pool for reuse, after its query has ended. */
@@ -249,6 +239,21 @@ export class BatcherPool {
     }
   }
 
+  /** @deprecated Use `lastReplies`. */
+  get lastWords(): LastReplies {
+    return this.lastReplies;
+  }
+
+  /** @deprecated Use `forQuery`. */
+  forQuestion(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
+    return this.forQuery(last, bytes);
+  }
+
+  /** @deprecated Use `forLongPoll`. */
+  forOne(): LongPoller {
+    return this.forLongPoll();
+  }
+
   /** Each batcher has a session, so a pool that has grown for slow writes returns to its first batcher. */
   #onSessionsScarce(): void {
     if (this.#targetSizeForSlowWrites === undefined) return;
@@ -264,8 +269,10 @@ export class BatcherPool {
    * of those that are in use. So each other long poll moves to the router only when it gets such a reply itself.
    */
   #redirect(informed: Pick<Batcher, "takeAll">, makeRouter: BatcherPoolOptions["makeRouter"]): boolean {
-    const router = (this[Internal.router] ??= makeRouter?.());
+    this[Internal.router] ??= makeRouter?.();
+    const router = this[Internal.router];
     if (router === undefined) return false;
+
     const batchers = [...this.#commands, ...this.#queries, ...this.#urgent, informed];
     for (const call of batchers.flatMap((batcher) => batcher.takeAll())) router.add(call);
     return true;
@@ -279,28 +286,35 @@ export class BatcherPool {
   #spread(queue: readonly Call[]): void {
     const byOwner = new Map<CallOwner, Call[]>();
     for (const call of queue) if (!call.isOver) getOrMake(byOwner, call.owner, () => []).push(call);
-    let batcher: CommandBatcher | undefined;
+
+    // Fill one batcher after another with whole clients. The first to be filled is the one that they are in now, and
+    // `destination` is undefined until that one is full.
+    let destination: CommandBatcher | undefined;
     let takenBytes = 0;
     for (const [owner, calls] of byOwner) {
       const bytes = bytesOf(calls);
       if (takenBytes > 0 && takenBytes + bytes > SHARED_BYTES) {
         if (this.#commands.length === MAX_BATCHERS && !this.#commands.some(({ isIdle }) => isIdle)) return;
         // Asking as if for a large command yields an idle or a new batcher.
-        batcher = this.forCommand(undefined, LARGE_BYTES);
+        destination = this.forCommand(undefined, LARGE_BYTES);
         takenBytes = 0;
       }
       takenBytes += bytes;
-      if (batcher === undefined || !owner.moveTo(batcher, calls.length)) continue;
+      if (destination === undefined) continue;
+
+      // A client refuses to move if that could reorder its commands.
+      const hasAgreed = owner.moveTo(destination, calls.length);
+      if (!hasAgreed) continue;
       for (const call of calls) {
-        call.carrier = batcher;
-        batcher.add(call);
+        call.carrier = destination;
+        destination.add(call);
       }
     }
   }
 
   /**
    * Picks a batcher so that the calls of one event-loop tick share a request. A call waits behind another request only
-   * if all batchers are busy.
+   * if all batchers are busy. `last` is the batcher that the client used last.
    */
   #choose<L extends Batcher>(
     batchers: L[],
@@ -309,35 +323,62 @@ export class BatcherPool {
     make: () => L,
     targetSize: number = this.#targetSize,
   ): L {
+    // With a target of one batcher, a client keeps the batcher that it has, however loaded that is.
     if (last !== undefined && targetSize === 1) return last;
-    // Fast path: reuse the client's last batcher. A burst fills many batchers, and each call must not scan them all.
-    if (last !== undefined && batchers.length > targetSize && bytes < LARGE_BYTES && isGathering(last)) return last;
-    // Adds a batcher, or at the limit picks an existing one in turn.
-    const open = (): L => {
-      if (batchers.length === MAX_BATCHERS) return batchers[this.#roundRobin++ % MAX_BATCHERS] as L;
-      const batcher = make();
-      batchers.push(batcher);
-      return batcher;
-    };
-    if (bytes >= LARGE_BYTES) return last?.isIdle === true ? last : (batchers.find(({ isIdle }) => isIdle) ?? open());
-    let idle: L | undefined;
-    let seen = 0;
-    for (const batcher of batchers) {
-      // Stop at a usable idle batcher: a burst leaves many batchers behind, and scanning them all would slow later
-      // calls.
-      if (++seen > targetSize && idle?.needsSession === false) break;
-      if (batcher.isBusy || batcher.isFull) continue;
-      // This batcher has queued calls that are not sent yet, so the new call can join their request.
-      if (!batcher.isIdle) return batcher;
-      if (idle === undefined || (idle.needsSession && !batcher.needsSession)) idle = batcher;
+
+    // A large call would delay the calls that share its batcher, so it takes an idle or a new one.
+    if (bytes >= LARGE_BYTES) {
+      if (last?.isIdle === true) return last;
+      return batchers.find(({ isIdle }) => isIdle) ?? this.#addOrReuse(batchers, make);
     }
-    if (idle !== undefined) return idle;
-    const available = batchers.filter(({ isFull, isSlow }) => !isSlow && !isFull);
-    if (available.length < targetSize) return open();
-    return last !== undefined && available.includes(last)
-      ? last
-      : (available[this.#roundRobin++ % available.length] as L);
+
+    // Fast path: reuse the client's last batcher. A burst fills many batchers, and each call must not scan them all.
+    if (last !== undefined && batchers.length > targetSize && isGathering(last)) return last;
+
+    const ready = findGatheringOrIdle(batchers, targetSize);
+    if (ready !== undefined) return ready;
+
+    // All batchers are busy or full. Add one if too few of them will be ready soon, and otherwise queue behind one.
+    const readySoon = batchers.filter(({ isFull, isSlow }) => !isSlow && !isFull);
+    if (readySoon.length < targetSize) return this.#addOrReuse(batchers, make);
+    if (last !== undefined && readySoon.includes(last)) return last;
+    return this.#nextInRotation(readySoon);
   }
+
+  /** Adds a batcher, or at the limit picks an existing one. */
+  #addOrReuse<L extends Batcher>(batchers: L[], make: () => L): L {
+    if (batchers.length === MAX_BATCHERS) return this.#nextInRotation(batchers);
+    const batcher = make();
+    batchers.push(batcher);
+    return batcher;
+  }
+
+  #nextInRotation<L extends Batcher>(batchers: readonly L[]): L {
+    const batcher = batchers[this.#roundRobin % batchers.length] as L;
+    this.#roundRobin++;
+    return batcher;
+  }
+}
+
+/**
+ * Returns a batcher that can send a call in this tick: a gathering one, or else an idle one, preferably with a session.
+ */
+function findGatheringOrIdle<L extends Batcher>(batchers: readonly L[], targetSize: number): L | undefined {
+  let idle: L | undefined;
+  for (let i = 0; i < batchers.length; i++) {
+    // A burst leaves many batchers behind, and scanning them all would slow later calls. So look beyond the target
+    // number only until there is an idle batcher with a session.
+    const hasIdleWithSession = idle !== undefined && !idle.needsSession;
+    if (i >= targetSize && hasIdleWithSession) break;
+
+    const batcher = batchers[i] as L;
+    if (batcher.isBusy || batcher.isFull) continue;
+
+    // This batcher has queued calls that are not sent yet, so the new call can join their request.
+    if (!batcher.isIdle) return batcher;
+    if (idle === undefined || (idle.needsSession && !batcher.needsSession)) idle = batcher;
+  }
+  return idle;
 }
 
 /** Returns whether a batcher is collecting calls for a request that has yet to be sent, and has space for another. */
@@ -352,37 +393,4 @@ function isGathering(batcher: Batcher): boolean {
 function methodsOf(service: string): BatcherOptions["methods"] {
   const names = Object.entries(Method).map(([key, method]) => [key, `${service}.${method}`] as const);
   return Object.fromEntries(names) as Record<keyof typeof Method, string>;
-}
-
-/**
- * Replaces each element that is no endpoint by one whose calls fail with a clear error. The list is not refused,
- * because a program may fill it in later, or never need that element.
- */
-function usableEnds(given: readonly ClientEnd[]): readonly ClientEnd[] {
-  if (Array.from(given).every((end) => hasMethod(end, "call"))) return given;
-  return Array.from(given, (_, i): ClientEnd => {
-    const advice = 'for a node, pass connectTo({ runtime, host, port, clusterId, as: "client" }) of "kvraft/server"';
-    return {
-      call: (method, args, hint) =>
-        hasMethod(given[i], "call")
-          ? (given[i] as ClientEnd).call(method, args, hint)
-          : Promise.reject(new InvalidArgumentError(`servers[${i}] is not an RPC endpoint; ${advice}`, "servers")),
-      about: () => given[i]?.about?.() ?? { name: `server ${i}`, trouble: null },
-    };
-  });
-}
-
-function serversOf(given: readonly ClientEnd[], options: FailoverOptions): Servers {
-  const ends = usableEnds(given);
-  const route = new Route(ends.length, (given as Partial<ChangingServers>).ids);
-  const failover = new Failover(options, ends, route);
-  return {
-    ends,
-    route,
-    failover,
-    lastReplies: new LastReplies(ends),
-    fastestRttMs: 0,
-    sharedTimeoutMs: 0,
-    rules: FIRST_RULES,
-  };
 }

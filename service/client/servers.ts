@@ -1,7 +1,17 @@
+import { hasMethod, InvalidArgumentError } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import type { Failover } from "./failover.js";
-import type { LastReplies } from "./last-replies.js";
-import type { Route } from "./route.js";
+import { Failover, type FailoverOptions } from "./failover.js";
+import { LastReplies } from "./last-replies.js";
+import { Route } from "./route.js";
+import { FIRST_RULES } from "../versions.js";
+
+/** The endpoints of a cluster whose members may change. A client follows the changes. */
+export interface ChangingServers extends ReadonlyArray<ClientEnd> {
+  /** The id of the server behind each endpoint. It is empty while the members are unknown. */
+  readonly ids: readonly number[];
+  /** Registers the function that receives each later list. */
+  readonly onChange: (listener: (servers: ChangingServers) => void) => void;
+}
 
 /** What a client knows about the servers of a service. All batchers of a pool share it. */
 export interface Servers {
@@ -20,4 +30,39 @@ export interface Servers {
   sharedTimeoutMs: number;
   /** The version of the state machine's rules: the highest that the servers have reported as in force. */
   rules: number;
+}
+
+/** Returns the initial state for a list of endpoints. */
+export function serversOf(given: readonly ClientEnd[], options: FailoverOptions): Servers {
+  const ends = usableEnds(given);
+  const route = new Route(ends.length, (given as Partial<ChangingServers>).ids);
+  const failover = new Failover(options, ends, route);
+  return {
+    ends,
+    route,
+    failover,
+    lastReplies: new LastReplies(ends),
+    fastestRttMs: 0,
+    sharedTimeoutMs: 0,
+    rules: FIRST_RULES,
+  };
+}
+
+/**
+ * Replaces each element that is no endpoint by one whose calls fail with a clear error. The list is not refused,
+ * because a program may fill it in later, or never need that element. For the same reason, each call checks its
+ * element again.
+ */
+function usableEnds(given: readonly ClientEnd[]): readonly ClientEnd[] {
+  if (Array.from(given).every((end) => hasMethod(end, "call"))) return given;
+  return Array.from(given, (_, i): ClientEnd => {
+    const advice = 'for a node, pass connectTo({ runtime, host, port, clusterId, as: "client" }) of "kvraft/server"';
+    return {
+      call: (method, args, hint) =>
+        hasMethod(given[i], "call")
+          ? (given[i] as ClientEnd).call(method, args, hint)
+          : Promise.reject(new InvalidArgumentError(`servers[${i}] is not an RPC endpoint; ${advice}`, "servers")),
+      about: () => given[i]?.about?.() ?? { name: `server ${i}`, trouble: null },
+    };
+  });
 }

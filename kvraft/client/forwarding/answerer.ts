@@ -11,12 +11,13 @@
 
 import { watchDeadline } from "../../../runtime/index.js";
 import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
-import { isRefusal, KeyValueAt, QueryKind, type Compacted, type EntryResult, type ResultOf } from "../../commands.js";
+import { isRefusal, KeyValueAt, QueryKind } from "../../commands.js";
+import type { Compacted, EntryResult, ResultOf, Value } from "../../commands.js";
 import { CompactedError } from "../../errors.js";
 import { remainingOf } from "../calls.js";
 import { ownOf } from "../values.js";
 import { newerOf, stateAfter, stateOfRow, type KeyState, type Write } from "./key-state.js";
-import { isError, isInFlight, type Forwarded, type Host, type Step } from "./step.js";
+import { isError, isInFlight, LATEST_REVISION, type Forwarded, type Host, type Step } from "./step.js";
 
 /**
  * Answers the forwarded reads of one busy key, and delivers the results of all its calls in order. A program that fills
@@ -55,19 +56,19 @@ export class Answerer {
   }
 
   add(step: Step): void {
-    step.isCovered = true;
+    step.isInAnswerer = true;
     this.#steps.add(step);
   }
 
   /** Removes a call that was cancelled. */
   remove(step: Step): void {
-    if (step.isCovered) this.#steps.remove(step);
+    if (step.isInAnswerer) this.#steps.remove(step);
     this.advance();
   }
 
   /** Takes a call that has its `ending`. It waits for the earlier calls, but only until its own timeout or abort. */
   end(step: Step): void {
-    if (!step.isCovered) this.add(step);
+    if (!step.isInAnswerer) this.add(step);
     if (step !== this.#steps.first) {
       const { clock } = this.#host;
       const limits = remainingOf(clock, step.beganAt, step.call.options);
@@ -81,9 +82,15 @@ export class Answerer {
     // Answering a read ends its call, which calls this method again.
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;
+
     for (let step = this.#steps.first; step !== undefined; step = this.#steps.first) {
       if (!step.call.isOver && step.forwarded !== undefined) this.#answer(step.call, step.forwarded);
-      if (step.ending === undefined || step.jointTurn?.arrive(this) === false) break;
+      if (step.ending === undefined) break;
+
+      // A call on several keys must also be the oldest on the others.
+      const isItsTurn = step.jointTurn?.arrive(this) ?? true;
+      if (!isItsTurn) break;
+
       if (step.kind === "write") this.#noteWrite(step.op, step.ending);
       this.#steps.remove(step);
       step.unwatch?.();
@@ -106,47 +113,72 @@ export class Answerer {
   /** Ends a read whose earlier writes have all ended, unless it has to wait for its logged get or for a lookup. */
   #answer(read: Call, sources: Forwarded): void {
     const { loggedGet, probed } = sources;
-    const awaited = loggedGet?.call.isOver === false ? loggedGet.call : undefined;
-    if (awaited !== undefined && this.#isStateInDoubt) return;
+    const pendingGet = loggedGet?.call.isOver === false ? loggedGet.call : undefined;
+    if (pendingGet !== undefined && this.#isStateInDoubt) return;
+
+    // A field that the newest state does not reveal is undefined. Some callers need only the value.
     const { revision, value, version } = newerOf(newerOf(this.#state, loggedGet?.state), probed);
-    if (value !== undefined && (version !== undefined || read.options.reads === "value")) {
-      // The query of a plain get is its bare key. A caller that wants the revision sends the query of an entry.
-      if (typeof read.what === "string") {
-        settle(read, value === null ? null : [ownOf(value), version]);
-      } else {
-        settle(read, [revision, value === null ? null : [this.#key, ownOf(value), version]]);
-      }
-    } else if (sources.lookupError !== undefined) {
-      if (awaited === undefined) fail(read, sources.lookupError);
-    } else if (sources.lookup === undefined && (awaited === undefined || !isInFlight(awaited))) {
-      // An unsent logged get can wait for disk space, or behind the writes of other keys, but its read must not.
-      this.#lookUp(read, sources, revision);
+    const lacksVersion = version === undefined && read.options.reads !== "value";
+    if (value !== undefined && !lacksVersion) return settle(read, this.#resultOf(read, revision, value, version));
+
+    // If the lookup has failed, only the logged get can still help.
+    if (sources.lookupError !== undefined) {
+      if (pendingGet === undefined) fail(read, sources.lookupError);
+      return;
     }
+
+    // Wait for a lookup or a logged get that is on its way. A logged get that is still unsent does not count: it may be
+    // waiting for disk space, or behind the writes of other keys, and a read must not wait for those.
+    if (sources.lookup !== undefined) return;
+    if (pendingGet !== undefined && isInFlight(pendingGet)) return;
+    this.#lookUp(read, sources, revision);
+  }
+
+  /** Builds the result that a server would have sent for the read's query. */
+  #resultOf(read: Call, revision: number, value: Value | null, version: number | undefined): unknown {
+    // The query of a plain get is its bare key. A caller that also wants the revision sends an `entry` query.
+    const isPlainGet = typeof read.what === "string";
+    if (isPlainGet) return value === null ? null : [ownOf(value), version];
+
+    const row = value === null ? null : [this.#key, ownOf(value), version];
+    return [revision, row];
   }
 
   /**
-   * Reads the key at a revision. If the history lacks that revision, it reads the latest state, which will do if the
-   * key has not changed since.
+   * Reads the key at a revision. If the history has been compacted beyond that revision, this method runs a second
+   * time, with the `oldestAvailable` revision. It then reads the latest state, which will do if the key has not changed
+   * since.
    */
-  #lookUp(read: Call, sources: Forwarded, revision: number, oldest?: number): void {
-    const query = [QueryKind.entry, this.#key, oldest === undefined ? revision : 0];
+  #lookUp(read: Call, sources: Forwarded, revision: number, oldestAvailable?: number): void {
+    const isSecondTry = oldestAvailable !== undefined;
+    const query = [QueryKind.entry, this.#key, isSecondTry ? LATEST_REVISION : revision];
     sources.lookup = this.#host.control.query(query, (outcome) => {
       if (read.isOver) return;
-      // A result of one element means that the revision is compacted. That element is the oldest available revision.
+
       const found = outcome as EntryResult | Compacted | Error;
       if (isError(found)) {
         sources.lookupError = found;
-      } else if (found.length === 1) {
-        return this.#lookUp(read, sources, revision, found[0]);
+      } else if (isCompacted(found)) {
+        const [oldest] = found;
+        return this.#lookUp(read, sources, revision, oldest);
+      } else if (heldAt(revision, found)) {
+        const [, row] = found;
+        this.#state = stateOfRow(revision, row);
       } else {
-        const [foundAt, row] = found;
-        if ((row?.[KeyValueAt.modified] ?? foundAt) <= revision) {
-          this.#state = stateOfRow(revision, row);
-        } else {
-          sources.lookupError = new CompactedError(read.options.name as string, revision, oldest as number);
-        }
+        sources.lookupError = new CompactedError(read.options.name as string, revision, oldestAvailable as number);
       }
       this.advance();
     });
   }
+}
+
+function isCompacted(result: EntryResult | Compacted): result is Compacted {
+  return result.length === 1;
+}
+
+/** Whether the state that a query has found, at `revision` or later, is known to have been the state at `revision`. */
+function heldAt(revision: number, [foundAt, row]: EntryResult): boolean {
+  // An absent key does not tell when it was deleted, so it may have existed until just before the query.
+  const unchangedSince = row?.[KeyValueAt.modified] ?? foundAt;
+  return unchangedSince <= revision;
 }

@@ -76,7 +76,11 @@ export class BusyKey {
   /** Cancels the queries that were sent for a read, unless another read still needs them. */
   #abandonQueriesOf({ forwarded }: Step): void {
     abandon(forwarded?.lookup);
-    if (forwarded?.loggedGet !== undefined && --forwarded.loggedGet.readers === 0) abandon(forwarded.loggedGet.call);
+
+    const loggedGet = forwarded?.loggedGet;
+    if (loggedGet === undefined) return;
+    loggedGet.readers--;
+    if (loggedGet.readers === 0) abandon(loggedGet.call);
   }
 
   #deliver(step: Step): void {

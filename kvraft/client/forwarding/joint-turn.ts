@@ -24,7 +24,8 @@ export class JointTurn {
   /** Notes that the call is the oldest in `queue`, and returns whether its turn has come. */
   arrive(queue: KeyQueue): boolean {
     if (this.#arrived.size === this.#queueCount) return true;
-    if (this.#arrived.add(queue).size < this.#queueCount) return false;
+    this.#arrived.add(queue);
+    if (this.#arrived.size < this.#queueCount) return false;
 
     // All queues may now advance. That can complete another joint turn, and so call this method again. To keep a long
     // chain of turns from overflowing the stack, a nested call only appends to the list, and the outermost call's loop

@@ -24,7 +24,8 @@ export function partsOn(key: string, op: Write): readonly (KeyWrite | Transactio
   if (op[0] !== OpKind.transaction) return [op];
   let byKey = operationsByKey.get(op);
   if (byKey === undefined) {
-    operationsByKey.set(op, (byKey = new KeyMap()));
+    byKey = new KeyMap();
+    operationsByKey.set(op, byKey);
     for (const operation of stepsIn(op)) getOrMake(byKey, operation[OpAt.key], () => []).push(operation);
   }
   return byKey.get(key) ?? [];
@@ -57,7 +58,8 @@ export function newerOf(first: KeyState, second: KeyState | undefined): KeyState
  * Whether a write and its result tell the key's new value. An append does not, for example, because the new value
  * depends on what other clients have written.
  */
-export function revealsValue([kind]: Write): boolean {
+export function revealsValue(op: Write): boolean {
+  const [kind] = op;
   return kind === OpKind.put || kind === OpKind.putFor || kind === OpKind.increment || kind === OpKind.delete;
 }
 

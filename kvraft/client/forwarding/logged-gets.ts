@@ -64,16 +64,21 @@ export class LoggedGets {
   /** Notes a newly covered write. */
   noteWrite({ call, op }: Step): void {
     this.#lastWrite = call.sequence;
-    if (!revealsValue(op)) {
-      this.#lastHidingWrite = call.sequence;
-    } else {
+    if (revealsValue(op)) {
+      // The write replaces the value, so the old size no longer matters.
       this.#valueBytes = 0;
+    } else {
+      this.#lastHidingWrite = call.sequence;
     }
+
+    // A plain write is its own only part. A commit has a part for each of its operations on this key.
     for (const part of partsOn(this.#key, op)) {
       if (part[0] === OpKind.append) {
         this.#valueBytes += sizeOf(part[AppendAt.text]);
       } else {
-        this.#valueBytes = Math.max(this.#valueBytes, part === op ? call.bytes : sizeOf(part));
+        // A conditional write may leave the old value in place, so assume the larger of the two.
+        const partBytes = part === op ? call.bytes : sizeOf(part);
+        this.#valueBytes = Math.max(this.#valueBytes, partBytes);
       }
     }
   }
@@ -147,7 +152,11 @@ export class LoggedGets {
    * limit of its request.
    */
   #submit(read: Call, bytes: number): LoggedGet {
-    const get = [OpKind.transaction, [], [[OpKind.get, this.#key]], []];
+    const conditions: never[] = [];
+    const thenBranch = [[OpKind.get, this.#key]];
+    const elseBranch: never[] = [];
+    const get = [OpKind.transaction, conditions, thenBranch, elseBranch];
+
     const call = this.#host.control.submitAt(read, get, bytes, (outcome) => {
       loggedGet.state = stateOfLoggedGet(outcome);
       if (loggedGet.state === undefined && this.#latest === loggedGet) this.#latest = undefined;
@@ -158,9 +167,12 @@ export class LoggedGets {
   }
 }
 
-/** The result of a plain get begins with the value, and that of an entry's query with the revision. */
+/** Returns the value in a read's result, or undefined if the key is absent. */
 function valueIn(result: ReadResult | EntryResult): Value | null | undefined {
-  if (typeof result?.[0] !== "number") return (result as ReadResult)?.[ReadResultAt.value];
+  // The result of an `entry` query begins with the revision. That of a plain get begins with the value, or is null.
+  const isPlainGet = typeof result?.[0] !== "number";
+  if (isPlainGet) return (result as ReadResult)?.[ReadResultAt.value];
+
   const [, row] = result as EntryResult;
   return row?.[KeyValueAt.value];
 }

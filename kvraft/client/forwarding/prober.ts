@@ -12,7 +12,7 @@ import { QueryKind, type EntryResult } from "../../commands.js";
 import type { Answerer } from "./answerer.js";
 import { partsOn, stateOfRow } from "./key-state.js";
 import type { LoggedGets, Need } from "./logged-gets.js";
-import { abandon, isError, isInFlight, type Host, type Step, type TtlWrite } from "./step.js";
+import { abandon, isError, isInFlight, LATEST_REVISION, type Host, type Step, type TtlWrite } from "./step.js";
 
 interface Probe {
   /** The pending reads that the probe serves. */
@@ -52,11 +52,14 @@ export class Prober {
     // must not reuse them. So the commit becomes a fence, which makes further reads wait until it has ended.
     if (step.kind === "write" && step.sequence <= this.#lastCovered) step.kind = "fence";
     this.#uncovered.add(step);
-    if (step.kind === "read") step.mayBeOverdue = this.#isTtlWriteInFlight;
+    if (step.kind === "read") step.beganDuringTtlWrite = this.#isTtlWriteInFlight;
     if (step.kind !== "write") return;
+
     if (partsOn(this.#key, step.op).some(setsTtl)) {
+      // An element can be in only one `SequenceQueue`, so this queue gets an element of its own.
       const { call, sequence } = step;
-      this.#ttlWrites.add((step.ttlWrite = { call, sequence, previous: undefined, next: undefined, heapIndex: -1 }));
+      step.ttlWrite = { call, sequence, previous: undefined, next: undefined, heapIndex: -1 };
+      this.#ttlWrites.add(step.ttlWrite);
     }
     this.#uncoveredWrites++;
     this.#probeSoon();
@@ -65,9 +68,15 @@ export class Prober {
   /** Forgets a call that has ended. */
   remove(step: Step): void {
     if (step.ttlWrite !== undefined) this.#ttlWrites.remove(step.ttlWrite);
-    if (!step.isCovered) this.#dequeue(step);
+    if (!step.isInAnswerer) this.#dequeue(step);
+
+    // Cancel the probe if this was the last read that needed it.
     const probe = this.#probe;
-    if (probe?.reads.delete(step) === true && probe.reads.size === 0) abandon(probe.call);
+    if (probe?.reads.has(step) === true) {
+      probe.reads.delete(step);
+      if (probe.reads.size === 0) abandon(probe.call);
+    }
+
     this.#probeSoon();
   }
 
@@ -84,7 +93,8 @@ export class Prober {
 
   #probeSoon(): void {
     if (this.#probe !== undefined || this.#uncoveredWrites === 0) return;
-    const probe: Probe = (this.#probe = { reads: new Map() });
+    const probe: Probe = { reads: new Map() };
+    this.#probe = probe;
     this.#host.defer(() => this.#send(probe));
   }
 
@@ -94,7 +104,8 @@ export class Prober {
       this.#probe = undefined;
       return;
     }
-    probe.call = this.#host.control.query([QueryKind.entry, this.#key, 0], (found) => {
+
+    probe.call = this.#host.control.query([QueryKind.entry, this.#key, LATEST_REVISION], (found) => {
       if (!isError(found)) this.#forward(probe, found as EntryResult);
       this.#probe = undefined;
       this.#probeSoon();
@@ -107,9 +118,11 @@ export class Prober {
    */
   #cover({ reads }: Probe): void {
     if (this.#answerer.isEmpty) this.#loggedGets.forgetWrites();
+
     while (this.#uncoveredWrites > 0) {
       const step = this.#uncovered.first as Step;
       if (step.kind === "fence" || this.#isBlockedCommit(step)) return;
+
       if (step.kind === "write") {
         this.#loggedGets.noteWrite(step);
       } else if (step.call.isHeld) {
@@ -117,6 +130,7 @@ export class Prober {
         if (this.#mustWait(step) || this.#loggedGets.cannotProvide(step, need)) return;
         reads.set(step, need);
       }
+
       this.#lastCovered = step.sequence;
       this.#dequeue(step);
       this.#answerer.add(step);
@@ -129,13 +143,15 @@ export class Prober {
    * because the `Answerer` delivers results in order.
    */
   #isBlockedCommit({ call }: Step): boolean {
-    return call.span !== undefined && call.isHeld && this.#host.control.followsClaim(call);
+    // A plain write names one `key`. Only a commit has a `span` of keys.
+    const isCommit = call.span !== undefined;
+    return isCommit && call.isHeld && this.#host.control.followsClaim(call);
   }
 
   #mustWait(read: Step): boolean {
     // If the disk stalls, a write can be in flight for longer than the TTL that it sets. Its result would then show a
     // value that had expired before the read began. Only a probe that is sent after that write can tell.
-    if (read.mayBeOverdue && this.#isTtlWriteInFlight) return true;
+    if (read.beganDuringTtlWrite && this.#isTtlWriteInFlight) return true;
 
     // A range delete acts as a fence. It is not a step, because it may cover any number of busy keys.
     return this.#host.control.followsRange(read.call);
@@ -145,9 +161,15 @@ export class Prober {
   #forward({ reads }: Probe, [revision, row]: EntryResult): void {
     const probed = stateOfRow(revision, row);
     const bytes = this.#loggedGets.noteValue(probed.value);
+
     for (const [read, need] of reads) {
+      // The read's earlier writes may have ended meanwhile. It has then been sent as usual.
       if (!read.call.isHeld) continue;
-      if (!this.#loggedGets.provide(read, { after: need.after, bytes: Math.max(need.bytes, bytes) })) continue;
+
+      // Submit a logged get if the read needs one. If that is not possible, the read keeps waiting to be sent.
+      const canForward = this.#loggedGets.provide(read, { after: need.after, bytes: Math.max(need.bytes, bytes) });
+      if (!canForward) continue;
+
       read.forwarded = { probed, loggedGet: this.#loggedGets.share() };
       this.#host.control.detach(read.call);
     }

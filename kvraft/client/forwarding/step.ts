@@ -48,11 +48,11 @@ export class Step implements Sequenced {
   readonly beganAt: number;
 
   /** Whether the step has moved on to the `Answerer`. */
-  isCovered = false;
+  isInAnswerer = false;
   /** Set if the call is a write that sets the key's TTL. */
   ttlWrite: TtlWrite | undefined;
   /** Whether a read began while a write that sets the key's TTL was in flight. */
-  mayBeOverdue = false;
+  beganDuringTtlWrite = false;
   /** Set once a read is forwarded. Such a read is never sent. */
   forwarded: Forwarded | undefined;
   /** The call's result or error, once the call has ended. */
@@ -65,14 +65,18 @@ export class Step implements Sequenced {
   constructor(call: Call, clock: Clock) {
     this.sequence = call.sequence;
     this.call = call;
-    if (call.isCommand) {
-      this.kind = !call.span?.prefixes?.length && !call.isOver ? "write" : "fence";
-    } else {
-      this.kind = call.options.reads === undefined ? "fence" : "read";
-    }
+    this.kind = kindOf(call);
     this.op = call.what as Write;
     this.beganAt = call.options.timeoutMs === undefined ? 0 : clock.now();
   }
+}
+
+function kindOf(call: Call): Step["kind"] {
+  if (!call.isCommand) return call.options.reads === undefined ? "fence" : "read";
+
+  // A command that has already ended has dropped its payload, so nothing can be derived from it.
+  const prefixCount = call.span?.prefixes?.length ?? 0;
+  return prefixCount > 0 || call.isOver ? "fence" : "write";
 }
 
 /** A write's place in the `Prober`'s queue of pending writes that set the key's TTL. */
@@ -104,6 +108,9 @@ export const isError = (outcome: unknown): outcome is Error => !Array.isArray(ou
 export const isInFlight = (call: Call): boolean => !call.isOver && (call.carrier.hasSent?.() ?? call.wasSent);
 
 export const isCancelled = ({ error }: Ending): boolean => error instanceof TimeoutError || error instanceof AbortError;
+
+/** As the revision of a query, this asks for the latest state. */
+export const LATEST_REVISION = 0;
 
 /** This error never reaches a caller. */
 const NOT_NEEDED = new Error("no read needs this call any more");
