@@ -2,7 +2,8 @@
 // line can show who holds or awaits a lock.
 //
 // The key's name is "ID@HOST:PID:TIME", and for a semaphore ":PERMITS" follows. The key's value cannot hold the claim,
-// because an election publishes that value to its observers. No release of kvraft orders a wait queue by these names.
+// because an election publishes that value to its observers. A wait queue is ordered by the creation revisions of its
+// keys and not by their names, so a claim does not affect who gets the lock, even among clients of earlier releases.
 
 import { timeOfDay, type Runtime } from "../../../runtime/index.js";
 

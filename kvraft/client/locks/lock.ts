@@ -120,14 +120,18 @@ export class LockQueue {
     const { ttlMs = DEFAULT_TTL_MS } = options;
     checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     const store = this.#store;
+
     const joinAndWait = async (callOptions: CallOptions): Promise<Waiter | null> => {
       if (wait === "never" && (await this.#isFull(callOptions).catch(ignoreDenial))) return null;
+
       for (;;) {
         const key = `${this.#prefix}${store.unique(this.#permits)}`;
         const waiter = new Waiter(store, key, ttlMs);
-        const { created, ahead } = await waiter.begin((lease) =>
-          store.join(this.#prefix, key, value, lease, ttlMs, callOptions),
+        // One request creates the waiter's lease and puts its key. `begin` then starts to renew that lease.
+        const { created, ahead } = await waiter.begin((leaseId) =>
+          store.join(this.#prefix, key, value, leaseId, ttlMs, callOptions),
         );
+
         try {
           const hasPermit = ahead < this.#permits;
           if (!hasPermit && wait === "never") {
@@ -143,12 +147,14 @@ export class LockQueue {
           if (waiter.isClosed) throw new ClosedError();
           if (callOptions.signal?.aborted || !waiter.signal.aborted) throw error;
         }
+
         // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join
         // again.
         void waiter.release();
         if (wait === "untilLeaseIsLost") return null;
       }
     };
+
     return await within(store.clock, "lock", options, joinAndWait, (timeoutMs) =>
       store.describeStall(this.#prefix, timeoutMs),
     );
@@ -162,10 +168,13 @@ export class LockQueue {
       const { entries, more } = await this.#store.list(this.#prefix, { keysOnly: true, limit, after, ...callOptions });
       count += entries.filter(({ key }) => isInQueue(this.#prefix, key)).length;
       if (count >= this.#permits || !more) return count >= this.#permits;
+
       // Start the next page after the keys of a nested lock (such as "a/b" under "a"), which do not count for this one.
       const { key } = entries.at(-1) as Entry;
       const slash = key.indexOf("/", this.#prefix.length);
-      // U+10FFFF sorts last in byte order. Keys that sort after it in either order are read again, with a larger limit.
+      // U+10FFFF is the last character, so it skips nearly all of those keys. Some may still sort after it, above all
+      // in an older cluster, which sorts by UTF-16 code units. They are read again, and the growing limit gets past
+      // them.
       after = slash < 0 ? key : `${key.slice(0, slash)}/\u{10ffff}`;
     }
   }
@@ -175,6 +184,7 @@ export class LockQueue {
     for (;;) {
       const isAdmitted = await this.#store.awaitPermit(key, ownCreated, this.#permits, signal);
       if (isAdmitted !== null) return isAdmitted ? ownCreated : 0;
+
       // In cluster version 1 each waiter has to read the whole queue.
       const { entries: all, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, signal });
       const entries = all.filter((entry) => isInQueue(this.#prefix, entry.key));
@@ -182,6 +192,7 @@ export class LockQueue {
       if (own === undefined) return 0;
       const before = entries.filter(({ created }) => created < own.created).toSorted((a, b) => b.created - a.created);
       if (before.length < this.#permits) return own.created;
+
       // With one permit, watch only the predecessor. A release then wakes one waiter instead of a thundering herd.
       const watched = this.#permits === 1 ? (before[0] as Entry).key : this.#prefix;
       await this.#waitForDelete(watched, revision + 1, signal);
@@ -200,19 +211,27 @@ export class LockQueue {
   }
 }
 
-/** Runs `work`, whose signal also follows `signal`, and then releases the lock. */
+/**
+ * Runs `work`, and then releases the lock. The signal that `work` gets aborts when the lock is lost, or when the
+ * caller's `signal` aborts.
+ */
 export async function runLocked<T>(
   lock: Waiter,
   signal: AbortSignal | undefined,
   work: (lock: HeldLock) => T | Promise<T>,
 ): Promise<T> {
-  const stop = new AbortController();
-  const signals = signal ? [lock.signal, signal] : [];
-  const removers = signals.map((each) => onAbort(each, () => stop.abort(each.reason)));
-  for (const each of signals) if (each.aborted) stop.abort(each.reason);
-  if (signal) checkOnRead(stop.signal, () => signals.some(({ aborted }) => aborted));
+  // `combined` follows both signals. Without a signal from the caller it stays unused, and `work` gets the lock's own.
+  const combined = new AbortController();
+  const sources = signal ? [lock.signal, signal] : [];
+  const removers = sources.map((source) => onAbort(source, () => combined.abort(source.reason)));
+  for (const source of sources) if (source.aborted) combined.abort(source.reason);
+
+  // Reading `lock.signal.aborted` checks the clock, and aborts that signal if the lease may have expired. Pass each
+  // read on, so that the combined signal too is right after the event loop was blocked.
+  if (signal) checkOnRead(combined.signal, () => sources.some(({ aborted }) => aborted));
+
   try {
-    return await lock.protect(() => work({ token: lock.token, signal: signal ? stop.signal : lock.signal }));
+    return await lock.protect(() => work({ token: lock.token, signal: signal ? combined.signal : lock.signal }));
   } finally {
     for (const remove of removers) remove();
     await lock.release();
@@ -227,7 +246,10 @@ export class Waiter extends LeaseKeepAlive implements Lock {
   constructor(store: LockStore, key: string, ttlMs: number) {
     super(store, {
       ttlMs,
+      // In a sharded store, the lease lives in the shard of its key.
       route: key,
+      // Deleting the key also ends its lease. `isDraining` means that the clerk has closed while a function was running
+      // under this lock. The clerk then refuses an ordinary delete.
       end: (options) => (this.isDraining ? store.deleteWhileClosing(key, options) : store.delete(key, options)),
       lostError: () => new LockLostError(key),
     });
@@ -247,11 +269,11 @@ export class Waiter extends LeaseKeepAlive implements Lock {
     const end = (): void => stop.abort();
     const signals = signal === undefined ? [this.signal] : [signal, this.signal];
     if (signals.some(({ aborted }) => aborted)) end();
-    const releases = signals.map((each) => onAbort(each, end));
+    const removers = signals.map((each) => onAbort(each, end));
     try {
       return await work(stop.signal);
     } finally {
-      for (const release of releases) release();
+      for (const remove of removers) remove();
     }
   }
 }

@@ -40,13 +40,16 @@ async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGen
       if (change.type === "delete") {
         queue.delete(change.key);
       } else if (isInQueue(prefix, change.key)) {
-        update(queue, change.entry);
+        putInQueue(queue, change.entry);
       }
     }
+
+    // An empty queue counts as a holder with token 0, which no key has. It is only compared, and is yielded as null.
     const [head = null] = queue.values();
     const holder = { token: head?.created ?? 0, value: String(head?.value) };
-    // If the value differs at the same revision, the earlier value came from a replica that had diverged. So the holder
-    // is reported again.
+
+    // A bug or damaged data can make a replica diverge from the others, and the watch then lists the queue again. If
+    // the value now differs at the same revision, the earlier value was wrong. So the holder is reported again.
     const isCorrected = seenModified === head?.modified && seen?.value !== holder.value;
     const isNew = seen?.token !== holder.token;
     seen = holder;
@@ -55,7 +58,11 @@ async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGen
   }
 }
 
-function update(queue: KeyMap<Entry>, entry: Entry): void {
+/**
+ * A key that was only modified keeps its place. A key that was deleted and created again moves to the end. Its delete
+ * may have been compacted away, so the creation revision tells the two cases apart.
+ */
+function putInQueue(queue: KeyMap<Entry>, entry: Entry): void {
   if (queue.get(entry.key)?.created !== entry.created) queue.delete(entry.key);
   queue.set(entry.key, entry);
 }

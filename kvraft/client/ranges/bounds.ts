@@ -3,6 +3,12 @@
 // Bounds are whole keys, and follow the direction of the call: it begins at `from` or behind `after`, and ends ahead of
 // `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before:
 // "2" }` selects 4 and 3.
+//
+// The result is a `Span`: `[prefix, from, to]`. It is always ascending, includes `from` and excludes `to`. An empty
+// string means that it has no bound on that side.
+//
+// A program may pass any object of its own as the options, such as a query builder with methods `from()` and `after()`.
+// Such members are not meant as bounds, so some checks below let them pass.
 
 import { checkOptions, InvalidArgumentError, mustBe, type Runtime } from "../../../runtime/index.js";
 import type { Span } from "../../commands.js";
@@ -29,6 +35,7 @@ export interface ReadBounds {
  * ```
  */
 export function listOptions(
+  // This type is `ListOptions` with `| undefined` added to each option.
   options: { [Name in keyof Omit<ListOptions, keyof ReadBounds>]?: ListOptions[Name] | undefined } & ReadBounds,
 ): ListOptions {
   checkOptions("listOptions", options, Known.list);
@@ -43,7 +50,7 @@ export function keyAfter(key: string): string {
 
 const precedes = (a: string, b: string): boolean => toByteString(a) < toByteString(b);
 
-/** Returns the bounds of a list or scan. Its options may be a program's own object, whose `from` is no key. */
+/** Returns the bounds of a list or scan. A `from` that is not a string is ignored. */
 export function boundsOfRead({ from, after, before }: RangeOptions): ReadBounds {
   return { from: typeof from === "string" ? from : undefined, after, before };
 }
@@ -64,9 +71,10 @@ export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = fal
 
 /** Deletes are strict, because a bound that is lost by accident would widen them. @throws InvalidArgumentError */
 export function spanToDelete(runtime: Runtime, call: string, prefix: string, given: DeleteBounds): Span {
-  // A program's own class of options may have a method `after`.
+  // An inherited method `after`, as in a query builder, is no bound.
   const hasMethod = typeof given.after === "function" && !Object.hasOwn(given, "after");
   const bounds: ReadBounds = { from: given.from, after: hasMethod ? undefined : given.after, before: given.before };
+
   for (const name of BOUNDS) if (bounds[name] === null) throw mustBe(`the option ${name} of ${call}`, "a key", null);
   if (bounds.after === "") {
     throw new InvalidArgumentError(
@@ -80,6 +88,7 @@ export function spanToDelete(runtime: Runtime, call: string, prefix: string, giv
       "after",
     );
   }
+
   const span = spanOfBounds(prefix, bounds);
   warnOfBounds(runtime, call, prefix, bounds);
   return span;
@@ -95,10 +104,13 @@ export function warnOfBounds(
   prefix: string,
   bounds: ReadBounds & Pick<RangeOptions, "reverse">,
 ): void {
+  // A JavaScript caller may pass anything. The call itself rejects such a prefix, so it needs no warning.
   if (typeof prefix !== "string") return;
+
   if (bounds.reverse === true) warnIfAscending(runtime, call, bounds);
+
+  // Warn of a `from` that `boundsOfRead` ignores, such as a number. A method of that name was never meant as a bound.
   const type = typeof (bounds.from ?? "");
-  // A query builder may have a method of this name.
   if (type !== "string" && type !== "function") {
     warnOnce(
       runtime,
@@ -106,6 +118,7 @@ export function warnOfBounds(
       `${call} ignores a from of the type ${type}; pass a whole key, as a string`,
     );
   }
+
   for (const name of BOUNDS) {
     const bound = bounds[name];
     if (typeof bound !== "string" || bound === "" || bound.startsWith(prefix)) continue;

@@ -1,5 +1,6 @@
 // Counts the keys of a range for `countKeys`, without fetching them: the server reports the range's `total` with the
-// first page of a list. In a sharded store, a range that spans folders is counted in every shard.
+// first page of a list. A sharded store assigns keys to shards by their *folder*, which is the text before the first
+// "/". A range that spans several folders is counted in every shard.
 
 import { Internal, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
@@ -24,7 +25,8 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
     } catch (error) {
       if (!(error instanceof CrossFolderError)) throw error;
     }
-    // A router that has not read the map yet learns the number of shards from shard 0.
+
+    // The range spans folders. A router that has not read the shard map yet learns the number of shards from shard 0.
     const first = await countIn(0);
     const length = (client[Internal.router]?.shardCount ?? 1) - 1;
     const others = await Promise.all(Array.from({ length }, (_, i) => countIn(i + 1)));
@@ -36,7 +38,10 @@ async function countPages(client: StoreClient, span: Span, call: () => ServiceCa
   const range = { span, limit: 1, keysOnly: true, flags: 0 };
   let reader = new PageReader(client, LIST, range, undefined);
   await reader.next(call());
-  // Up to release 0.7.0 only a full page has the total, and in cluster version 1 no page has it.
+
+  // A page of one key usually comes with the total. If not, read the range again without a limit (0). Servers up to
+  // release 0.7.0 report the total only with a page of the maximum size. In cluster version 1 no page has it, and the
+  // reader counts all keys.
   if (reader.total === undefined) reader = new PageReader(client, LIST, { ...range, limit: 0 }, undefined);
   while (reader.total === undefined) await reader.next(call());
   return reader.total;

@@ -1,10 +1,16 @@
 // Reads a range of any size at one revision, page by page, for `list` and `scan`.
 //
-// The first page fixes the revision. If that is compacted before the last page, the reader continues at the latest
-// revision: a key that was not modified since is still the same, and a key that was created since is skipped. The first
-// page's count of the whole range reveals a key that was deleted, so a list with a limit then counts on to the end of
-// the range. A scan must know before it yields a page, so it asks `RemainingKeys`. Only a change to a key that has not
-// been read yet fails the read.
+// The first page fixes the revision, and reports how many keys the range has. If that revision is compacted before the
+// last page, the reader continues at the latest revision, and reconstructs the older state from it:
+//
+//   a key that is still to be read has…   how the reader notices          result
+//   not changed                           by its `modified` revision      It is returned.
+//   been created since                    by its `created` revision       It is skipped.
+//   been modified since                   by its `modified` revision      The read fails with `CompactedError`.
+//   been deleted since                    the range has too few keys      The read fails with `CompactedError`.
+//
+// To notice a deleted key, a list keeps counting to the end of the range, even beyond its limit. A scan cannot wait for
+// the end, because it yields each page at once. So it checks each page with `RemainingKeys`.
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
@@ -22,7 +28,10 @@ import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
 /** A list starts over this often at most, because steady writes to a large range could make it fail forever. */
 const MAX_RESTARTS = 3;
 
-/** The errors that a compaction has caused. A recall and a change of the keys' order have the same code. */
+/**
+ * The errors that a real compaction has caused. A `CompactedError` is also thrown for two other reasons to start a read
+ * over; see `hasOrderChanged` and `#checkRecall`.
+ */
 const compactions = new WeakSet<object>();
 
 /** Whether a read has failed only for lack of history, so that another read can continue behind its last key. */
@@ -91,20 +100,23 @@ export class PageReader {
   readonly #client: StoreClient;
   readonly #consumer: Consumer;
   readonly #range: Range;
-  readonly #at: number | undefined;
+  /** The revision that the caller has asked for with `at`, or undefined for the latest one. */
+  readonly #requestedRevision: number | undefined;
   /** The part of the range that has not been read. */
   #rest: Span;
   #isAtEnd = false;
-  /** The number of keys that the caller wants, and the number that have been found, which may be higher. */
+  /** The number of keys that the caller wants, or Infinity. */
   readonly #limit: number;
-  #count = 0;
-  #previous: ListResult | undefined;
+  /** The number of keys that have been found so far. After a compaction it may exceed the limit. */
+  #keysFound = 0;
+  /** The most recent reply. */
+  #lastReply: ListResult | undefined;
   /** The number of keys in the range, if it is known. */
   #total: number | undefined;
   /** The key at the limit, if `countAhead` has stopped there. */
   #lastKey: string | undefined;
   /** Set once the revision has been compacted, and thrown if a key turns out to have changed. */
-  #compacted: CompactedError | undefined;
+  #compactedError: CompactedError | undefined;
   #remaining: RemainingKeys | undefined;
 
   constructor(client: StoreClient, consumer: Consumer, range: Range, at: number | undefined) {
@@ -113,45 +125,46 @@ export class PageReader {
     this.#range = range;
     this.#rest = range.span;
     this.#limit = range.limit || Infinity;
-    this.#at = at;
+    this.#requestedRevision = at;
     this.revision = at === undefined ? 0 : at;
     checkCount("at", this.revision);
   }
 
   /** Whether the range has keys beyond those that were returned. */
   get more(): boolean {
-    return !this.#isAtEnd || this.#count > this.#limit;
+    return !this.#isAtEnd || this.#keysFound > this.#limit;
   }
 
   /** The number of keys in the whole range, once a page has revealed it. */
   get total(): number | undefined {
-    return this.#isAtEnd ? this.#count : this.#total;
+    return this.#isAtEnd ? this.#keysFound : this.#total;
   }
 
   get isDone(): boolean {
-    return this.#isAtEnd || (this.#count >= this.#limit && !this.#mustCountOn);
+    return this.#isAtEnd || (this.#keysFound >= this.#limit && !this.#mustCountToEnd);
   }
 
-  get #mustCountOn(): boolean {
-    return this.#compacted !== undefined && !this.#consumer.isStreaming;
+  get #mustCountToEnd(): boolean {
+    return this.#compactedError !== undefined && !this.#consumer.isStreaming;
   }
 
   /** Reads the next page. It may be empty although more follow. */
   async next(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
     const span = this.#rest;
-    const count = (this.#total ?? 0) - this.#count;
+    const count = (this.#total ?? 0) - this.#keysFound;
     const rows = await this.#readPage(call);
     // At the end of the range, the total has already shown that no key is missing.
-    if (this.#compacted === undefined || !this.#consumer.isStreaming || this.#isAtEnd) return rows;
+    if (this.#compactedError === undefined || !this.#consumer.isStreaming || this.#isAtEnd) return rows;
     if (rows.length === 0) return rows;
     // If too few keys are left, there is no need to read them.
-    if ((this.#previous?.[ListResultAt.total] || Infinity) < count) throw this.#compacted;
+    if ((this.#lastReply?.[ListResultAt.total] || Infinity) < count) throw this.#compactedError;
     const read = (part: Span): Promise<KeyPage> => this.#readKeys(part, call);
-    this.#remaining ??= new RemainingKeys({ span, count, lastKey: this.#lastKey }, read, this.#compacted);
+    this.#remaining ??= new RemainingKeys({ span, count, lastKey: this.#lastKey }, read, this.#compactedError);
     await this.#remaining.check(rows);
     return rows;
   }
 
+  /** Reads a page of keys at the latest revision, and returns those that already existed at the read's revision. */
   async #readKeys(span: Span, call: ServiceCallOptions): Promise<KeyPage> {
     const range = { span, limit: 0, keysOnly: true, flags: this.#range.flags & ListFlag.reverse };
     const latest = new PageReader(this.#client, this.#consumer, range, undefined);
@@ -162,20 +175,22 @@ export class PageReader {
 
   async #readPage(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
     const { flags } = this.#range;
-    const at = this.#compacted === undefined ? this.revision : 0;
-    const wanted = Math.max(0, this.#limit - this.#count);
+    const at = this.#compactedError === undefined ? this.revision : 0;
+    const wanted = Math.max(0, this.#limit - this.#keysFound);
     // The server's limit would count the keys that were created since, too.
-    const limit = wanted === Infinity || this.#compacted !== undefined ? 0 : wanted;
+    const limit = wanted === Infinity || this.#compactedError !== undefined ? 0 : wanted;
     const keysOnly = this.#range.keysOnly || wanted === 0;
     const [, from, to] = this.#rest;
     const result = await query(this.#client, listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at), call);
     // A result of one element means that the revision is compacted. That element is the oldest available revision.
     if (result.length === 1) {
-      this.#compacted = new CompactedError(this.#consumer.name, at, result[0]);
-      compactions.add(this.#compacted);
-      if (this.#total === undefined) throw this.#compacted;
+      this.#compactedError = new CompactedError(this.#consumer.name, at, result[0]);
+      compactions.add(this.#compactedError);
+      // Without the total, a deleted key could go unnoticed. With it, the next request reads the latest revision.
+      if (this.#total === undefined) throw this.#compactedError;
       return [];
     }
+
     const [revision, page, more, total] = result;
     this.#checkRecall(result);
     if (revision < this.revision) {
@@ -183,14 +198,18 @@ export class PageReader {
         `${this.#consumer.name} cannot read at ${this.revision}: the store is at revision ${revision}`,
       );
     }
-    if (hasOrderChanged(this.#previous, result, from, to)) {
+    if (hasOrderChanged(this.#lastReply, result, from, to)) {
+      // The cure is the same as after a compaction: read again. So report it as if just this revision were compacted.
       throw new CompactedError(this.#consumer.name, this.revision, this.revision + 1);
     }
-    this.#previous = result;
-    // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
-    this.#isAtEnd = !more || this.#at === 0;
-    if (this.#at === 0) return [];
-    if (this.#count === 0) {
+    this.#lastReply = result;
+
+    // If the caller has asked for revision 0, it means the empty store. But in the query, 0 meant the latest revision.
+    this.#isAtEnd = !more || this.#requestedRevision === 0;
+    if (this.#requestedRevision === 0) return [];
+
+    // The first page fixes the revision. Its `total` is 0 or missing if the server has not counted the range.
+    if (this.#keysFound === 0) {
       this.revision = revision;
       this.#total = total || undefined;
     }
@@ -198,8 +217,9 @@ export class PageReader {
       const [last] = page.at(-1) as TimedKeyValue;
       this.#rest = restOf(this.#rest, flags, last);
     }
-    if (this.#compacted !== undefined) return this.#unchanged(page, wanted, this.#compacted);
-    this.#count += page.length;
+
+    if (this.#compactedError !== undefined) return this.#unchangedRows(page, wanted, this.#compactedError);
+    this.#keysFound += page.length;
     return page;
   }
 
@@ -209,41 +229,51 @@ export class PageReader {
    * read.
    */
   async countAhead(call: ServiceCallOptions): Promise<void> {
-    if (this.#at === undefined || this.#total !== undefined || this.isDone) return;
+    if (this.#requestedRevision === undefined || this.#total !== undefined || this.isDone) return;
     const { limit, flags } = this.#range;
     const range = {
       span: this.#rest,
-      limit: limit && limit - this.#count,
+      limit: limit && limit - this.#keysFound,
       keysOnly: true,
       flags: flags & ListFlag.reverse,
     };
-    const ahead = new PageReader(this.#client, this.#consumer, range, this.#at);
+    const ahead = new PageReader(this.#client, this.#consumer, range, this.#requestedRevision);
     let page: readonly TimedKeyValue[] = [];
     while (!ahead.isDone) page = await ahead.next(call);
-    this.#total = this.#count + ahead.#count;
+    this.#total = this.#keysFound + ahead.#keysFound;
     if (ahead.more) this.#lastKey = page.at(-1)?.[KeyValueAt.key];
   }
 
-  /** Throws if, since the previous page, a diverged replica has recalled (declared suspect) the read's revision. */
+  /**
+   * Throws if the earlier pages may be wrong. A replica that finds its state to have diverged from that of the others
+   * issues a *recall*, which puts all that it has served up to some revision in doubt. Each page names the last recall.
+   */
   #checkRecall(page: ListResult): void {
-    if (this.#previous === undefined) return;
-    const [known = 0] = this.#previous[ListResultAt.recall] ?? [];
-    const [index = 0, revision = 0] = page[ListResultAt.recall] ?? [];
-    if (index > known && this.revision <= revision) throw new RecalledError(this.#consumer.name, revision + 1);
+    if (this.#lastReply === undefined) return;
+
+    // A later recall has a higher index, and 0 means that there has been none.
+    const [previousIndex = 0] = this.#lastReply[ListResultAt.recall] ?? [];
+    const [index = 0, lastDoubtedRevision = 0] = page[ListResultAt.recall] ?? [];
+    if (index > previousIndex && this.revision <= lastDoubtedRevision) {
+      throw new RecalledError(this.#consumer.name, lastDoubtedRevision + 1);
+    }
   }
 
   /**
-   * Returns the `wanted` first rows of a later revision that existed at the read's own, and throws if one has changed
-   * or is missing.
+   * Takes a page that was read at the latest revision, and returns up to `wanted` of its rows as they were at
+   * `this.revision`. Throws `error` if that is impossible, because a key has been modified or deleted since.
    */
-  #unchanged(page: readonly TimedKeyValue[], wanted: number, error: CompactedError): readonly TimedKeyValue[] {
+  #unchangedRows(page: readonly TimedKeyValue[], wanted: number, error: CompactedError): readonly TimedKeyValue[] {
     const found = page.filter(([, , , created]) => created <= this.revision);
     const rows = found.slice(0, wanted);
-    this.#count += found.length;
+    this.#keysFound += found.length;
     if (rows.some(([, , , , modified]) => modified > this.revision)) throw error;
+
     if (this.#lastKey !== undefined && rows.length === wanted) {
+      // The read has reached its limit. If a key had been deleted, it would end at a later key than `countAhead` did.
       if (rows.at(-1)?.[KeyValueAt.key] !== this.#lastKey) throw error;
-    } else if (this.#isAtEnd && this.#count !== this.#total) {
+    } else if (this.#isAtEnd && this.#keysFound !== this.#total) {
+      // The range has ended with fewer keys than it had at the read's revision.
       throw error;
     }
     return rows;

@@ -30,10 +30,11 @@ export class RemainingKeys {
   /** The next keys that the scan must yield, in reverse order. */
   #expected: string[] = [];
 
-  constructor(all: Checkpoint, read: (span: Span) => Promise<KeyPage>, error: Error) {
+  /** `remainder` describes all keys that the scan has yet to yield. `read` fetches the first page of a span. */
+  constructor(remainder: Checkpoint, read: (span: Span) => Promise<KeyPage>, error: Error) {
     this.#read = read;
     this.#error = error;
-    this.#pages = this.#completePages(all);
+    this.#pages = this.#verifiedPages(remainder);
   }
 
   /** Takes the scan's next rows, and throws the error if a key before or among them may be missing. */
@@ -44,9 +45,13 @@ export class RemainingKeys {
     }
   }
 
-  async *#completePages(all: Checkpoint): AsyncGenerator<readonly string[], undefined> {
+  /** Yields the remaining keys page by page, each page only once it is known to lack no key. */
+  async *#verifiedPages(remainder: Checkpoint): AsyncGenerator<readonly string[], undefined> {
+    // The first pass counts all keys, and keeps only a checkpoint for each page.
     const checkpoints: Checkpoint[] = [];
-    await this.#visit(all, (keys, span) => checkpoints.push({ span, count: keys.length, lastKey: keys.at(-1) }));
+    await this.#visit(remainder, (keys, span) => checkpoints.push({ span, count: keys.length, lastKey: keys.at(-1) }));
+
+    // The second pass reads each page again when the scan needs it.
     for (const checkpoint of checkpoints) {
       const parts: (readonly string[])[] = [];
       await this.#visit(checkpoint, (keys) => parts.push(keys));

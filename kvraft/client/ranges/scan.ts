@@ -1,5 +1,5 @@
-// `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own
-// revision.
+// `Clerk.scan`. A sharded store assigns keys to shards by their folder (the text before the first "/"). A scan of
+// several folders is a k-way merge of one scan per shard, each at its own revision.
 
 import { abortingOnReturn, Internal, refusal, visibleJson, type CallOptions } from "../../../runtime/index.js";
 import type { ServiceCallOptions } from "../../../service/internal.js";
@@ -16,7 +16,9 @@ const MAX_QUOTED_LENGTH = 1024;
 
 /** Each loop over the result reads the range anew. `timeoutMs` limits each page. */
 export function scan(client: StoreClient, prefix: string, options: ListOptions): AsyncIterable<Entry> {
+  // Validate the options now, so that a mistake throws here and not only when the loop begins.
   rangeOf(prefix, options);
+
   const limits = options.timeoutMs === undefined ? {} : { timeoutMs: options.timeoutMs };
   const entries = (signal: AbortSignal): AsyncIterable<Entry> =>
     entriesOf(pagesOf(client, prefix, options, { ...limits, signal }), options);
@@ -29,8 +31,10 @@ async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, option
   try {
     for await (const rows of pages) {
       for (const row of rows) {
-        const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
-        if (aborted !== undefined) throw aborted;
+        // An abort takes effect within a page too. `refusal` builds the error for a call whose signal has aborted.
+        const abortError = options.signal?.aborted === true ? refusal("scan", options) : undefined;
+        if (abortError !== undefined) throw abortError;
+
         [lastKey] = row;
         count++;
         yield entryOf(row);
@@ -57,7 +61,11 @@ function howToContinue({ at, limit }: ListOptions, lastKey: string | undefined, 
   );
 }
 
-/** Also changes the stack, which repeats the message, and is what Node prints for an uncaught error. */
+/**
+ * The message of a `CompactedError` (errors.ts) advises to "list the keys again", which is wrong for a scan. This
+ * replaces those words. It also changes the stack, which repeats the message, and is what Node prints for an uncaught
+ * error.
+ */
 function replaceAdvice(error: CompactedError, advice: string): void {
   const { message, stack = "" } = error;
   error.message = message.replace("list the keys again", () => advice);
@@ -102,7 +110,7 @@ class Cursor {
 
   constructor(reader: PageReader, shard: number, limits: CallOptions) {
     this.#reader = reader;
-    this.#call = callOf("scan", limits, undefined, undefined, shard);
+    this.#call = callOf("scan", limits, /* key */ undefined, /* span */ undefined, shard);
   }
 
   get row(): TimedKeyValue {
@@ -135,7 +143,8 @@ async function* merge(
 ): AsyncGenerator<readonly TimedKeyValue[]> {
   const all: Cursor[] = [];
   const hasRows: boolean[] = [];
-  // A router that has not read the map yet learns the number of shards with the first page of shard 0.
+  // Open a cursor in each shard, and read its first page. A client that has not read the shard map yet knows only shard
+  // 0, and learns the number of shards with that shard's first page. A second round then opens the others.
   while (all.length < (client[Internal.router]?.shardCount ?? 1)) {
     const opened = all.length;
     for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++) {
@@ -143,9 +152,11 @@ async function* merge(
     }
     hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
   }
+
   const precedes = (a: Cursor, b: Cursor): boolean => (options.reverse === true ? a.key > b.key : a.key < b.key);
   // The cursor whose key comes next is the last one.
   const cursors = all.filter((_, shard) => hasRows[shard]).sort((a, b) => (precedes(a, b) ? 1 : -1));
+
   let left = options.limit || Infinity;
   let rows: TimedKeyValue[] = [];
   for (let cursor = cursors.pop(); cursor !== undefined; cursor = cursors.pop()) {

@@ -1,5 +1,5 @@
 // The client's side of a watch stream, which multiplexes watches and lock waiters over one long poll
-// (kvraft/stream-protocol.ts). All clerks that share sessions share one stream.
+// (kvraft/stream-protocol.ts). The clerks of one `Clerks` (clerks.ts) all share the same stream.
 //
 // The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every
 // subscription is sent again from its current position, a limited number at a time, so that other calls are not held
@@ -41,8 +41,11 @@ export interface StreamListener {
   /** Whether a leader has accepted this subscription before. */
   wasAccepted: boolean;
   query(token: string, id: number, isResumed: boolean): SubscribeQuery;
-  /** `next` comes from the event's reply: all watches that have caught up have their changes before that revision. */
-  onEvent(event: StreamEvent, next: number): void;
+  /**
+   * Called with each event for this subscription. `nextRevision` is the stream's position in the reply that carried the
+   * event: every watch that has caught up has been sent all its changes before that revision.
+   */
+  onEvent(event: StreamEvent, nextRevision: number): void;
   /** Called after an error has removed the subscription from the stream. */
   onError(error: Error): void;
   /**
@@ -57,19 +60,24 @@ export interface StreamListener {
 
 /** The client's state for one watch stream on one leader. A lost stream is replaced by a new session. */
 interface Session {
+  /** The random name that the client has given to the stream. */
   readonly token: string;
   /**
    * The number by which the leader identifies this instance of the stream, or 0 until the leader has replied to a
    * subscription.
    */
   epoch: number;
+  /** The queries that are in flight. They are cancelled when the session ends. */
   readonly calls: Set<Call>;
-  /** Ids of subscriptions that wait to be sent, that the leader has confirmed, and that it should drop. */
+  /** The ids of the subscriptions that wait to be sent. */
   readonly unsent: { readonly waiters: Queue<number>; readonly watches: Queue<number> };
+  /** The ids of the subscriptions that the leader has confirmed. */
   readonly confirmed: Set<number>;
+  /** The ids of the subscriptions whose cancellations wait to be sent. */
   readonly cancelled: Set<number>;
   /** The number of subscriptions that are in flight. */
   subscribing: number;
+  /** Whether a batch of cancellations is in flight. */
   isCancelling: boolean;
 }
 
@@ -106,11 +114,13 @@ export class ClientStream {
   constructor(client: Client<never, unknown, StreamQuery>, runtime: Runtime, shard?: number) {
     this.#client = client;
     this.#shard = shard;
+    // Shards are newer than streams, so a sharded store always supports streams.
     this.isSupported = shard !== undefined;
     this.#runtime = runtime;
     this.#clock = runtime.clock;
   }
 
+  /** Whether it is time for a *probe*: a query (`Watches.probe`) that asks whether the cluster supports streams. */
   get needsProbe(): boolean {
     return !this.isSupported && this.#clock.now() - this.#probedAt >= PROBE_INTERVAL_MS;
   }
@@ -146,8 +156,8 @@ export class ClientStream {
     return id;
   }
 
-  /** Removes a subscription. `isOver` means that the leader has already dropped it, so no cancellation is sent. */
-  unsubscribe(id: number, isOver = false): void {
+  /** Removes a subscription. If the leader has already dropped it, no cancellation is sent. */
+  unsubscribe(id: number, isDroppedByLeader = false): void {
     const listener = this.#listeners.get(id);
     const session = this.#session;
     if (listener === undefined || session === undefined) return;
@@ -155,7 +165,7 @@ export class ClientStream {
     this.#withProgress.delete(listener);
     if (this.#listeners.size === 0) {
       this.#endSession(session);
-    } else if (session.confirmed.delete(id) && !isOver) {
+    } else if (session.confirmed.delete(id) && !isDroppedByLeader) {
       // An unconfirmed subscription is cancelled only after its reply arrives. Otherwise the cancellation could
       // overtake it.
       this.#cancel(session, id);
@@ -174,6 +184,8 @@ export class ClientStream {
     this.next = 0;
     const ended = new ClosedError();
     for (const call of session.calls) if (!call.isOver) endEarly(call, () => ended);
+
+    // An empty list of ids closes the whole stream on the leader.
     const options: InternalCallOptions = { timeoutMs: CLOSE_TIMEOUT_MS, route: this.#shard };
     this.#client.query([StreamKind.unsubscribe, session.token, []], options).catch(() => {});
   }
@@ -277,12 +289,18 @@ export class ClientStream {
     this.#send(session, [StreamKind.unsubscribe, session.token, ids], {}, onDone, onDone);
   }
 
+  /** Sends the next long poll. `received` counts the session's events so far, and acknowledges them to the leader. */
   #poll(session: Session, received: number): void {
     const onResult = (result: PollResult): void => {
+      // Null means that the leader no longer has the stream.
       if (result === null) return this.#reset(session);
+
+      // A listener may end the session, by removing the last subscription.
       const [next, events] = result;
-      for (const event of events) if (session === this.#session) this.#deliver(session, inFull(event, events), next);
+      for (const event of events)
+        if (session === this.#session) this.#deliver(session, expandRepeated(event, events), next);
       if (session !== this.#session) return;
+
       this.next = Math.max(this.next, next);
       this.#reportProgress();
       this.#poll(session, received + events.length);
@@ -321,7 +339,7 @@ function enqueue({ unsent }: Session, id: number, { isWaiter }: StreamListener):
  * A reply holds equal changes only once, and a *repeated* event refers to the earlier event that has them. This gives
  * such an event its changes. Bytes are copied, because the reader of a watch may modify them.
  */
-function inFull(event: StreamEvent, events: readonly StreamEvent[]): StreamEvent {
+function expandRepeated(event: StreamEvent, events: readonly StreamEvent[]): StreamEvent {
   if (event[EVENT_KIND_AT] !== EventKind.repeated) return event;
   const original = events[event[RepeatedEventAt.position]] as StreamEvent;
   const [revision, ...rows] = original[ChangesEventAt.changes] as RevisionRow;

@@ -10,7 +10,10 @@ export class ClientStreams {
    * asks before it subscribes.
    */
   readonly plain: ClientStream;
-  /** The bytes of changes that watches have received and their readers have not taken. */
+  /**
+   * The bytes of changes that all watches together have buffered. Each watch (watch.ts) updates this total, and buffers
+   * less while it is high.
+   */
   unreadBytes = 0;
   readonly #client: Client<never, unknown, StreamQuery>;
   readonly #runtime: Runtime;

@@ -1,5 +1,5 @@
 // `Clerk.follow`: a list, and then a watch from the next revision. If the watch falls behind compaction, it lists
-// again.
+// again. "The loop" in this file is the program's `for await` loop over the result.
 
 import {
   abortingOnReturn,
@@ -27,9 +27,13 @@ export interface Followed extends Changes {
   readonly values: ReadonlyMap<string, Value>;
 }
 
-/** `hasMore` is true if the next item has already arrived. */
+/** An item of `listAndWatch`. `hasMore` is true if the next item has already arrived. */
 type Received = Changes & { readonly hasMore: boolean };
-interface Known {
+
+/**
+ * What `listAndWatch` remembers of each key that it has yielded, to tell after a new list whether the key has changed.
+ */
+interface KeyState {
   readonly modified: number;
   readonly fingerprint: string | number;
 }
@@ -58,10 +62,10 @@ export interface FollowOptions {
   readonly coalesce?: boolean | undefined;
   /**
    * If `true`, follows only the key that equals the prefix: "users/1", but not "users/10". As in a watch, the traffic
-   * of changes and the required rights are those of the whole prefix. A program's own options may use the name for
-   * another type.
+   * of changes and the required rights are those of the whole prefix. Any other value counts as
+   * `false`.
    */
-  // oxlint-disable-next-line typescript/no-explicit-any -- types that extend this one had the name first
+  // oxlint-disable-next-line typescript/no-explicit-any -- a program's subtype may declare `exact` with any type
   readonly exact?: any;
   /**
    * An AbortSignal that ends the loop with an AbortError. Under `exactOptionalPropertyTypes`, no stricter type lets
@@ -85,7 +89,8 @@ export function follow(
 }
 
 /**
- * Reads the option `exact`. The options may be a program's own object, whose member of that name means something else.
+ * Reads the option `exact`, and warns if it is no boolean. A function causes no warning, because the options may be an
+ * instance of a program's class that has an unrelated method `exact()`.
  */
 export function isExact(runtime: Runtime, exact: unknown): boolean {
   const type = typeof (exact ?? false);
@@ -102,7 +107,8 @@ export function exactSource(clerk: KeyReader): Source {
       let revision = 0;
       const entry = await clerk.entry(key, { ...options, onRevision: (read) => (revision = read) });
       if (entry === null) return { entries: [], revision };
-      // The entries of later changes have no TTL either.
+
+      // Leave out the entry's TTL. The entries that the watch delivers have none, and all items should look alike.
       const { value, version, created, modified } = entry;
       return { entries: [{ key, value, version, created, modified }], revision };
     },
@@ -110,9 +116,11 @@ export function exactSource(clerk: KeyReader): Source {
   };
 }
 
-function applied(values: Map<string, Value>, { revision, changes }: Changes): Followed {
+/** Updates `values`, and returns the item for the loop. */
+function applyChanges(values: Map<string, Value>, { revision, changes }: Changes): Followed {
   for (const change of changes) {
     if (change.type === "put") {
+      // `ownOf` copies bytes, so that the map's value stays intact if the loop modifies the change's value.
       values.set(change.key, ownOf(change.entry.value));
     } else {
       values.delete(change.key);
@@ -123,7 +131,7 @@ function applied(values: Map<string, Value>, { revision, changes }: Changes): Fo
 
 async function* oneByOne(items: AsyncIterable<Changes>): AsyncGenerator<Followed> {
   const values = new Map<string, Value>();
-  for await (const item of items) yield applied(values, item);
+  for await (const item of items) yield applyChanges(values, item);
 }
 
 /**
@@ -133,17 +141,22 @@ async function* oneByOne(items: AsyncIterable<Changes>): AsyncGenerator<Followed
 async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): AsyncGenerator<Followed> {
   const values = new Map<string, Value>();
   let merged = new KeyMap<Change>();
-  /** The revision that `merged` leads to, or undefined until all that has arrived is merged. */
-  let latest: number | undefined;
+  /**
+   * The revision that `merged` leads to, if it is ready to be yielded. It is undefined before the first item, and while
+   * more items have arrived that are not merged yet.
+   */
+  let readyRevision: number | undefined;
   let wake = (): void => {};
   let isOver = false;
+
   const read = async (): Promise<void> => {
     for await (const { revision, changes, hasMore } of items) {
       for (const change of changes) {
+        // A key's last change replaces its earlier ones. The delete of a key that the loop has never seen is dropped.
         merged.delete(change.key);
         if (change.type === "put" || values.has(change.key)) merged.set(change.key, change);
       }
-      latest = hasMore ? undefined : revision;
+      readyRevision = hasMore ? undefined : revision;
       wake();
     }
   };
@@ -151,14 +164,14 @@ async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): 
     isOver = true;
     wake();
   });
-  // The loop gets the error when it asks for the next item, if it ever does.
+  // Prevent an unhandled rejection. The program gets the error from `await reading` below, if it asks for another item.
   reading.catch(() => {});
   for (let isFirst = true; !signal.aborted;) {
-    if (latest !== undefined && (isFirst || merged.size > 0)) {
+    if (readyRevision !== undefined && (isFirst || merged.size > 0)) {
       const changes = [...merged.values()];
       merged = new KeyMap();
       isFirst = false;
-      yield applied(values, { revision: latest, changes });
+      yield applyChanges(values, { revision: readyRevision, changes });
     } else if (isOver) {
       break;
     } else {
@@ -171,7 +184,7 @@ async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): 
 /**
  * Yields the keys with a prefix as puts, and then their changes, until the clerk closes. Revisions that have been
  * compacted become one item with their net effect. The puts of such an item are in the order in which their keys were
- * created.
+ * created. `wasClosed` says whether the clerk was already closed when the program made its call.
  */
 export async function* listAndWatch(
   store: Source,
@@ -179,7 +192,7 @@ export async function* listAndWatch(
   options: { readonly signal: AbortSignal },
   wasClosed: boolean,
 ): AsyncGenerator<Received> {
-  const known = new KeyMap<Known>();
+  const known = new KeyMap<KeyState>();
   const remember = (item: Changes, watch: WatchIterator): Received => {
     for (const change of item.changes) {
       if (change.type === "put") {
@@ -190,11 +203,13 @@ export async function* listAndWatch(
     }
     return { ...item, hasMore: watch[Internal.hasUnread]?.() === true };
   };
+
   for (;;) {
     try {
       const { entries, revision } = await store.entries(prefix, options);
-      // The watch begins before the caller gets the list, so that the notice of a diverged replica (a recall) reaches
-      // the watch however long the caller takes.
+      // Begin the watch before the caller gets the list, because the caller may take long. If the replica that served
+      // the list turns out to have wrong data, it ends its open watches as compacted, and this function then lists
+      // again.
       const watch = store.watch(prefix, { from: revision + 1, ...options })[Symbol.asyncIterator]();
       try {
         yield remember({ revision, changes: differenceOf(known, entries) }, watch);
@@ -205,6 +220,8 @@ export async function* listAndWatch(
         await watch.return?.();
       }
     } catch (error) {
+      // Closing the clerk ends the loop quietly. But a call on a clerk that was already closed is a mistake, and
+      // throws.
       if (error instanceof ClosedError && !wasClosed) return;
       if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
     }
@@ -212,7 +229,7 @@ export async function* listAndWatch(
 }
 
 /** Returns the changes that lead to `entries` from the keys in `known`. */
-function differenceOf(known: KeyMap<Known>, entries: readonly Entry[]): Change[] {
+function differenceOf(known: KeyMap<KeyState>, entries: readonly Entry[]): Change[] {
   const present = new KeyMap<true>();
   for (const { key } of entries) present.set(key, true);
   const deleted = [...known.keys()].filter((key) => !present.has(key));
@@ -224,7 +241,7 @@ function differenceOf(known: KeyMap<Known>, entries: readonly Entry[]): Change[]
 }
 
 /** Compares the values too, because a diverged replica may have served another value at the same revision. */
-function isSame(known: Known | undefined, { modified, value }: Entry): boolean {
+function isSame(known: KeyState | undefined, { modified, value }: Entry): boolean {
   return known?.modified === modified && known.fingerprint === fingerprintOf(value);
 }
 
