@@ -95,6 +95,9 @@ function ignoreDenial(error: unknown): false {
   throw error;
 }
 
+/** The result of a wait whose key was deleted before it got a permit. No real token is 0. */
+const NO_TOKEN = 0;
+
 /** How long a caller waits for a permit. With "untilHeld", it joins the queue again if its lease is lost meanwhile. */
 type Wait = "never" | "untilLeaseIsLost" | "untilHeld";
 
@@ -138,14 +141,21 @@ export class LockQueue {
             await waiter.release();
             return null;
           }
+
+          // The fencing token is the key's creation revision.
           const token = hasPermit
             ? created
-            : await waiter.whileHeld(callOptions, (stop) => this.#waitForPermit(key, created, stop));
-          if (token > 0 && (await waiter.hold(token, callOptions))) return waiter;
+            : await waiter.whileLeaseLasts(callOptions, (stop) => this.#waitForPermit(key, created, stop));
+          if (token !== NO_TOKEN) {
+            const isHeld = await waiter.hold(token, callOptions);
+            if (isHeld) return waiter;
+          }
         } catch (error) {
           void waiter.release();
           if (waiter.isClosed) throw new ClosedError();
-          if (callOptions.signal?.aborted || !waiter.signal.aborted) throw error;
+          // Only the loss of the lease is a reason to join again. Any other error is the caller's.
+          const isOnlyLeaseLost = !callOptions.signal?.aborted && waiter.signal.aborted;
+          if (!isOnlyLeaseLost) throw error;
         }
 
         // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join
@@ -179,17 +189,17 @@ export class LockQueue {
     }
   }
 
-  /** Waits until the key holds a permit. Returns the key's creation revision, or 0 if the key was deleted. */
+  /** Waits until the key holds a permit. Returns the key's creation revision, or `NO_TOKEN` if the key was deleted. */
   async #waitForPermit(key: string, ownCreated: number, signal: AbortSignal): Promise<number> {
     for (;;) {
       const isAdmitted = await this.#store.awaitPermit(key, ownCreated, this.#permits, signal);
-      if (isAdmitted !== null) return isAdmitted ? ownCreated : 0;
+      if (isAdmitted !== null) return isAdmitted ? ownCreated : NO_TOKEN;
 
       // In cluster version 1 each waiter has to read the whole queue.
       const { entries: all, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, signal });
       const entries = all.filter((entry) => isInQueue(this.#prefix, entry.key));
       const own = entries.find((entry) => entry.key === key);
-      if (own === undefined) return 0;
+      if (own === undefined) return NO_TOKEN;
       const before = entries.filter(({ created }) => created < own.created).toSorted((a, b) => b.created - a.created);
       if (before.length < this.#permits) return own.created;
 
@@ -264,7 +274,7 @@ export class Waiter extends LeaseKeepAlive implements Lock {
   }
 
   /** Runs `work` with a signal that aborts when `signal` does or when this waiter's lease is lost. */
-  async whileHeld<T>({ signal }: CallOptions, work: (stop: AbortSignal) => Promise<T>): Promise<T> {
+  async whileLeaseLasts<T>({ signal }: CallOptions, work: (stop: AbortSignal) => Promise<T>): Promise<T> {
     const stop = new AbortController();
     const end = (): void => stop.abort();
     const signals = signal === undefined ? [this.signal] : [signal, this.signal];

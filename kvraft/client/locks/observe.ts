@@ -54,7 +54,7 @@ async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGen
     const isNew = seen?.token !== holder.token;
     seen = holder;
     seenModified = head?.modified;
-    if (isNew || isCorrected) yield head && { ...holder };
+    if (isNew || isCorrected) yield head === null ? null : { ...holder };
   }
 }
 

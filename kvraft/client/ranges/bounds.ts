@@ -60,13 +60,30 @@ export function boundsOfRead({ from, after, before }: RangeOptions): ReadBounds 
  * @throws InvalidArgumentError
  */
 export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = false): Span {
+  // An empty `from` or `before` is no bound. But an empty `after` is one, because it excludes the empty key.
   const from = bounds.from ?? "";
   const after = bounds.after ?? undefined;
   const before = bounds.before ?? "";
   for (const text of [prefix, from, after ?? "", before]) checkKey(text);
-  if (!isReverse) return [prefix, after === undefined || precedes(after, from) ? from : keyAfter(after), before];
-  const beginsAtFrom = from !== "" && (!after || precedes(from, after));
-  return [prefix, before === "" ? "" : keyAfter(before), beginsAtFrom ? keyAfter(from) : (after ?? "")];
+
+  if (!isReverse) return [prefix, lowerBoundOf(from, after), before];
+
+  // A reverse call begins at the span's upper end, and stops just above `before`.
+  const lower = before === "" ? "" : keyAfter(before);
+  return [prefix, lower, upperBoundOf(from, after ?? "")];
+}
+
+/** Returns the inclusive lower bound at which an ascending call begins. */
+function lowerBoundOf(from: string, after: string | undefined): string {
+  if (after === undefined) return from;
+  return precedes(after, from) ? from : keyAfter(after);
+}
+
+/** Returns the exclusive upper bound at which a reverse call begins. Here an empty string is always no bound. */
+function upperBoundOf(from: string, after: string): string {
+  if (from === "") return after;
+  const isFromNarrower = after === "" || precedes(from, after);
+  return isFromNarrower ? keyAfter(from) : after;
 }
 
 /** Deletes are strict, because a bound that is lost by accident would widen them. @throws InvalidArgumentError */

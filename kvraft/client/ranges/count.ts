@@ -12,13 +12,17 @@ import { LIST, PageReader } from "./ranges.js";
 /** `timeoutMs` limits all requests together. */
 export function countSpan(client: StoreClient, clock: Clock, span: Span, options: CallOptions): Promise<number> {
   const beganAt = clock.now();
-  let requests = 0;
-  const countIn = (shard?: number): Promise<number> =>
-    countPages(client, span, () => {
-      // The first request gets the caller's own limits, so that the client validates them.
-      const limits = requests++ === 0 ? options : remainingOf(clock, beganAt, options);
-      return { ...callOf("countKeys", limits, undefined, undefined, shard), isTracked: true };
-    });
+  let isFirstRequest = true;
+
+  const optionsOfNextRequest = (shard: number | undefined): ServiceCallOptions => {
+    // The first request gets the caller's own limits, so that the client validates them.
+    const limits = isFirstRequest ? options : remainingOf(clock, beganAt, options);
+    isFirstRequest = false;
+    // `isTracked` marks a request as a part of `client.track` below, which may finish even if the client is closing.
+    return { ...callOf("countKeys", limits, /* key */ undefined, /* span */ undefined, shard), isTracked: true };
+  };
+  const countIn = (shard?: number): Promise<number> => countPages(client, span, () => optionsOfNextRequest(shard));
+
   return client.track(async () => {
     try {
       return await countIn();
@@ -28,8 +32,8 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
 
     // The range spans folders. A router that has not read the shard map yet learns the number of shards from shard 0.
     const first = await countIn(0);
-    const length = (client[Internal.router]?.shardCount ?? 1) - 1;
-    const others = await Promise.all(Array.from({ length }, (_, i) => countIn(i + 1)));
+    const shardCount = client[Internal.router]?.shardCount ?? 1;
+    const others = await Promise.all(Array.from({ length: shardCount - 1 }, (_, i) => countIn(i + 1)));
     return others.reduce((sum, count) => sum + count, first);
   });
 }

@@ -15,6 +15,15 @@ const OWN_KEYS = new Map([
   [LOCKS, "locks that were held are free, although their holders may still be at work"],
 ]);
 
+/**
+ * Returns the keys at which a range is divided: the start and the end of each prefix in `OWN_KEYS` that lies within it.
+ */
+function cutsOf(prefix: string, from: string, before: string): string[] {
+  const nested = [...OWN_KEYS.keys()].filter((own) => own !== prefix && own.startsWith(prefix));
+  const edges = nested.flatMap((own) => [own, prefixEnd(own)]);
+  return edges.filter((edge) => edge > from && (before === "" || edge < before));
+}
+
 export async function deleteRange(
   client: StoreClient,
   runtime: Runtime,
@@ -23,23 +32,30 @@ export async function deleteRange(
 ): Promise<number> {
   const name = "deleteRange";
   const [, from, before] = spanToDelete(runtime, name, prefix, options);
-  // The range is cut at the start and at the end of each prefix in `OWN_KEYS` that lies within it.
-  const cuts = [...OWN_KEYS.keys()]
-    .flatMap((own) => (own !== prefix && own.startsWith(prefix) ? [own, prefixEnd(own)] : []))
-    .filter((cut) => cut > from && (before === "" || cut < before));
-  const starts = [from, ...cuts];
-  const call = callOf(name, options, prefix, { keys: [], prefixes: [prefix] });
+  const cuts = cutsOf(prefix, from, before);
+  // The call is ordered with this clerk's other calls on any key under the prefix.
+  const touched = { keys: [], prefixes: [prefix] };
+  const call = callOf(name, options, /* key */ prefix, touched);
+
   if (cuts.length === 0) {
-    const result = await submit(client, [OpKind.deleteRange, prefix, from, before], call);
-    const [revision, count] = accepted(name, prefix, result);
+    const reply = await submit(client, [OpKind.deleteRange, prefix, from, before], call);
+    const [revision, count] = accepted(name, prefix, reply);
     options.onRevision?.(revision);
     return count;
   }
+
+  // Each part ends where the next one starts. The transaction has no conditions, and so no operations for their
+  // failure.
+  const starts = [from, ...cuts];
   const parts = starts.map((start, i) => [OpKind.deleteRange, prefix, start, cuts[i] ?? before] as const);
-  const [, revision, results] = accepted(name, prefix, await submit(client, [OpKind.transaction, [], parts, []], call));
+  const result = await submit(client, [OpKind.transaction, [], parts, []], call);
+  const [, revision, results] = accepted(name, prefix, result);
   const counts = results.map(Number);
+
   for (const [own, consequence] of OWN_KEYS) {
-    if ((counts[starts.indexOf(own)] ?? 0) === 0) continue;
+    const part = starts.indexOf(own);
+    const hasDeletedOwnKeys = part >= 0 && (counts[part] ?? 0) !== 0;
+    if (!hasDeletedOwnKeys) continue;
     runtime.warn?.(
       `${name}(${show(prefix)}) has deleted the keys under "${own}", so ${consequence}; keep your keys under a prefix, and delete only that`,
     );

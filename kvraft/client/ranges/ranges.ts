@@ -25,6 +25,10 @@ import type { ListOptions } from "../call-options.js";
 import { callOf, query, remainingOf, type StoreClient } from "../calls.js";
 import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
 
+/** In a list query, these values mean no limit and the latest revision. */
+const NO_LIMIT = 0;
+const LATEST_REVISION = 0;
+
 /** A list starts over this often at most, because steady writes to a large range could make it fail forever. */
 const MAX_RESTARTS = 3;
 
@@ -151,22 +155,32 @@ export class PageReader {
   /** Reads the next page. It may be empty although more follow. */
   async next(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
     const span = this.#rest;
-    const count = (this.#total ?? 0) - this.#keysFound;
+    const keysLeft = (this.#total ?? 0) - this.#keysFound;
     const rows = await this.#readPage(call);
-    // At the end of the range, the total has already shown that no key is missing.
-    if (this.#compactedError === undefined || !this.#consumer.isStreaming || this.#isAtEnd) return rows;
-    if (rows.length === 0) return rows;
-    // If too few keys are left, there is no need to read them.
-    if ((this.#lastReply?.[ListResultAt.total] || Infinity) < count) throw this.#compactedError;
+
+    // Only a scan whose revision has been compacted must check the page for deleted keys. At the end of the range, the
+    // total has already shown that none is missing.
+    if (this.#compactedError === undefined || !this.#consumer.isStreaming) return rows;
+    if (this.#isAtEnd || rows.length === 0) return rows;
+
+    // The server may have reported how many keys the span has now. If those are too few, there is no need to read them.
+    const keysNow = this.#lastReply?.[ListResultAt.total] ?? 0;
+    const isReported = keysNow > 0;
+    if (isReported && keysNow < keysLeft) throw this.#compactedError;
+
     const read = (part: Span): Promise<KeyPage> => this.#readKeys(part, call);
-    this.#remaining ??= new RemainingKeys({ span, count, lastKey: this.#lastKey }, read, this.#compactedError);
+    this.#remaining ??= new RemainingKeys(
+      { span, count: keysLeft, lastKey: this.#lastKey },
+      read,
+      this.#compactedError,
+    );
     await this.#remaining.check(rows);
     return rows;
   }
 
   /** Reads a page of keys at the latest revision, and returns those that already existed at the read's revision. */
   async #readKeys(span: Span, call: ServiceCallOptions): Promise<KeyPage> {
-    const range = { span, limit: 0, keysOnly: true, flags: this.#range.flags & ListFlag.reverse };
+    const range = { span, limit: NO_LIMIT, keysOnly: true, flags: this.#range.flags & ListFlag.reverse };
     const latest = new PageReader(this.#client, this.#consumer, range, undefined);
     const rows = await latest.#readPage(call);
     const keys = rows.filter((row) => row[KeyValueAt.created] <= this.revision).map(([key]) => key);
@@ -175,10 +189,10 @@ export class PageReader {
 
   async #readPage(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
     const { flags } = this.#range;
-    const at = this.#compactedError === undefined ? this.revision : 0;
+    const at = this.#compactedError === undefined ? this.revision : LATEST_REVISION;
     const wanted = Math.max(0, this.#limit - this.#keysFound);
     // The server's limit would count the keys that were created since, too.
-    const limit = wanted === Infinity || this.#compactedError !== undefined ? 0 : wanted;
+    const limit = wanted === Infinity || this.#compactedError !== undefined ? NO_LIMIT : wanted;
     const keysOnly = this.#range.keysOnly || wanted === 0;
     const [, from, to] = this.#rest;
     const result = await query(this.#client, listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at), call);
@@ -233,7 +247,7 @@ export class PageReader {
     const { limit, flags } = this.#range;
     const range = {
       span: this.#rest,
-      limit: limit && limit - this.#keysFound,
+      limit: limit === NO_LIMIT ? NO_LIMIT : limit - this.#keysFound,
       keysOnly: true,
       flags: flags & ListFlag.reverse,
     };
@@ -264,10 +278,10 @@ export class PageReader {
    * `this.revision`. Throws `error` if that is impossible, because a key has been modified or deleted since.
    */
   #unchangedRows(page: readonly TimedKeyValue[], wanted: number, error: CompactedError): readonly TimedKeyValue[] {
-    const found = page.filter(([, , , created]) => created <= this.revision);
+    const found = page.filter((row) => row[KeyValueAt.created] <= this.revision);
     const rows = found.slice(0, wanted);
     this.#keysFound += found.length;
-    if (rows.some(([, , , , modified]) => modified > this.revision)) throw error;
+    if (rows.some((row) => row[KeyValueAt.modified] > this.revision)) throw error;
 
     if (this.#lastKey !== undefined && rows.length === wanted) {
       // The read has reached its limit. If a key had been deleted, it would end at a later key than `countAhead` did.
@@ -289,15 +303,19 @@ export function list(
 ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
   const beganAt = clock.now();
   return client.track(async () => {
+    // The first request gets the caller's own limits, and each later one what is left of the timeout.
     let limits: CallOptions = options;
+    const updateLimits = (): void => {
+      limits = remainingOf(clock, beganAt, options);
+    };
+
     for (let restarts = 0; ; restarts++) {
       const reader = new PageReader(client, LIST, rangeOf(prefix, options), options.at);
       const entries: Entry[] = [];
       try {
         while (!reader.isDone) {
-          const rows = await reader
-            .next({ ...callOf("list", limits), isTracked: true })
-            .finally(() => (limits = remainingOf(clock, beganAt, options)));
+          const call = { ...callOf("list", limits), isTracked: true };
+          const rows = await reader.next(call).finally(updateLimits);
           for (const row of rows) entries.push(entryOf(row));
         }
       } catch (error) {

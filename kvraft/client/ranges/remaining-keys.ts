@@ -40,8 +40,13 @@ export class RemainingKeys {
   /** Takes the scan's next rows, and throws the error if a key before or among them may be missing. */
   async check(rows: readonly TimedKeyValue[]): Promise<void> {
     for (const row of rows) {
-      if (this.#expected.length === 0) this.#expected = (await this.#pages.next()).value?.toReversed() ?? [];
-      if (row[KeyValueAt.key] !== this.#expected.pop()) throw this.#error;
+      if (this.#expected.length === 0) {
+        const { value: keys = [] } = await this.#pages.next();
+        this.#expected = keys.toReversed();
+      }
+
+      const expectedKey = this.#expected.pop();
+      if (row[KeyValueAt.key] !== expectedKey) throw this.#error;
     }
   }
 

@@ -119,7 +119,8 @@ class Cursor {
 
   /** Moves to the next row of the page. Returns false if there is none. */
   advance(): boolean {
-    if (++this.#index >= this.#rows.length) return false;
+    this.#index++;
+    if (this.#index >= this.#rows.length) return false;
     this.key = toByteString(this.row[0]);
     return true;
   }
@@ -161,14 +162,24 @@ async function* merge(
   let rows: TimedKeyValue[] = [];
   for (let cursor = cursors.pop(); cursor !== undefined; cursor = cursors.pop()) {
     rows.push(cursor.row);
-    if (--left === 0) break;
-    if (!cursor.advance()) {
+    left--;
+    if (left === 0) break;
+
+    const hasNextRow = cursor.advance();
+    if (!hasNextRow) {
+      // Yield the merged rows before waiting for this shard's next page.
       yield rows;
       rows = [];
-      if (!(await cursor.turnPage())) continue;
+      const hasNextPage = await cursor.turnPage();
+      if (!hasNextPage) continue;
     }
-    const moved = cursor;
-    cursors.splice(cursors.findLastIndex((other) => precedes(moved, other)) + 1, 0, cursor);
+    insertSorted(cursors, cursor, precedes);
   }
   yield rows;
+}
+
+/** Inserts a cursor into a list that is sorted so that the cursor whose key comes next is the last one. */
+function insertSorted(cursors: Cursor[], cursor: Cursor, precedes: (a: Cursor, b: Cursor) => boolean): void {
+  const lastLater = cursors.findLastIndex((other) => precedes(cursor, other));
+  cursors.splice(lastLater + 1, 0, cursor);
 }

@@ -114,7 +114,7 @@ export class ClientStream {
   constructor(client: Client<never, unknown, StreamQuery>, runtime: Runtime, shard?: number) {
     this.#client = client;
     this.#shard = shard;
-    // Shards are newer than streams, so a sharded store always supports streams.
+    // Shards need the same cluster version as streams, so a sharded store always supports streams.
     this.isSupported = shard !== undefined;
     this.#runtime = runtime;
     this.#clock = runtime.clock;
@@ -173,10 +173,17 @@ export class ClientStream {
   }
 
   #newSession(): Session {
-    const sets = { calls: new Set<Call>(), confirmed: new Set<number>(), cancelled: new Set<number>() };
-    const idle = { subscribing: 0, isCancelling: false };
-    const unsent = { waiters: new Queue<number>(), watches: new Queue<number>() };
-    return { token: randomToken(this.#runtime) + REPEATS_SUFFIX, epoch: 0, unsent, ...sets, ...idle };
+    return {
+      // The suffix tells the leader that this client understands repeated events (see `expandRepeated`).
+      token: randomToken(this.#runtime) + REPEATS_SUFFIX,
+      epoch: 0,
+      calls: new Set(),
+      unsent: { waiters: new Queue(), watches: new Queue() },
+      confirmed: new Set(),
+      cancelled: new Set(),
+      subscribing: 0,
+      isCancelling: false,
+    };
   }
 
   #endSession(session: Session): void {
@@ -208,18 +215,20 @@ export class ClientStream {
     onError: (error: Error) => void,
   ): void {
     let sent: Call | undefined;
-    const onBegin = (call: Call): void => void session.calls.add((sent = call));
-    const isCurrent = (): boolean => {
-      session.calls.delete(sent as Call);
-      return session === this.#session;
+    const onBegin = (call: Call): void => {
+      sent = call;
+      session.calls.add(call);
     };
+
     const routed: InternalCallOptions = { ...options, onBegin, route: this.#shard };
     this.#client.query(query, routed).then(
       (result) => {
-        if (isCurrent()) onResult(result as never);
+        session.calls.delete(sent as Call);
+        if (session === this.#session) onResult(result as never);
       },
       (error: Error) => {
-        if (isCurrent()) onError(error);
+        session.calls.delete(sent as Call);
+        if (session === this.#session) onError(error);
       },
     );
   }
@@ -230,20 +239,25 @@ export class ClientStream {
       if (id === undefined) return;
       const listener = this.#listeners.get(id);
       if (listener === undefined) continue;
+
       session.subscribing++;
-      const then =
-        <T>(handle: (outcome: T) => void) =>
-        (outcome: T): void => {
-          session.subscribing--;
-          handle(outcome);
-          this.#sendSubscriptions(session);
-        };
+      // Either outcome makes room for the next subscription.
+      const onResult = (result: SubscribeResult): void => {
+        session.subscribing--;
+        this.#onSubscribed(session, id, listener, result);
+        this.#sendSubscriptions(session);
+      };
+      const onError = (error: Error): void => {
+        session.subscribing--;
+        this.#fail(id, error);
+        this.#sendSubscriptions(session);
+      };
       this.#send(
         session,
         listener.query(session.token, id, listener.wasAccepted),
         { name: listener.name, isExact: listener.isExact },
-        then((result: SubscribeResult) => this.#onSubscribed(session, id, listener, result)),
-        then((error: Error) => this.#fail(id, error)),
+        onResult,
+        onError,
       );
     }
   }
@@ -272,19 +286,27 @@ export class ClientStream {
     listener?.onError(error);
   }
 
-  /** Cancellations are batched, with one query in flight. */
-  #cancel(session: Session, id?: number): void {
-    if (id !== undefined) session.cancelled.add(id);
+  /** Tells the leader to drop a subscription. */
+  #cancel(session: Session, id: number): void {
+    session.cancelled.add(id);
+    this.#sendCancellations(session);
+  }
+
+  /** Sends the waiting cancellations as a batch, unless an earlier batch is still in flight. */
+  #sendCancellations(session: Session): void {
     if (session.isCancelling || session.cancelled.size === 0) return;
     session.isCancelling = true;
+
     const ids: number[] = [];
     for (const cancelled of session.cancelled) {
       session.cancelled.delete(cancelled);
-      if (ids.push(cancelled) === MAX_UNSUBSCRIBE_IDS) break;
+      ids.push(cancelled);
+      if (ids.length === MAX_UNSUBSCRIBE_IDS) break;
     }
+
     const onDone = (): void => {
       session.isCancelling = false;
-      this.#cancel(session);
+      this.#sendCancellations(session);
     };
     this.#send(session, [StreamKind.unsubscribe, session.token, ids], {}, onDone, onDone);
   }
@@ -297,8 +319,9 @@ export class ClientStream {
 
       // A listener may end the session, by removing the last subscription.
       const [next, events] = result;
-      for (const event of events)
+      for (const event of events) {
         if (session === this.#session) this.#deliver(session, expandRepeated(event, events), next);
+      }
       if (session !== this.#session) return;
 
       this.next = Math.max(this.next, next);

@@ -166,7 +166,10 @@ async function* coalesced(items: AsyncIterable<Received>, signal: AbortSignal): 
   });
   // Prevent an unhandled rejection. The program gets the error from `await reading` below, if it asks for another item.
   reading.catch(() => {});
-  for (let isFirst = true; !signal.aborted;) {
+
+  // The first item is yielded even if it has no keys.
+  let isFirst = true;
+  while (!signal.aborted) {
     if (readyRevision !== undefined && (isFirst || merged.size > 0)) {
       const changes = [...merged.values()];
       merged = new KeyMap();
