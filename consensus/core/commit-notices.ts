@@ -19,19 +19,19 @@ export class CommitNotices {
   until = -Infinity;
   /** The time at which a busy leader must send the notice that it is delaying, or Infinity if it is delaying none. */
   dueAt = Infinity;
-  /** The commit index of the delayed notice. */
+  /** The commit index of the delayed notice. At `dueAt` it becomes `#indexToAnnounce`. */
   #delayedIndex = 0;
   /** The commit index that followers must be told now. */
-  #dueIndex = 0;
+  #indexToAnnounce = 0;
   /** The highest commit index seen so far. */
   #latestIndex = 0;
   /** The time at which `update` last saw the commit index rise. */
   #latestAt = -Infinity;
 
-  /** Enables notices until the given time, and makes `commitIndex` due at once. */
+  /** Enables notices until the given time, and announces `commitIndex` without delay. */
   request(until: number, commitIndex: number): void {
     this.until = Math.max(this.until, until);
-    this.#dueIndex = this.#latestIndex = commitIndex;
+    this.#indexToAnnounce = this.#latestIndex = commitIndex;
     this.dueAt = Infinity;
   }
 
@@ -41,22 +41,22 @@ export class CommitNotices {
 
     // End the delay of a notice when its time is up. End it too if notices are off, so that no timer stays set.
     if (!isOn || now >= this.dueAt) {
-      this.#dueIndex = Math.max(this.#dueIndex, this.#delayedIndex);
+      this.#indexToAnnounce = Math.max(this.#indexToAnnounce, this.#delayedIndex);
       this.dueAt = Infinity;
     }
     if (!isOn) return false;
 
     // An idle leader announces a new commit at once.
     if (commitIndex > this.#latestIndex) {
-      const isIdle = now - this.#latestAt >= BUSY_MS;
-      if (isIdle) this.#dueIndex = commitIndex;
+      const isLeaderIdle = now - this.#latestAt >= BUSY_MS;
+      if (isLeaderIdle) this.#indexToAnnounce = commitIndex;
       this.#latestIndex = commitIndex;
       this.#latestAt = now;
     }
 
     // A busy leader delays the notice, unless it is delaying an earlier notice already.
     const isDelaying = this.dueAt !== Infinity;
-    if (commitIndex > this.#dueIndex && !isDelaying) {
+    if (commitIndex > this.#indexToAnnounce && !isDelaying) {
       this.#delayedIndex = commitIndex;
       this.dueAt = now + LINGER_MS;
     }
@@ -68,7 +68,7 @@ export class CommitNotices {
    * at most what it has acknowledged, so a slow or dead follower gets no more notices than it sends replies.
    */
   owedTo(follower: Progress): number {
-    const isIdle = follower.state === "replicate" && follower.inflightMessages === 0;
-    return isIdle ? this.#dueIndex : Math.min(this.#dueIndex, follower.matchIndex);
+    const hasNothingInFlight = follower.state === "replicate" && follower.inflightMessages === 0;
+    return hasNothingInFlight ? this.#indexToAnnounce : Math.min(this.#indexToAnnounce, follower.matchIndex);
   }
 }

@@ -32,7 +32,8 @@ const replicaSettings = {
    */
   leaseReads: setting(boolean, false),
   /**
-   * How long the leader batches messages to a follower that the quorum does not need. 0 disables deferred replication.
+   * A leader needs replies from only a majority. It may hold back its messages to the other followers for this long,
+   * and send them as one batch, which saves those followers syncs. 0 turns this batching off.
    */
   followerBatchMs: setting(integer(0), 0),
   /** @deprecated Use `followerBatchMs`. `restMs` applies only if `followerBatchMs` is 0. */
@@ -63,8 +64,8 @@ const replicaSettings = {
 /** The timeouts, size limits and protocol extensions of one server, with all defaults filled in. */
 export type ReplicaConfig = Omit<Resolved<typeof replicaSettings>, "followerBatchMs"> & {
   /**
-   * How long the leader batches messages to a follower that the quorum does not need. 0 turns batching off. Unlike the
-   * other settings, this one may be left out of a complete config, and then counts as 0.
+   * How long the leader batches messages to a follower that the quorum does not need. 0 turns batching off. It is
+   * redeclared here as optional, so that a complete config may have only its deprecated name, `restMs`.
    */
   readonly followerBatchMs?: number;
 };

@@ -17,6 +17,7 @@ export abstract class DeprecatedStateNames<A, P> {
   abstract detectDataLoss(progress: P, seq: number): boolean;
   abstract replyAfterHardState(request: number, message: A): void;
 
+  // This field has no current name to forward to, so `ServerState.becomeLeader` assigns it.
   /** @deprecated Use `seqBeforeTracking` of a follower's progress. */
   seqBeforeLeading = 0;
 

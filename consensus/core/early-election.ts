@@ -48,8 +48,11 @@ export class EarlyElection {
 
   /**
    * Begins the pre-votes again, if their time has run out without an election. Raft calls this when this server has
-   * refused another server's pre-vote. The first new pre-vote has the usual delay, because the other server may still
-   * win with the votes of others, and the two servers would then split the vote.
+   * refused another server's pre-vote: that request shows that the other server now suspects the leader too, so it may
+   * grant a pre-vote that it refused before.
+   *
+   * The first new pre-vote has the usual delay, because the other server may still win with the votes of others, and
+   * the two servers would then split the vote.
    */
   resume(now: number): void {
     if (this.#isStopped || this.dueAt !== Infinity) return;

@@ -1,7 +1,7 @@
 // The leader's side of linearizable reads: ReadIndex rounds and leases (dissertation §6.4).
 //
 // server-core.ts calls `openReadRound` when it flushes, and `confirmReads` after each event. reads.ts keeps the rounds.
-// A confirmed Get returns to ../read-calls.ts as a `readReady` effect.
+// A confirmed read returns to ../read-calls.ts as a `readReady` effect.
 
 import type { Progress } from "./progress.js";
 import type { ServerState } from "./server-state.js";

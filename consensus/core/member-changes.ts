@@ -50,8 +50,8 @@ function whyUnsafe(current: MemberList, next: MemberList, leader: number): strin
   if (departed === undefined) return null;
   if (departed.id === leader) return `server ${leader} leads and cannot remove itself; transfer leadership first`;
 
-  // If `next` still has the departed voter's id, that member is a learner. It must be a new server, because a demoted
-  // voter could hold the longest log. It would then refuse its vote to all others, and never campaign itself.
+  // A voter must not be demoted to a learner. It might hold the longest log, and then no election could succeed: it
+  // would refuse its vote to every candidate, and a learner never campaigns. A new server may reuse its id, though.
   const sameId = next.members.find(({ id }) => id === departed.id);
   if (sameId !== undefined && !isReplacedBy(departed, sameId)) {
     return `voter ${departed.id} cannot become a learner; remove it, and then add it as a learner`;
@@ -68,9 +68,9 @@ function votersOnlyIn(list: MemberList, other: MemberList): readonly Member[] {
 /**
  * Whether `after` is a new server that reuses the id of `before` with other storage (another incarnation).
  *
- * An unknown incarnation ("") normally matches any. But a voter is never demoted, so if a voter of unknown incarnation
- * is followed by a learner with a known one, the learner is its replacement. That is how one of the cluster's first
- * members is replaced if its incarnation was never recorded.
+ * Normally both incarnations must be known to tell. But a cluster's first members may have no recorded incarnation
+ * (""), and they must be replaceable too. So a learner with a known incarnation counts as the replacement of a voter
+ * without one. It cannot be the same server, because voters never become learners.
  */
 function isReplacedBy(before: Member, after: Member): boolean {
   const isDemoted = before.isVoter && !after.isVoter;

@@ -32,8 +32,11 @@ export class MemberHistory {
     this.#log = log;
     this.#self = { id: options.me, incarnation: options.incarnation ?? "" };
 
-    // With `isJoining: true` the server starts with no members. A function means that its owner decides only later, so
-    // the server starts with `options.members`.
+    // The option `isJoining` has three forms:
+    // - false or absent: this server is one of `options.members`.
+    // - true: this server is joining, and knows no members until a leader sends it a list.
+    // - a function: the answer can change while the server runs. For example, a node that has lost its disk learns only
+    //   from its peers that it must be added again. The server starts with `options.members`.
     const { isJoining } = options;
     this.#isJoining = typeof isJoining === "function" ? isJoining : () => isJoining === true;
     this.#base = { index: 0, list: firstMemberList(isJoining === true ? [] : options.members) };
@@ -46,8 +49,9 @@ export class MemberHistory {
   }
 
   /**
-   * Notes that the log holds `entries` from `firstIndex` on. They may have holes, and may have replaced other entries.
-   * Returns whether a member list may have been added or dropped.
+   * Updates the history after `entries` were written to the log from `firstIndex` on, perhaps over older entries.
+   * Returns whether a member list may have been added or dropped. With Paxos, whose log can have gaps, some of
+   * `entries` may be undefined.
    */
   note(firstIndex: number, entries: readonly (Entry | undefined)[]): boolean {
     let mayHaveChanged = firstIndex <= this.lastIndex;
@@ -61,9 +65,11 @@ export class MemberHistory {
   }
 
   /**
-   * Adopts the members of a new snapshot. The snapshot has a whole `memberList` if the members have ever changed, and
-   * otherwise only the ids of the first members. It has no ids either if a joining server took it before receiving any
-   * list. The first list then still holds.
+   * Adopts the members of a new snapshot, which describes them in one of three ways:
+   *
+   * - If the members have ever changed, `memberList` is the latest list, and `membersIndex` the index of its entry.
+   * - Otherwise `members` has the ids of the first members.
+   * - `members` is empty if a joining server took the snapshot before it had received any list. Nothing is adopted.
    */
   noteSnapshot({ index, members, memberList, membersIndex = index }: Snapshot): void {
     this.#snapshotIndex = index;
@@ -75,7 +81,10 @@ export class MemberHistory {
     this.#prune();
   }
 
-  /** Replaces the first list, unless it is past generation 0. Returns whether that has changed it. */
+  /**
+   * Makes `list` the first list, and returns whether anything has changed. It does nothing if the present base list has
+   * a generation above 0.
+   */
   setFirst(list: MemberList): boolean {
     if (this.#base.list.generation > 0 || isSameList(this.#base.list, list)) return false;
     this.#base = { index: 0, list };
@@ -147,8 +156,10 @@ export class MemberHistory {
     if (list.generation === 0 || this.namesMe(list)) return false;
     const lists = [this.#base, ...this.#entries];
 
-    // If none of its own lists names this server, a joining server is still waiting to be added. Any other server was a
-    // member before those lists, so it believes every report that is at least as recent as its own commit index.
+    // If no list in this history names this server, there are two cases:
+    // - It is joining. It has not been added yet, so it cannot have been removed.
+    // - It is not joining, so it was a member once. The report proves its removal, unless the reporting server is
+    //   behind this one.
     const lastNaming = lists.findLastIndex((each) => this.namesMe(each.list));
     if (lastNaming < 0) return !this.#isJoining() && index >= ownCommitIndex;
 

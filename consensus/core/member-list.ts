@@ -39,7 +39,7 @@ export interface MembersView {
   readonly latest: MemberList;
   /** The last list that this server knows to be committed. After a restart it can be older until there is a leader. */
   readonly committed: MemberList;
-  /** The list by which this server counts votes: `latest` with Raft, and `committed` with Paxos. */
+  /** The list by which this server counts votes: `latest` with Raft, and `committed` with Paxos. Both always set it. */
   readonly inEffect?: MemberList;
   /** Whether a change has begun and is not known to be committed. */
   readonly isChanging: boolean;

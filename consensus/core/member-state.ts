@@ -10,9 +10,11 @@ import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
  * The base class of `ServerState` that tracks cluster membership (dissertation §4): the member list in effect and, on a
  * leader, the progress of each follower. `A` is the type of the engine's replies, and `P` of a follower's progress.
  *
- * The chain of base classes only divides one object among files: `DeprecatedStateNames` has nothing to do with members.
+ * `DeprecatedStateNames`, `MemberState` and `ServerState` are three parts of one object. They inherit from each other
+ * only so that each part can have its own file.
  */
 export abstract class MemberState<A, P extends Progress> extends DeprecatedStateNames<A, P> {
+  // `ServerState` owns these three fields. This part only reads them.
   abstract readonly me: number;
   abstract commitIndex: number;
   /** The sequence number of the latest request that this server has sent. */
@@ -37,6 +39,8 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
   protected abstract newProgress(id: number): P;
 
   protected loadMembers(options: CoreOptions, log: ServerLog, snapshot: Snapshot | null): void {
+    // The configured members are the starting point, and `Members` validates their ids. If the snapshot or the log has
+    // another list, `updateMembers` replaces them.
     this.members = new Members(options.members, options.me);
     this.memberHistory = new MemberHistory(options, log, snapshot);
     this.updateMembers();
@@ -81,8 +85,9 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
   }
 
   /**
-   * Returns the highest log index at which a configuration entry takes effect. The default is Raft's rule: the latest
-   * list in the log is in effect, committed or not. Paxos overrides this, because it uses only committed lists.
+   * Returns a log index: configuration entries up to this index are in effect, and later ones are not yet. Raft's limit
+   * is Infinity, because it uses the latest list in the log, committed or not. Paxos overrides this, because it uses
+   * only committed lists.
    */
   protected membersUpTo(): number {
     return Infinity;
@@ -100,6 +105,7 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
   protected updateMembers(): void {
     const { members: before, memberHistory: history } = this;
     const list = history.at(this.membersUpTo());
+    // The first call comes from `loadMembers`, while the state is still being constructed.
     const isLoading = this.membersVersion === 0;
 
     this.membersVersion++;

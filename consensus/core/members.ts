@@ -48,6 +48,7 @@ export class Members {
 
   /** Whether a mask of the bits from `bitOf` holds a majority of the voters. */
   hasMajority(votes: number): boolean {
+    // Count the set bits: `rest & (rest - 1)` clears the lowest one.
     let count = 0;
     for (let rest = votes; rest !== 0; rest &= rest - 1) count++;
     return this.isMajority(count);
@@ -58,8 +59,11 @@ export class Members {
   }
 
   /**
-   * Returns the largest value that a majority of the voters has reached: 7 for the match indexes 8, 7 and 5. This
-   * server's value is `own`, which counts only if it is a voter, and `of` returns the value of each other voter.
+   * Returns the largest value that a majority of the voters has reached: 7 for the match indexes 8, 7 and 5.
+   *
+   * @param own This server's value, which counts only if this server is a voter.
+   * @param others One item for each other voter, such as its progress.
+   * @param of Returns the value of such an item, such as its match index.
    */
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;

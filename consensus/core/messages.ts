@@ -25,9 +25,12 @@ export interface Field<T> {
 type Fields = Readonly<Record<string, Field<unknown>>>;
 /** The type of the value that the codec `F` decodes. */
 type ValueOf<F> = F extends Field<infer T> ? T : never;
-/** The names of the fields whose value may be undefined. */
+/** The names of the fields whose value may be undefined: "checksum" for `{ term: count, checksum: optionalCount }`. */
 type OptionalIn<P extends Fields> = { [Name in keyof P]: undefined extends ValueOf<P[Name]> ? Name : never }[keyof P];
-/** The decoded object. For `{ term: count, checksum: optionalCount }` it is `{ term: number; checksum?: number }`. */
+/**
+ * The decoded object: its required fields, and its optional ones. For `{ term: count, checksum: optionalCount }` it is
+ * `{ term: number } & { checksum?: number }`.
+ */
 type ValuesOf<P extends Fields> = { readonly [Name in Exclude<keyof P, OptionalIn<P>>]: ValueOf<P[Name]> } & {
   readonly [Name in OptionalIn<P>]?: ValueOf<P[Name]>;
 };
@@ -45,15 +48,22 @@ export type MessageOf<K> = K extends MessageKind<infer M> ? M : never;
 /** The RPC method for heartbeats. */
 const HEARTBEAT = "Heartbeat";
 
-/** The wire format of an engine: its RPC methods, each with a request codec and a reply codec. */
+/**
+ * The wire format of an engine: its RPC methods, each with a request codec and a reply codec. `Q` is the type of the
+ * engine's requests, and `A` of its replies. A method has a name such as "RequestVote", and a message has a `type` such
+ * as "requestVote" or "requestVoteReply".
+ */
 export class Wire<Q extends RequestMessage, A extends Message> {
   /** Maps each RPC method to the type of its request. */
   readonly methods = new Map<string, Q["type"]>();
-  readonly #methodOf = new Map<string, string>();
-  /** The predicate is wrapped as a method, because a field of function type would make `Wire` invariant in `Q`. */
+  readonly #methodByRequestType = new Map<string, string>();
+  /**
+   * Recognizes a heartbeat. It is declared as a method of an object, because TypeScript checks a method's parameters
+   * leniently. With a plain function here, Raft's `Wire` could not be passed as a `Wire` of any requests.
+   */
   readonly #isHeartbeat: { of(message: Q): boolean };
-  readonly #kinds = new Map<string, MessageKind<Q | A>>();
-  readonly #replies = new Map<string, MessageKind<A>>();
+  readonly #codecByType = new Map<string, MessageKind<Q | A>>();
+  readonly #replyCodecByRequestType = new Map<string, MessageKind<A>>();
 
   /**
    * `exchanges` maps the name of each RPC method to its two codecs. `appends` is the type of the request that carries
@@ -71,28 +81,28 @@ export class Wire<Q extends RequestMessage, A extends Message> {
     this.methods.set(HEARTBEAT, appends);
     for (const [method, [request, reply]] of Object.entries(exchanges)) {
       this.methods.set(method, request.type);
-      this.#methodOf.set(request.type, method);
-      this.#kinds.set(request.type, request).set(reply.type, reply);
-      this.#replies.set(request.type, reply);
+      this.#methodByRequestType.set(request.type, method);
+      this.#codecByType.set(request.type, request).set(reply.type, reply);
+      this.#replyCodecByRequestType.set(request.type, reply);
     }
   }
 
   methodOf(sent: Q): string {
-    return this.#isHeartbeat.of(sent) ? HEARTBEAT : (this.#methodOf.get(sent.type) as string);
+    return this.#isHeartbeat.of(sent) ? HEARTBEAT : (this.#methodByRequestType.get(sent.type) as string);
   }
 
   encode(sent: Q | A): readonly unknown[] {
-    return (this.#kinds.get(sent.type) as MessageKind<Q | A>).encode(sent);
+    return (this.#codecByType.get(sent.type) as MessageKind<Q | A>).encode(sent);
   }
 
   /** @throws BadMessageError if the request is malformed. */
   decodeRequest(type: Q["type"], wire: unknown): Q {
-    return (this.#kinds.get(type) as MessageKind<Q>).decode(wire);
+    return (this.#codecByType.get(type) as MessageKind<Q>).decode(wire);
   }
 
   /** Decodes the reply to a request of the given type. @throws BadMessageError */
   decodeReply(type: Q["type"], wire: unknown): A {
-    return (this.#replies.get(type) as MessageKind<A>).decode(wire);
+    return (this.#replyCodecByRequestType.get(type) as MessageKind<A>).decode(wire);
   }
 }
 
@@ -115,7 +125,9 @@ export function message<const Type extends string, P extends Fields>(
  */
 export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
   const named = Object.entries(fields);
-  const read: Field<ValuesOf<P>> = (value, name) => {
+
+  // A `Field` is a function that decodes, with a method `write` that encodes.
+  const codec: Field<ValuesOf<P>> = (value, name) => {
     const wire = list(value, name);
     const values: Record<string, unknown> = {};
     for (const [i, [key, field]] of named.entries()) {
@@ -125,18 +137,18 @@ export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
     return values as ValuesOf<P>;
   };
 
-  read.write = (values: Readonly<Record<string, unknown>>) => {
+  codec.write = (values: Readonly<Record<string, unknown>>) => {
     const wire = named.map(([key, field]) => (field.write === undefined ? values[key] : field.write(values[key])));
     while (wire.length > 0 && wire.at(-1) === undefined) wire.pop();
     return wire.includes(undefined) ? wire.map((value) => value ?? null) : wire;
   };
-  return read;
+  return codec;
 }
 
 export function orNull<T>(field: Field<T>): Field<T | null> {
-  const read: Field<T | null> = (value, name, before) => (value === null ? null : field(value, name, before));
-  read.write = (value) => (value === null || field.write === undefined ? value : field.write(value));
-  return read;
+  const codec: Field<T | null> = (value, name, before) => (value === null ? null : field(value, name, before));
+  codec.write = (value) => (value === null || field.write === undefined ? value : field.write(value));
+  return codec;
 }
 
 // ---- validators of single fields ------------------------------------------------------------------------------------
@@ -195,8 +207,11 @@ export const members: Field<readonly number[]> = (value) =>
 
 /**
  * The member list of a snapshot, with learners and addresses. It is undefined if the members have never changed
- * (generation 0). An undefined list is sent as null if a checksum follows it. Older releases refuse that null, so it
- * must not be sent before all servers have been upgraded (to cluster version 3).
+ * (generation 0).
+ *
+ * Null means undefined too, because `tuple` sends null for an undefined field in the middle of a message. That happens
+ * if the snapshot's checksum follows. Older releases refuse this null, so a sender leaves out the checksum until all
+ * servers have been upgraded (`CoreOptions.sendsChecksums`).
  */
 export const memberList: Field<MemberList | undefined> = (value) =>
   value === undefined || value === null ? undefined : unpackMembers(value);

@@ -64,6 +64,9 @@ export class ResidentWindow {
   /** Extends the window to `index`, then pages out its oldest entries until the rest fits in `#maxBytes`. */
   advanceTo(index: number): void {
     const log = this.#log;
+
+    // If compaction has dropped entries of the window, their sizes are unknown now. Empty the window, so that the next
+    // loop counts the remaining entries again.
     if (this.#start < log.lastIncludedIndex) {
       this.#start = this.#end = log.lastIncludedIndex;
       this.#bytes = 0;

@@ -22,9 +22,9 @@ export abstract class Progress extends Window {
   /** The highest index known to be stored on the follower. It decreases only if the follower has lost data. */
   matchIndex = 0;
   /**
-   * The sequence number (`seq`) of the leader's latest request at the time when the follower acknowledged `matchIndex`.
-   * It tells data loss from reordering: a follower that lacks those entries in its reply to a later request has lost
-   * them.
+   * Tells data loss from reordering. The leader numbers its requests (`seq`), and when `matchIndex` rises, it records
+   * its latest number here. A request with a higher number was sent after the follower had stored those entries. So if
+   * the follower lacks them in its reply to such a request, it has lost data.
    */
   matchSeq = 0;
   /** The next entry to send. */
@@ -46,11 +46,11 @@ export abstract class Progress extends Window {
    * leader, or before the follower was removed and added again.
    */
   seqBeforeTracking = 0;
-  /** The number of the latest ReadIndex round that the follower has confirmed. */
+  /** The number of the latest ReadIndex round that the follower has confirmed. etcd calls such a tag a "context". */
   readContext = 0;
   /** Requests lost since the last reply. Only the first is retried immediately, which prevents a retry storm. */
   failures = 0;
-  /** True if the network has lost a request that still counts as in flight. The next heartbeat then retransmits. */
+  /** Whether a request in flight to this follower was lost on the network. The next heartbeat then retransmits. */
   hasLost = false;
   /**
    * The messages that the leader delays and batches, because the quorum does not need this follower, or null for none.
@@ -91,8 +91,8 @@ export abstract class Progress extends Window {
   }
 
   /**
-   * Whether the window is open, which means that several requests may be in flight at once. For snapshot chunks,
-   * `Window` decides: it opens with the first acknowledged chunk.
+   * Whether the leader pipelines its requests. If not, it sends one at a time. Entries are pipelined in state
+   * "replicate", and snapshot chunks once the follower has acknowledged one.
    */
   protected override get isOpen(): boolean {
     return this.state === "replicate" || (this.state === "snapshot" && super.isOpen);

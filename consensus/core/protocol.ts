@@ -1,6 +1,16 @@
 import type { Progress } from "./progress.js";
 import { EntryType, type Message, type RequestMessage } from "./types.js";
 
+/** One handler for each type of request. For example, the handler `appendEntries` gets an AppendEntries message. */
+type RequestHandlers<Q extends RequestMessage, S> = {
+  readonly [T in Q["type"]]: (state: S, requestId: number, message: Q & { type: T }) => void;
+};
+
+/** One handler for each type of reply. `from` is the id of the server that replied. */
+type ReplyHandlers<A extends Message, S> = {
+  readonly [T in A["type"]]: (state: S, from: number, message: A & { type: T }) => void;
+};
+
 /**
  * The functions that differ between Raft and Paxos: how a leader is elected, and how it replicates. `ServerCore` calls
  * them. `Q` is the type of the requests, `A` of the replies, `P` of a follower's progress and `S` of the state.
@@ -10,8 +20,8 @@ export interface Protocol<Q extends RequestMessage, A extends Message, P extends
    * The handlers by message type. `requestId` identifies an incoming RPC, and its handler must emit exactly one
    * `reply` effect with that id.
    */
-  readonly requests: { readonly [T in Q["type"]]: (state: S, requestId: number, message: Q & { type: T }) => void };
-  readonly replies: { readonly [T in A["type"]]: (state: S, from: number, message: A & { type: T }) => void };
+  readonly requests: RequestHandlers<Q, S>;
+  readonly replies: ReplyHandlers<A, S>;
   /** Optional extra handling of a lost request, before the common retry logic. */
   handleUnanswered?(state: S, seq: number): void;
 

@@ -1,4 +1,4 @@
-// The leader's record of the reads that wait for a majority to confirm its leadership. A Get arrives from
+// The leader's record of the reads that wait for a majority to confirm its leadership. A read arrives from
 // ../read-calls.ts, through `read` in server-core.ts. leader-reads.ts begins and confirms the rounds.
 
 const NO_READS: readonly number[] = [];
@@ -17,11 +17,12 @@ interface Round {
  * ReadIndex (dissertation §6.4). A read is linearizable once a majority has replied to a message sent after the read
  * arrived, and the service has applied what was committed at that time.
  *
- * The leader numbers the confirmation rounds itself, because a number supplied by the caller could be confirmed by
- * replies to its earlier use. Every append carries the latest number and the follower echoes it, so one reply confirms
- * all earlier rounds and the next message makes up for a lost one. The counter continues across terms, and replies from
- * other terms are ignored. At most one round with reads is in flight. Reads that arrive meanwhile are batched into the
- * next.
+ * The leader confirms its leadership in numbered rounds. Every append carries the latest round's number, and the
+ * follower echoes it. So one reply confirms all earlier rounds too, and the next message makes up for a lost one.
+ * A number is never reused, or a late reply could confirm a newer round: the counter continues across terms, and
+ * replies from other terms are ignored.
+ *
+ * At most one round with reads is in flight. Reads that arrive meanwhile are batched into the next round.
  */
 export class ReadRounds {
   #waiting: number[] = [];
@@ -39,11 +40,12 @@ export class ReadRounds {
     return this.#waiting.length > 0;
   }
 
+  /** Whether any round is in flight, with or without reads. */
   get hasRounds(): boolean {
     return this.#rounds.length > 0;
   }
 
-  /** Whether a ReadIndex round with reads is in flight. Rounds that only renew the leader's lease do not count. */
+  /** Whether a round with reads is in flight. Rounds that only renew the leader's lease do not count. */
   get isRoundOpen(): boolean {
     return this.#rounds.some((round) => round.reads.length > 0);
   }

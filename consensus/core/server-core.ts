@@ -307,6 +307,8 @@ export class ServerCore<
     for (const follower of state.followers) {
       this.#replicateOrHeartbeat(follower, hasNewRound && follower.deferred === null);
     }
+
+    // A leader that is the only voter is a majority by itself, and gets no reply that would confirm the round.
     if (hasNewRound) confirmReads(state);
   }
 
@@ -434,8 +436,8 @@ export class ServerCore<
     state.heartbeatAt = state.now + state.config.heartbeatMs;
     if (state.config.leaseReads) state.reads.renewLease(state.now);
 
-    // Retransmissions must leave room for plain heartbeats, which are all that a follower with a slow disk answers in
-    // time.
+    // A request is overdue only after more than one heartbeat interval, so that an empty heartbeat goes out between two
+    // retransmissions. A follower with a slow disk answers nothing else in time, and would otherwise seem dead.
     const overdueMs = Math.max(state.config.electionTimeoutMinMs / 2, 1.5 * state.config.heartbeatMs);
     for (const follower of state.followers) {
       const isOverdue = state.now - follower.oldestSentAt >= overdueMs;
@@ -469,8 +471,10 @@ export class ServerCore<
   /** Check-quorum (dissertation §6.2). A leader without a majority must not keep clients waiting or block elections. */
   #hasQuorumContact(): boolean {
     const { config, firstRepliesDueAt, members, now, transfer, voters } = this.state;
-    // The target of a leadership transfer is silent while it syncs its vote. If the leader stepped down because of that
-    // silence, it would campaign against its own successor.
+
+    // In the last phase of a leadership transfer, the leader has stopped taking writes (`isHandingOver`) and has told
+    // the target to campaign. The target is then silent while it syncs its vote. If the leader stepped down because of
+    // that silence, it would campaign against its own successor.
     if (transfer?.hasToldTarget && transfer.isHandingOver) return true;
     // If the election was slow, the followers' first replies will be slow too, so a new leader has a grace period.
     if (now < firstRepliesDueAt) return true;
@@ -490,6 +494,8 @@ export class ServerCore<
 
     // Send the entries that are batched for a follower before compacting them, or it would need a snapshot.
     this.#sendDeferredBatches();
+
+    // The snapshot is this server's own, not one installed from the leader, so the entries after it stay.
     const { term } = state.log.entryAt(index);
     const snapshot = { index, term, data, ...state.memberHistory.forSnapshot(index) };
     state.persistSnapshot(snapshot, /* isInstalled */ false, /* truncates */ false);
@@ -524,24 +530,29 @@ export class ServerCore<
 
   // ---- leadership transfer (dissertation §3.10) ---------------------------------------------------------------------
 
+  // A transfer has two phases (transfer.ts). First the target catches up, while the leader still takes writes. Then
+  // comes the handover: the leader refuses writes, and tells the target to campaign once it has the whole log.
+
   /** Begins a leadership transfer, which replaces the one in progress. Without a target, the leader picks one. */
-  transfer(now: number, target?: number, wish: TransferWish = {}): boolean {
+  transfer(now: number, target?: number, options: TransferWish = {}): boolean {
     const state = this.#advanceClock(now);
     if (!state.isLeader()) return false;
 
-    const to = target ?? pickSuccessor(state, wish)?.id;
+    const to = target ?? pickSuccessor(state, options)?.id;
     if (to === undefined) return false;
     const follower = state.progressOf(to);
     if (follower === undefined) throw new InvalidArgumentError(`server ${to} is not a follower of server ${state.me}`);
     if (!state.members.others.includes(to)) throw new InvalidArgumentError(`server ${to} is a learner and cannot lead`);
 
-    state.endTransfer(false);
+    // An earlier transfer that is still in progress fails.
+    state.endTransfer(/* ok */ false);
     const mayChangeTarget = target === undefined;
-    state.transfer = new Transfer(state, follower, mayChangeTarget, wish);
+    state.transfer = new Transfer(state, follower, mayChangeTarget, options);
 
-    // If the caller can wait, the handover begins only once the target has answered a heartbeat, because a paused
-    // target would campaign late, with an outdated log. Otherwise it begins now, if the target has caught up.
-    const callerCanWait = wish.keepsWaiting !== undefined;
+    // A caller that can wait for a stalled target passes the callback `keepsWaiting`, which `Transfer` asks later. The
+    // handover then begins only once the target has answered a heartbeat, because a paused target would campaign late,
+    // with an outdated log. Without the callback, it begins now if the target has caught up.
+    const callerCanWait = options.keepsWaiting !== undefined;
     if (callerCanWait) {
       this.#protocol.sendHeartbeat(state, follower);
     } else {
