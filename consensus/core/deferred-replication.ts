@@ -35,12 +35,13 @@ type Leader = Pick<
  * stored as many entries and confirmed as many ReadIndex rounds.
  */
 export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
-  // `readContext` is the number of the latest ReadIndex round that a follower has confirmed, and `reads.context` is the
-  // number of the leader's latest round.
-  return (
-    majorityWithout(leader, follower, "matchIndex", leader.durableIndex) >= follower.matchIndex &&
-    majorityWithout(leader, follower, "readContext", leader.reads.context) >= follower.readContext
-  );
+  const storedByOthers = majorityWithout(leader, follower, "matchIndex", leader.durableIndex);
+  if (storedByOthers < follower.matchIndex) return false;
+
+  const latestRound = leader.reads.context;
+  const roundConfirmedByFollower = follower.readContext;
+  const roundConfirmedByOthers = majorityWithout(leader, follower, "readContext", latestRound);
+  return roundConfirmedByOthers >= roundConfirmedByFollower;
 }
 
 /** Lower than any index or round number, so a follower with this value adds nothing to a majority. */
@@ -64,11 +65,13 @@ function majorityWithout(
  */
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
   const { followerBatchMs = 0 } = leader.config;
-  if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;
+  const isDistant = follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION;
+  if (isDistant || leader.transferTarget !== null) return;
   // While the leader announces its commits (commit-notices.ts), followers are serving clients' reads and watches, so
   // they need every entry at once.
   if (leader.now < leader.notices.until) return;
-  if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
+  const hasBeenSentWholeLog = follower.state === "replicate" && follower.nextIndex > leader.log.lastIndex;
+  if (!hasBeenSentWholeLog) return;
 
   follower.deferred = deferral;
   leader.nextBatchAt = Math.min(leader.nextBatchAt, leader.now + followerBatchMs);

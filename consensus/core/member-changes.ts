@@ -52,11 +52,13 @@ function whyUnsafe(current: MemberList, next: MemberList, leader: number): strin
 
   // A voter must not be demoted to a learner. It might hold the longest log, and then no election could succeed: it
   // would refuse its vote to every candidate, and a learner never campaigns. A new server may reuse its id, though.
-  const sameId = next.members.find(({ id }) => id === departed.id);
-  if (sameId !== undefined && !isReplacedBy(departed, sameId)) {
-    return `voter ${departed.id} cannot become a learner; remove it, and then add it as a learner`;
-  }
-  return null;
+  const learner = memberWithId(next, departed.id);
+  if (learner === undefined || isReplacedBy(departed, learner)) return null;
+  return `voter ${departed.id} cannot become a learner; remove it, and then add it as a learner`;
+}
+
+function memberWithId(list: MemberList, id: number): Member | undefined {
+  return list.members.find((member) => member.id === id);
 }
 
 function votersOnlyIn(list: MemberList, other: MemberList): readonly Member[] {
@@ -73,8 +75,11 @@ function votersOnlyIn(list: MemberList, other: MemberList): readonly Member[] {
  * without one. It cannot be the same server, because voters never become learners.
  */
 function isReplacedBy(before: Member, after: Member): boolean {
-  const isDemoted = before.isVoter && !after.isVoter;
-  return !isSameServer(before, after) || (isDemoted && before.incarnation === "" && after.incarnation !== "");
+  if (!isSameServer(before, after)) return true;
+
+  const wasUnrecordedVoter = before.isVoter && before.incarnation === "";
+  const isRecordedLearner = !after.isVoter && after.incarnation !== "";
+  return wasUnrecordedVoter && isRecordedLearner;
 }
 
 /**
@@ -87,7 +92,9 @@ export function stayers<P extends Progress>(
   after: MemberList,
 ): readonly P[] {
   return followers.filter(({ id }) => {
-    const [was, is] = [before, after].map(({ members }) => members.find((member) => member.id === id));
-    return was !== undefined && is !== undefined && !isReplacedBy(was, is);
+    const oldMember = memberWithId(before, id);
+    const newMember = memberWithId(after, id);
+    if (oldMember === undefined || newMember === undefined) return false;
+    return !isReplacedBy(oldMember, newMember);
   });
 }

@@ -137,14 +137,18 @@ export class MemberHistory {
    * Whether `list` names this server with its present storage.
    *
    * The rule is stricter for a joining server. It may reuse the id of a server that lost its disk, and while it catches
-   * up it receives the old lists that name that predecessor. So a list of generation 0 never names a joining server,
-   * and an unknown incarnation ("") names it only if its own is unknown too.
+   * up it receives the old lists that name that predecessor. It must not mistake the predecessor for itself.
    */
   namesMe(list: MemberList): boolean {
     const member = list.members.find((each) => isSameServer(each, this.#self));
     if (member === undefined) return false;
     if (!this.#isJoining()) return true;
-    return list.generation > 0 && (member.incarnation !== "" || this.#self.incarnation === "");
+
+    // A joining server is not one of the first members.
+    if (list.generation === 0) return false;
+    // An unknown incarnation ("") in the list may be the predecessor's. It counts only if this server has none either.
+    const namesIncarnation = member.incarnation !== "";
+    return namesIncarnation || this.#self.incarnation === "";
   }
 
   /**

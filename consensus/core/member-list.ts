@@ -65,7 +65,7 @@ export function isSameList(a: MemberList, b: MemberList): boolean {
   return a === b || JSON.stringify(packMembers(a)) === JSON.stringify(packMembers(b));
 }
 
-export function canBeMembers(ids: readonly unknown[]): boolean {
+export function areValidMemberIds(ids: readonly unknown[]): boolean {
   const isId = (id: unknown): boolean => isCount(id) && id <= MAX_SERVER_ID;
   return ids.length > 0 && ids.length <= MAX_MEMBERS && new Set(ids).size === ids.length && ids.every(isId);
 }
@@ -74,7 +74,7 @@ export function canBeMembers(ids: readonly unknown[]): boolean {
 export function whyInvalid(list: MemberList): string | null {
   if (!isCount(list?.generation) || list.generation === 0) return "the generation must be a positive integer";
   const { members } = list;
-  if (!Array.isArray(members) || !canBeMembers(Array.from(members, (member) => member?.id))) {
+  if (!Array.isArray(members) || !areValidMemberIds(Array.from(members, (member) => member?.id))) {
     return `members must be 1 to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}`;
   }
 
@@ -105,18 +105,25 @@ export function packMembers(list: MemberList): PackedMembers {
 
 /** @throws BadMessageError if `value` is not a valid member list. */
 export function unpackMembers(value: unknown): MemberList {
-  const [generation, packedMembers] = (Array.isArray(value) ? value : []) as unknown[];
+  const [generation, packedMembers] = elementsOf(value);
   // Of the two forms of `PackedMembers`, only `[generation, members]` has an array as its second element.
   if (!Array.isArray(packedMembers)) return firstMemberList(checkMembers(value));
 
-  const members = packedMembers.map((packed: unknown): Member => {
-    const [id, incarnation, address, isVoter] = (Array.isArray(packed) ? packed : []) as unknown as PackedMember;
-    return { id, incarnation, address, isVoter };
-  });
-  const list = { generation: generation as number, members };
+  // The casts are unchecked until `whyInvalid` has validated the whole list.
+  const list = { generation: generation as number, members: packedMembers.map(unpackMember) };
   const fault = whyInvalid(list);
   if (fault !== null) throw new BadMessageError(fault);
   return list;
+}
+
+function unpackMember(packed: unknown): Member {
+  const [id, incarnation, address, isVoter] = elementsOf(packed) as PackedMember;
+  return { id, incarnation, address, isVoter };
+}
+
+/** Treats anything but an array as empty, so that its missing elements fail validation later. */
+function elementsOf(value: unknown): readonly unknown[] {
+  return Array.isArray(value) ? value : [];
 }
 
 /** Encodes the payload of a configuration entry. Plain ids stand for a list of generation 0. */
@@ -131,6 +138,6 @@ export function decodeMembers(data: Uint8Array): MemberList {
 
 /** @throws BadMessageError if `value` is not a valid list of ids. */
 export function checkMembers(value: unknown): readonly number[] {
-  if (Array.isArray(value) && canBeMembers(value)) return value as number[];
+  if (Array.isArray(value) && areValidMemberIds(value)) return value as number[];
   throw new BadMessageError(`members must be 1 to ${MAX_MEMBERS} distinct ids from 0 to ${MAX_SERVER_ID}`);
 }

@@ -1,7 +1,7 @@
 import { DeprecatedStateNames } from "./deprecated.js";
 import { stayers } from "./member-changes.js";
 import { MemberHistory } from "./member-history.js";
-import { isSameList, type MemberList } from "./member-list.js";
+import { isSameList, voterIds, type MemberList } from "./member-list.js";
 import { Members } from "./members.js";
 import type { Progress } from "./progress.js";
 import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
@@ -66,7 +66,7 @@ export abstract class MemberState<A, P extends Progress> extends DeprecatedState
 
   /** The ids of the voting servers in the configuration as of entry `index`. */
   membersAt(index: number): readonly number[] {
-    return this.memberHistory.forSnapshot(index).members;
+    return voterIds(this.memberHistory.at(index));
   }
 
   /**

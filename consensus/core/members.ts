@@ -1,5 +1,12 @@
 import { InvalidArgumentError } from "../../runtime/index.js";
-import { canBeMembers, firstMemberList, MAX_MEMBERS, MAX_SERVER_ID, voterIds, type MemberList } from "./member-list.js";
+import {
+  areValidMemberIds,
+  firstMemberList,
+  MAX_MEMBERS,
+  MAX_SERVER_ID,
+  voterIds,
+  type MemberList,
+} from "./member-list.js";
 import { majorityValue, voteResult, type VoteResult } from "./quorum.js";
 
 /**
@@ -23,7 +30,7 @@ export class Members {
   constructor(members: MemberList | readonly number[], me: number) {
     const isList = "generation" in members;
     const ids = isList ? voterIds(members) : members;
-    if (!isList && !canBeMembers(ids)) {
+    if (!isList && !areValidMemberIds(ids)) {
       throw new InvalidArgumentError(
         `a cluster needs 1 to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}, got [${ids.join(", ")}]`,
       );

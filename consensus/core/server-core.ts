@@ -15,6 +15,7 @@ import { checkChange } from "./member-changes.js";
 import { encodeMembers, isSameList, type MemberList } from "./member-list.js";
 import { ResidentWindow } from "./paged-entries.js";
 import type { Protocol } from "./protocol.js";
+import { measureRoundTrip, originalSendTime } from "./round-trips.js";
 import { VOTES_NOT_REQUESTED, type ServerState } from "./server-state.js";
 import { statusOf } from "./status.js";
 import { pickSuccessor, Transfer } from "./transfer.js";
@@ -146,14 +147,28 @@ export class ServerCore<
 
     confirmReads(state);
 
-    // The driver flushes once per event-loop tick, so that proposals are sent in batches. A timer, a reply or a loss
-    // flushes at once, but another server's request does not. Neither does a completed write, unless reads are waiting:
-    // with synchronous storage, that would send every proposal separately.
-    const leavesFlushToDriver = event.type === "request" || (event.type === "persisted" && !state.reads.hasWaiting);
-    if (state.needsFlush && !leavesFlushToDriver) this.flush(now);
+    if (state.needsFlush && this.#flushesAfter(event)) this.flush(now);
 
     const areNoticesOn = state.notices.update(now, state.commitIndex);
     if (areNoticesOn) this.#sendCommitNotices();
+  }
+
+  /**
+   * Whether to send the waiting proposals and reads right after this event. Otherwise they wait for the driver, which
+   * flushes once per event-loop tick, so that they are sent in batches.
+   */
+  #flushesAfter(event: ReplicaEvent<Q, A>): boolean {
+    switch (event.type) {
+      case "tick":
+      case "reply":
+      case "unanswered":
+        return true;
+      case "persisted":
+        // With synchronous storage, this event follows every proposal, so a flush would send each one separately.
+        return this.state.reads.hasWaiting;
+      case "request":
+        return false;
+    }
   }
 
   /** Sets the state's clock to `now`, and returns the state. */
@@ -231,11 +246,10 @@ export class ServerCore<
   #continueElection(): void {
     const { state } = this;
     this.#protocol.countVotes(state);
-    if (state.isLeader()) {
-      this.#announceLeadership();
-    } else if (state.voteRetryAt === VOTES_NOT_REQUESTED) {
-      this.#requestVotes();
-    }
+    if (state.isLeader()) return this.#announceLeadership();
+
+    const hasJustBegunCampaign = state.voteRetryAt === VOTES_NOT_REQUESTED;
+    if (hasJustBegunCampaign) this.#requestVotes();
   }
 
   /**
@@ -258,7 +272,8 @@ export class ServerCore<
 
     // A lossy network drops messages silently, so ask every voter again. Any other network reports its losses, so ask
     // again only after a loss. A request that is merely slow may have a large reply (a Paxos promise).
-    for (const voter of state.config.lossyNetwork ? state.members.others : [...state.votersToRequest]) {
+    const votersToAsk = state.config.lossyNetwork ? state.members.others : [...state.votersToRequest];
+    for (const voter of votersToAsk) {
       state.votersToRequest.delete(voter);
       if (!state.votes.has(voter)) this.#protocol.requestVote(state, voter);
     }
@@ -330,56 +345,40 @@ export class ServerCore<
     if (follower === undefined) return handle(state, from, message);
 
     // The handler updates the follower's progress, so take the values from before the reply.
-    const { matchIndex: matchIndexBefore, readContext: readRoundBefore, oldestSentAt } = follower;
-    const firstSentAt = this.#firstTransmissionTo(follower);
+    const { matchIndex: matchIndexBefore, readContext: readRoundBefore } = follower;
+    const originalSentAt = originalSendTime(state, follower);
+    const latestCopySentAt = follower.oldestSentAt;
     handle(state, from, message);
+
+    measureRoundTrip(state, follower, matchIndexBefore, originalSentAt, latestCopySentAt);
+
+    // If the follower is the target of a leadership transfer, it may have caught up.
+    state.transfer?.checkProgress(follower);
+
+    // A reply that makes progress shows whether the quorum needs this follower.
     const hasStored = follower.matchIndex > matchIndexBefore;
     const hasConfirmedReads = follower.readContext !== readRoundBefore;
-
-    // Remember the time of the first transmission only while its entries remain unacknowledged.
-    const wasCaughtUp = matchIndexBefore >= state.log.lastIndex;
-    follower.firstSentAt = hasStored || wasCaughtUp ? Infinity : firstSentAt;
-    if (hasStored) this.#recordRoundTrip(follower, firstSentAt, oldestSentAt);
-
-    state.transfer?.checkProgress(follower);
     if (hasStored || hasConfirmedReads) this.#updateDeferral(follower, hasStored);
   }
 
   /**
-   * Returns when the leader first sent the entries that the follower has yet to acknowledge, or Infinity if there are
-   * none. For a follower that has been silent for an election timeout, only the requests now in flight count.
-   */
-  #firstTransmissionTo(follower: P): number {
-    if (!this.state.isActive(follower)) return follower.oldestSentAt;
-    return Math.min(follower.firstSentAt, follower.oldestSentAt);
-  }
-
-  /**
-   * Records how long the follower took to acknowledge entries. The two times differ if the leader has sent the entries
-   * again, and are Infinity if unknown.
-   */
-  #recordRoundTrip(follower: P, firstSentAt: number, lastSentAt: number): void {
-    const { now } = this.state;
-    // The leader may resend entries while the follower syncs slowly. Measured from the last copy, the follower's disk
-    // would look fast.
-    if (firstSentAt < Infinity) follower.lastRoundTripMs = now - firstSentAt;
-    if (lastSentAt < Infinity) follower.minRoundTripMs = Math.min(follower.minRoundTripMs, now - lastSentAt);
-  }
-
-  /**
-   * Starts or stops deferring a follower that has just replied. `hasStored` is true if the reply acknowledged new
-   * entries, and false if it only confirmed a ReadIndex round.
+   * Starts or stops deferring a follower that has just replied. While the quorum does not need a follower, the leader
+   * delays its messages, and sends them in batches. `hasStored` is true if the reply acknowledged new entries, and
+   * false if it only confirmed a ReadIndex round.
    */
   #updateDeferral(follower: P, hasStored: boolean): void {
     const { state } = this;
     if ((state.config.followerBatchMs ?? 0) === 0) return;
 
-    // If the quorum does not need this follower, delay its messages and send them in batches. After a ReadIndex reply,
-    // delay only the read rounds: the follower that confirms reads first may be the slowest to store entries.
-    if (isOutsideQuorum(state, follower)) {
-      defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
-    } else if (follower.deferred !== null) {
-      this.#endDeferral(follower);
+    const isNeeded = !isOutsideQuorum(state, follower);
+    if (isNeeded) {
+      if (follower.deferred !== null) this.#endDeferral(follower);
+    } else if (hasStored) {
+      defer(state, follower, "everything");
+    } else {
+      // After a ReadIndex reply, start to delay only the read rounds: the follower that confirms reads first may be the
+      // slowest to store entries. A deferral that is in effect stays as it is.
+      defer(state, follower, follower.deferred ?? "reads");
     }
   }
 
