@@ -5,7 +5,10 @@ import { isCommandFor } from "./command-table.js";
 import { ListFlag, QueryKind } from "./commands.js";
 import { isLeaseId } from "./etcd-checks.js";
 
-/** Validates a write from a client. The store must be able to apply and snapshot every write that passes. */
+/**
+ * Validates a write that a client sends by itself ("alone"), and not as a step of a transaction. The store must be able
+ * to apply and snapshot every write that passes.
+ */
 export function isWriteOp(op: unknown): boolean {
   return isCommandFor("alone", op);
 }
@@ -37,12 +40,12 @@ export function isQuery(query: unknown): boolean {
       return rest.length === 1 && (typeof cursor === "string" || isCount(cursor));
     }
     case QueryKind.list: {
-      const [from, to, limit, keysOnly, at, flags] = rest;
+      const [from, to, limit, keysOnly, revision, flags] = rest;
       const isSpan = typeof from === "string" && typeof to === "string";
       const endsBeforeFlags = rest.length === 5;
       const endsWithFlags = rest.length === 6 && isCount(flags) && flags <= ALL_LIST_FLAGS;
       const hasValidEnd = endsBeforeFlags || endsWithFlags;
-      return hasValidEnd && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at);
+      return hasValidEnd && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(revision);
     }
     default:
       return false;

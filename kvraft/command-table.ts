@@ -29,7 +29,7 @@ type Command = WriteOp | LeaderOp | TransactionOp;
 type CommandOf<Kind> = Extract<Command, readonly [Kind, ...unknown[]]>;
 
 interface Facts<Op> {
-  /** Where a client may send the command: alone, as a step of a transaction, or alone to a shard. */
+  /** Where a client may send the command. */
   readonly places: readonly Place[];
   /**
    * Checks the tuple's length, and the fields other than keys. The store must be able to apply and snapshot all that
@@ -64,7 +64,13 @@ interface Facts<Op> {
   readonly stampAt: number | null;
 }
 
-type Place = "alone" | "transaction" | "shard";
+type Place =
+  /** As a command of its own, to a store without shards. */
+  | "alone"
+  /** As a step of a transaction. */
+  | "transaction"
+  /** As a command of its own, to one shard of a sharded store. */
+  | "shard";
 const ANYWHERE = ["alone", "transaction", "shard"] as const;
 const OUTSIDE_TRANSACTIONS = ["alone", "shard"] as const;
 
@@ -81,8 +87,10 @@ const versionForTtl = (ttlMs: number): number => (ttlMs > MAX_V1_TTL_MS ? SINCE.
 /** A transaction's result has a number for each step, so it counts as small only up to this many steps. */
 const MAX_SMALL_STEPS = 16;
 
-// The groups of facts that several rows share.
-const ONE_KEY = {
+// ---- groups of facts that several rows share ------------------------------------------------------------------------
+
+/** For a command that begins with the key that it writes, or with the prefix of those keys. */
+const KEYED = {
   keysAt: [OpAt.key],
   touches: writesKey,
   isQuick: true,
@@ -99,14 +107,15 @@ function minVersionOfPut(op: TransactionOp): number {
 }
 
 const PUT = {
-  ...ONE_KEY,
+  ...KEYED,
   places: ANYWHERE,
   minVersion: minVersionOfPut,
   addsData: always,
   usesLease: (op: TransactionOp) => leaseOfPut(op) !== undefined,
   setsTtl: (op: TransactionOp) => ttlOfPut(op) !== undefined,
 };
-const SIMPLE = { ...ONE_KEY, ...NO_TTL, places: ANYWHERE, minVersion: fromTheStart };
+/** For the commands on keys that every cluster version has, and that set no TTL. */
+const BASIC_COMMAND = { ...KEYED, ...NO_TTL, places: ANYWHERE, minVersion: fromTheStart };
 const LEASE_COMMAND = {
   ...NO_KEY,
   ...NO_TTL,
@@ -114,8 +123,8 @@ const LEASE_COMMAND = {
   servesLock: always,
   hasSmallResult: always,
 };
-/** The commands that only a leader proposes. No client may send them. */
-const LEADER_COMMAND = {
+/** For the commands that `isCommandFor` never accepts from a client, such as those that only a leader proposes. */
+const NOT_FROM_CLIENTS = {
   ...NO_KEY,
   ...NO_TTL,
   places: [],
@@ -141,13 +150,15 @@ const ETCD_COMMAND = {
 };
 
 const INCREMENT = {
-  ...ONE_KEY,
+  ...KEYED,
   // The sum reveals the value, and so does a refusal.
   touches: ([, key]: readonly [number, string, ...unknown[]]): Touched => ({ read: [key], write: [key] }),
   addsData: always,
   usesLease: never,
 };
 const isBound = (bound: unknown): boolean => bound === null || Number.isSafeInteger(bound);
+
+// ---- the table ------------------------------------------------------------------------------------------------------
 
 /** Every `OpKind` but the deprecated `read`, which is not a write. */
 type WriteKind = Exclude<(typeof OpKind)[keyof typeof OpKind], typeof OpKind.read>;
@@ -165,17 +176,21 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
       endsWithOptionalLease(op, PutIfAt.lease) && isValue(op[PutIfAt.value]) && isCount(op[PutIfAt.version]),
     stampAt: PutIfAt.ttlMs + 1,
   },
-  [OpKind.append]: { ...SIMPLE, isValid: (op) => op.length === 3 && isText(op[AppendAt.text]), addsData: always },
-  [OpKind.delete]: { ...SIMPLE, isValid: (op) => op.length === 2, addsData: never },
+  [OpKind.append]: {
+    ...BASIC_COMMAND,
+    isValid: (op) => op.length === 3 && isText(op[AppendAt.text]),
+    addsData: always,
+  },
+  [OpKind.delete]: { ...BASIC_COMMAND, isValid: (op) => op.length === 2, addsData: never },
   [OpKind.deleteRange]: {
-    ...SIMPLE,
+    ...BASIC_COMMAND,
     isValid: (op) => op.length === 4,
     keysAt: Object.values(DeleteRangeAt),
     addsData: never,
     isQuick: false,
   },
   [OpKind.get]: {
-    ...SIMPLE,
+    ...BASIC_COMMAND,
     places: ["transaction"],
     isValid: (op) => op.length === 2,
     touches: ([, key]) => ({ read: [key], write: [] }),
@@ -202,6 +217,8 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
     hasSmallResult: (op) => stepsIn(op).length <= MAX_SMALL_STEPS && stepsIn(op).every(hasSmallResult),
     stampAt: TransactionAt.otherwiseOps + 1,
   },
+  // A putFor has two uses. If it ends with the optional field `queue`, it enters the wait queue of a lock. Without that
+  // field, it puts an ordinary key with a TTL.
   [OpKind.putFor]: {
     places: OUTSIDE_TRANSACTIONS,
     isValid: (op) =>
@@ -241,15 +258,15 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
         isBound(op[IncrementStepAt.atMost])
       );
     },
-    // A user's subclass of `KvStore` may use the same number for a command of its own, which must not need a newer
-    // cluster version. So the version of an increment step is not here, but in `minVersionOfStep`.
+    // The step's real version is in `minVersionOfStep`. This column is asked about standalone commands too, and a
+    // standalone command with this number belongs to a user's subclass of `KvStore`, which must work in any version.
     minVersion: fromTheStart,
     setsTtl: (op) => op[IncrementStepAt.ttlMs] !== undefined,
     isQuick: false,
     stampAt: null,
   },
   [OpKind.touch]: {
-    ...ONE_KEY,
+    ...KEYED,
     places: OUTSIDE_TRANSACTIONS,
     isValid: (op) => endsWithNewLease(op, TouchAt.lease),
     minVersion: () => SINCE.ttlCalls,
@@ -272,10 +289,10 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
     usesLease: always,
   },
   [OpKind.expire]: {
-    ...LEADER_COMMAND,
+    ...NOT_FROM_CLIENTS,
     minVersion: (op) => (op[ExpireAt.ifEmpty] === true ? SINCE.expireIfEmpty : SINCE.leaseClock),
   },
-  [OpKind.checkpoint]: { ...LEADER_COMMAND, minVersion: () => SINCE.leaseClock, stampAt: CheckpointAt.renewed + 1 },
+  [OpKind.checkpoint]: { ...NOT_FROM_CLIENTS, minVersion: () => SINCE.leaseClock, stampAt: CheckpointAt.renewed + 1 },
   [OpKind.etcdTxn]: { ...ETCD_COMMAND, addsData: (op) => hasPut(branchesOf(op)), isQuick: isEtcdPut },
   [OpKind.etcdGrant]: { ...ETCD_COMMAND, addsData: always },
   [OpKind.etcdRevoke]: { ...ETCD_COMMAND, addsData: never },
@@ -287,7 +304,7 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
  * adds. They may have any shape. `isCommandFor` rejects them, so a server that accepts them has its own validation.
  */
 const FOREIGN_COMMAND: Facts<Command> = {
-  ...LEADER_COMMAND,
+  ...NOT_FROM_CLIENTS,
   minVersion: (op) => (isShardKind(op[0]) ? SINCE.shards : 1),
   touches: writesKey,
 };

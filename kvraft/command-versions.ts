@@ -12,13 +12,13 @@ export function minVersionOfQuery(query: Query): number {
 }
 
 /**
- * Tells a client (service/client/) which version each call needs, so that it holds back the calls that the cluster does
- * not allow yet. The client is generic over state machines, and its name for a state machine's version is `rules`.
+ * Tells the generic client (service/client/) which cluster version each call needs, so that it holds back the calls
+ * that the cluster does not allow yet. In the names of these members, "rules" means "version".
  */
 export const VERSION_GATE = {
   minRules: minClusterVersion,
   // This key is a symbol, because the check of queries is not part of the public API.
   [Internal.minQueryRules]: minVersionOfQuery,
-  // The store has no version of its own, so the numbers above are cluster versions.
+  // A user's state machine numbers its versions itself. This says that the store uses the cluster version instead.
   followsClusterVersion: true,
 } as const;

@@ -7,14 +7,16 @@
 // Terms:
 // - The *cluster version* is the feature level that all nodes support. A feature is used only from its version on.
 // - A key's TTL is a lease that is *dedicated* to that key and ends with it. Any other lease can hold many keys.
-// - A *wait queue* is the set of keys under the prefix of a lock or a periodic job, one key for each contender. The
-//   oldest keys hold the lock.
+// - A lock is a *wait queue*: each client that wants it puts one key under the lock's prefix, and the oldest keys hold
+//   the lock. A periodic job picks the client that runs it in the same way.
 
 import { EtcdKind, type EtcdOp, type EtcdTxnResult, type Failed, type Int64 } from "./etcd-commands.js";
 import type { SharedLeaseRow, SizeRow, SurveyPage } from "./survey.js";
 import type { Value } from "./values.js";
 
 export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
+
+// ---- writes ---------------------------------------------------------------------------------------------------------
 
 /**
  * The kinds of writes. The kind is the first element of a write's tuple. `INCREMENT_STEP` has taken 19, and
@@ -159,7 +161,7 @@ export type WriteOp =
    */
   | readonly [kind: typeof OpKind.increment, key: string, by: number, lease?: number, ttlMs?: number]
   | readonly [kind: typeof OpKind.touch, key: string, lease: number, ttlMs: number]
-  /** A lock's contender sets `queue` to the lock's prefix. The result then counts the other keys in that wait queue. */
+  /** To wait for a lock, a client sets `queue` to the lock's prefix. The result then counts the queue's other keys. */
   | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, queue?: string];
 
 /** The position of the key or prefix in any write that has one. Transactions, grants, revokes and etcd's have none. */
@@ -175,11 +177,16 @@ export const PutForAt = { key: 1, value: 2, lease: 3, ttlMs: 4, queue: 5 } as co
 export type LeaderOp =
   /** Ends leases. With `ifEmpty`, which needs cluster version 3, it ends only those that have no keys. */
   | readonly [kind: typeof OpKind.expire, term: number, leases: readonly Int64[], ifEmpty?: true]
-  /** Advances the lease clock to `clockMs`. `renewed` has the leases whose first keep-alive in this term it logs. */
+  /**
+   * Advances the lease clock to `clockMs`. `renewed` lists the leases that have just had their first keep-alive in this
+   * term. Their later keep-alives do not enter the log.
+   */
   | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly Int64[]];
 
 export const ExpireAt = { term: 1, leases: 2, ifEmpty: 3 } as const;
 export const CheckpointAt = { term: 1, clockMs: 2, renewed: 3 } as const;
+
+// ---- the results of writes ------------------------------------------------------------------------------------------
 
 /** The reasons why the store refuses a write. A refused write changes nothing. */
 export const Refused = {
@@ -276,14 +283,14 @@ interface WriteResults {
   [OpKind.etcdRevoke]: number | Failed;
 }
 
-/** Matches a putFor whose last element is a string, which can only be its optional `queue`. */
-type PutInQueue = readonly [kind: typeof OpKind.putFor, ...fields: unknown[], queue: string];
+/** A putFor that has its optional last field. Without `queue`, a putFor would end with a number. */
+type PutForWithQueue = readonly [kind: typeof OpKind.putFor, ...fields: unknown[], queue: string];
 /** The result of one particular write, if the store does not refuse it. */
-export type ResultOf<Op extends WriteOp> = Op extends PutInQueue ? RevisionAndEffect : WriteResults[Op[0]];
+export type ResultOf<Op extends WriteOp> = Op extends PutForWithQueue ? RevisionAndEffect : WriteResults[Op[0]];
 
 /**
- * The result of a write. It names the revision that the write created, or the current revision if it changed nothing.
- * Plain writes return nothing else, which keeps the results cached in sessions small.
+ * The result of a write. Most results are a single number, because every server caches them in the client's session.
+ * "The revision" is the one that the write created, or the current revision if the write changed nothing.
  * - put, append, putFor: the revision.
  * - delete, touch: the revision, negated if the key was absent.
  * - putIf, deleteRange, putFor with a queue: the revision and the effect.
@@ -295,8 +302,10 @@ export type WriteResult = WriteResults[WriteOp[0]] | Refusal;
 /** The wire form of an `Entry`. The value is null in a keys-only list. */
 export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
 /**
- * A row with the time that its key has left, from cluster version 3 on. `ttlMs` is missing if the key's lease has ended
- * since the revision that was read, and `lease` if the lease is dedicated to the key.
+ * A row that may also describe its key's lease, from cluster version 3 on.
+ * - `remainingMs` is the time until the key expires.
+ * - `ttlMs` is the lease's full TTL. A read at an earlier revision has it only if the lease still exists.
+ * - `lease` is the lease's id. It is left out for a dedicated lease.
  */
 export type TimedKeyValue = readonly [...KeyValue, remainingMs?: number, ttlMs?: number, lease?: number];
 export const KeyValueAt = { key: 0, value: 1, version: 2, created: 3, modified: 4 } as const;
@@ -367,9 +376,8 @@ export function revisionOf(query: Query): number {
 export type ReadResult = readonly [value: Value, version: number] | null;
 export const ReadResultAt = { value: 0, version: 1 } as const;
 /**
- * The result of the query `entry`. From cluster version 2 on, a key with a lease also has that lease's TTL, and its id
- * unless it is dedicated to the key. Here these two follow the row, whereas a list, which has many rows, puts them
- * inside each row.
+ * The result of the query `entry`. From cluster version 2 on, a key with a lease has `ttlMs` and `lease`, which mean
+ * the same as in `TimedKeyValue`. They are not repeated inside `row`, which adds only `remainingMs`.
  */
 export type EntryResult = readonly [revision: number, row: TimedKeyValue | null, ttlMs?: number, lease?: number];
 /** One page of a list, and the revision at which it was read. */
@@ -378,8 +386,9 @@ export type ListResult = readonly [
   rows: readonly TimedKeyValue[],
   hasMore: boolean,
   /**
-   * The number of keys in the whole span, or 0 if it is unknown. From cluster version 2 on, a full page at the latest
-   * revision has it. Releases after 0.7.0 also send it with a keys-only page whose limit is 1.
+   * The number of keys in the whole span, or 0 if it is unknown. It needs cluster version 2, and comes with:
+   * - a full page at the latest revision;
+   * - a keys-only page whose limit is 1, if the server is newer than release 0.7.0.
    */
   total?: number,
   /**
@@ -389,8 +398,9 @@ export type ListResult = readonly [
    */
   isByteOrder?: true,
   /**
-   * The last recall: a notice that a diverged replica may have served wrong data up to `revision`. A later recall has a
-   * higher `index`, so a client notices a recall between two pages.
+   * If a replica's state is found to differ from the others', the cluster issues a *recall*: a notice that data up to
+   * `revision` may have been served wrongly. This field has the last recall. If its `index` rises between two pages,
+   * the client starts the list over.
    */
   recall?: readonly [index: number, revision: number],
 ];
@@ -425,16 +435,14 @@ interface QueryResults {
   [QueryKind.leases]: SurveyPage<SharedLeaseRow>;
 }
 
-/**
- * The results of `entry` and `changes` with revision 0. That means "the latest", so the result is never `Compacted`.
- */
+/** With revision 0, `entry` reads the latest revision and `changes` is a probe. Neither can return `Compacted`. */
 interface LatestResults {
   [QueryKind.entry]: EntryResult;
   [QueryKind.changes]: ProbeResult;
 }
 
 /**
- * The result of one particular query. A query for the latest revision (0) is looked up in `LatestResults`, any other
+ * The result of one particular query. A query with revision 0 is looked up in `LatestResults`, any other
  * tuple in `QueryResults`, and a bare key gives a `ReadResult`.
  */
 export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestResults, string, 0]
@@ -443,7 +451,7 @@ export type QueryResultOf<Q extends Query> = Q extends readonly [keyof LatestRes
     ? QueryResults[Q[0]]
     : ReadResult;
 
-// ---- limits and properties ------------------------------------------------------------------------------------------
+// ---- the limits of a transaction ------------------------------------------------------------------------------------
 
 /** Maximum elements in each list of a transaction: its conditions, and the steps of either branch. */
 export const MAX_TRANSACTION_OPS = 10_000;
@@ -456,6 +464,8 @@ export const MAX_TRANSACTION_BYTES = 16 << 20;
  * Maximum bytes that the operations of one transaction may read, because every server caches the result in the session.
  */
 export const MAX_READ_BYTES = 1 << 20;
+
+// ---- reading the fields of commands ---------------------------------------------------------------------------------
 
 export function isRange(condition: Condition | RangeCondition): condition is RangeCondition {
   return condition[ConditionAt.field] === RANGE;
@@ -484,6 +494,8 @@ function leaseFieldOf(op: WriteOp | TransactionStep): number | undefined {
   return op[0] === OpKind.putIf ? op[PutIfAt.lease] : undefined;
 }
 
+// ---- permissions ----------------------------------------------------------------------------------------------------
+
 /**
  * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease
  * operations list no keys: server/lease-guard.ts checks them against the keys of the lease.
@@ -498,22 +510,24 @@ export function touchedByQuery(query: Query): Touched {
   return { read: typeof key === "string" ? [key] : [], write: [] };
 }
 
+// ---- the keys of wait queues ----------------------------------------------------------------------------------------
+
 /** The prefix of all lock keys. Locks are ordinary keys, so permissions by prefix apply to them. */
 export const LOCKS = "locks/";
 /** The prefix of the keys of periodic jobs (`Clerk.every`): each job's wait queue and its last completed period. */
 export const JOBS = "every/";
 
 /**
- * Whether a key may belong to a wait queue. Such a key counts as more memory toward the store's limit, so all replicas
- * must agree on the answer.
+ * Whether a key may belong to a wait queue. The store keeps such keys in an additional index, whose memory counts
+ * toward the store's limit. So all replicas must agree on the answer.
  */
 export function isQueueKey(key: string): boolean {
   return key.startsWith(LOCKS) || key.startsWith(JOBS);
 }
 
 /**
- * Whether a key is a member of the wait queue with this prefix. The queue "jobs/" excludes the keys of the nested queue
- * "jobs/nightly/", and metadata keys such as "jobs/.last".
+ * Whether a key is a member of the wait queue with this prefix. The queue "every/a/" excludes the keys of the nested
+ * queue "every/a/b/", and metadata keys such as "every/a/.last".
  */
 export function isInQueue(queue: string, key: string): boolean {
   return key.startsWith(queue) && !key.includes("/", queue.length) && key[queue.length] !== ".";

@@ -1,5 +1,6 @@
-// `startRsm` and `makeRsm` of 0.1.0 (format 1), on top of the `Rsm` class. They keep that release's stored format: each
-// entry is one bare command, and a snapshot is exactly the bytes that the state machine returned.
+// The deprecated `startRsm` and `makeRsm` of 0.1.0 (format 1), as adapters for today's replicated state machine, which
+// this file imports as `RsmCore`. They keep that release's stored format: each entry is one bare command, and a
+// snapshot is exactly the bytes that the state machine returned.
 
 import {
   CALL_OPTIONS,
@@ -66,8 +67,8 @@ export interface RsmOptions<C, R> extends Pick<
 type Writable<T> = { -readonly [K in keyof T]: T[K] };
 
 /**
- * A snapshot is due when the log reaches this fraction of `maxRaftState`, and has grown by half of that since the last
- * one.
+ * A snapshot is due when the log reaches this fraction of `maxRaftState`, which gives `#dueBytes`. The log must also
+ * have grown by half of `#dueBytes` since the last snapshot.
  */
 const SNAPSHOT_FRACTION = 0.75;
 
@@ -87,7 +88,7 @@ const START_OPTIONS = [
   "engine",
 ];
 
-/** Adapts the `Rsm` class to a state machine whose snapshot is in one piece: a single `Uint8Array`, and not chunks. */
+/** Adapts `RsmCore` to a state machine whose snapshot is in one piece: a single `Uint8Array`, and not chunks. */
 class OnePieceRsm<C, R> implements Rsm<C, R> {
   readonly #core: RsmCore<C, R>;
   readonly #machine: OnePieceStateMachine<C, R>;
@@ -108,7 +109,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
       snapshot: () => [stateMachine.snapshot()],
       restore: (chunks) => stateMachine.restore(chunks.take()),
     };
-    // The core's own snapshots are turned off, because they are asynchronous and framed.
+    // The core's own snapshots are turned off, because they are asynchronous and wrap the bytes in today's format.
     this.#core = new RsmCore(replicated, { ...options, maxRaftState: -1 });
   }
 
@@ -125,8 +126,9 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
 
     // The call fails at once if its options are invalid, the server has failed, or `refusal` finds a timeout of 0 or
     // an aborted signal.
-    const refused = invalidOptions("submit", options, CALL_OPTIONS) ?? this.#core.failure ?? refusal("submit", options);
-    if (refused !== undefined) return Promise.reject(refused);
+    const earlyError =
+      invalidOptions("submit", options, CALL_OPTIONS) ?? this.#core.failure ?? refusal("submit", options);
+    if (earlyError !== undefined) return Promise.reject(earlyError);
     return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));
   }
 
@@ -189,13 +191,20 @@ export function startRsm<C, R>(options: StartRsmOptions<C, R>): { rsm: Rsm<C, R>
 export function makeRsm<C, R>(passed: RsmOptions<C, R>): Rsm<C, R> {
   checkOptions("makeRsm", passed, MAKE_OPTIONS);
   const { log, snapshot, ...options } = passed;
-  // The caller's log is already running, so `Rsm` gets no peers, and a stub storage that returns only the snapshot.
+  // The caller's log is already running, so `RsmCore` gets no peers, and a stub storage that returns only the snapshot.
   // The snapshot's index and metadata (`about`) are placeholders, because the caller passes only its bytes.
   const stored = snapshot && { index: 0, about: [], data: new SnapshotBlob([snapshot]) };
   const persister: Pick<Storage, "load"> = { load: () => ({ head: null, rows: [], snapshot: stored }) };
-  const running = { servers: [], me: 0, persister: persister as SnapshotStorage, engine: () => log as FullLog };
+  const stubs = {
+    servers: [],
+    me: 0,
+    persister: persister as SnapshotStorage,
+    // The core calls `engine` to start its log, and so gets the caller's.
+    engine: () => log as FullLog,
+  };
+
   try {
-    return new OnePieceRsm({ ...options, ...running });
+    return new OnePieceRsm({ ...options, ...stubs });
   } catch (error) {
     log.kill();
     throw error;

@@ -15,8 +15,9 @@ export type ApplyContext = service.LogPosition;
 export const LeadershipLostError = service.LeadershipLostError;
 /** @deprecated Import it from "kvraft/service". */
 export type LeadershipLostError = service.LeadershipLostError;
-// This is a re-export and not a new constant, because "kvraft" exports the class too. If a user's module has `export *`
-// from both entry points, JavaScript drops a name that refers to two different bindings.
+// Unlike the error above, `OverloadedError` is also exported by "kvraft", so it must be a re-export. With a new
+// constant, a user's module that has `export *` from both entry points would see two different bindings, and drop the
+// name.
 export {
   /** @deprecated Import it from "kvraft/service". */
   OverloadedError,

@@ -14,8 +14,8 @@ export interface Entry {
   /** The store revision that last modified the key. */
   readonly modified: number;
   /**
-   * The lease that the key was put with. Pass it to `put` to keep the key attached. Only `entry()` and a list with
-   * `withTtl` report it. `entry()` does so from cluster version 2 on.
+   * The lease that the key was put with. Pass it to `put` to keep the key attached. It is reported only by
+   * `entry()`, from cluster version 2 on, and by a list with `withTtl`, from cluster version 3 on.
    */
   readonly lease?: { readonly id: number };
   /** The full TTL of the key or of its lease. It is reported like `lease`. */
@@ -44,6 +44,7 @@ export function entryOf(row: TimedKeyValue | null): Entry | null;
 export function entryOf(row: TimedKeyValue | null): Entry | null {
   if (row === null) return null;
   const [key, value, version, created, modified, remainingMs, ttlMs, id] = row;
+  // A keys-only list sends null for each value, which programs see as "".
   const entry = { key, value: value ?? "", version, created, modified };
   return remainingMs === undefined ? entry : addLeaseFields({ ...entry, remainingMs }, ttlMs, id);
 }

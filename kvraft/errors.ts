@@ -22,11 +22,11 @@ export class StoreFullError extends KvraftError {
 
   constructor(call: string, what: "bytes" | "keys", wanted: number, limit: number) {
     const found = `the store is full: with this write it would have ${wanted} ${what} (limit: ${limit})`;
-    const origin =
+    const setting =
       what === "keys"
         ? "maxKeys"
         : "maxStateBytes if that is set, or else the heap or memory of the store's process (a cluster's status names the node)";
-    super("STORE_FULL", `${call}: ${found}; delete unused keys, or raise the limit: ${origin}`);
+    super("STORE_FULL", `${call}: ${found}; delete unused keys, or raise the limit: ${setting}`);
   }
 }
 
@@ -172,6 +172,7 @@ export class LeaseEndedError extends KvraftError {
  * decides its shard, such as "acme" in "acme/orders/7". Code `CROSS_FOLDER`.
  */
 export class CrossFolderError extends errorOf("CROSS_FOLDER") {
+  // `errorOf` makes a base class with this code, whose constructor takes the whole message.
   static kvraftName = "CrossFolderError";
 }
 

@@ -36,8 +36,8 @@ export function isLeaseId(id: unknown): boolean {
   return BigInt.asIntN(64, id) === id && !Number.isSafeInteger(Number(id));
 }
 
-/** Whether a key is a `ByteString`: a string with one character for each byte. */
-const isBytes = (key: unknown): boolean => typeof key === "string" && !/[\u0100-\uffff]/.test(key);
+/** Whether a key is a string with one character for each byte. */
+const isByteString = (key: unknown): boolean => typeof key === "string" && !/[\u0100-\uffff]/.test(key);
 /** Whether a value is an integer from 0 to `max`. An enum that begins at 0 is checked against its last member. */
 const isUpTo = (value: unknown, max: number): boolean => isCount(value) && value <= max;
 
@@ -62,7 +62,8 @@ export function isEtcdOp(op: readonly unknown[]): boolean {
 
 /** `seen.steps` counts the comparisons and steps of the outermost transaction and all nested ones. */
 function isTxn(txn: readonly unknown[], depth: number, seen: { steps: number }): boolean {
-  const isListOf = (list: unknown, isElement: (element: readonly unknown[]) => boolean): boolean => {
+  /** Validates a list, and adds its length to `seen.steps`. */
+  const countAndCheck = (list: unknown, isElement: (element: readonly unknown[]) => boolean): boolean => {
     if (!Array.isArray(list)) return false;
     seen.steps += list.length;
     return seen.steps <= MAX_TXN_STEPS && list.every((element) => Array.isArray(element) && isElement(element));
@@ -71,31 +72,31 @@ function isTxn(txn: readonly unknown[], depth: number, seen: { steps: number }):
     step[0] === StepKind.txn ? depth < MAX_TXN_DEPTH && isTxn(step, depth + 1, seen) : isSimpleStep(step);
   return (
     txn.length === 4 &&
-    isListOf(txn[TxnStepAt.compares], isCompare) &&
-    isListOf(txn[TxnStepAt.success], isStep) &&
-    isListOf(txn[TxnStepAt.failure], isStep)
+    countAndCheck(txn[TxnStepAt.compares], isCompare) &&
+    countAndCheck(txn[TxnStepAt.success], isStep) &&
+    countAndCheck(txn[TxnStepAt.failure], isStep)
   );
 }
 
 function isCompare(compare: readonly unknown[]): boolean {
   const [key, rangeEnd, target, result, operand] = compare;
-  if (compare.length !== 5 || !isBytes(key) || !isBytes(rangeEnd)) return false;
+  if (compare.length !== 5 || !isByteString(key) || !isByteString(rangeEnd)) return false;
   if (!isUpTo(target, CompareTarget.lease) || !isUpTo(result, CompareResult.notEqual)) return false;
   if (target === CompareTarget.value) return isValue(operand);
   return target === CompareTarget.lease ? isLeaseId(operand) : Number.isSafeInteger(operand);
 }
 
 function isSimpleStep(step: readonly unknown[]): boolean {
-  if (!isBytes(step[StepAt.key])) return false;
+  if (!isByteString(step[StepAt.key])) return false;
   switch (step[0]) {
     case StepKind.range: {
       const isSortValid =
         isUpTo(step[RangeStepAt.sortOrder], SortOrder.descend) &&
         isUpTo(step[RangeStepAt.sortTarget], SortTarget.value);
       // All fields from `limit` on are numbers.
-      const areCounts =
+      const areNumbersValid =
         step.slice(RangeStepAt.limit).every(isCount) && isUpTo(step[RangeStepAt.flags], ALL_RANGE_FLAGS);
-      return step.length === 12 && isBytes(step[RangeStepAt.rangeEnd]) && isSortValid && areCounts;
+      return step.length === 12 && isByteString(step[RangeStepAt.rangeEnd]) && isSortValid && areNumbersValid;
     }
     case StepKind.put:
       return (
@@ -106,7 +107,7 @@ function isSimpleStep(step: readonly unknown[]): boolean {
       );
     case StepKind.delete:
       return (
-        step.length === 4 && isBytes(step[DeleteStepAt.rangeEnd]) && typeof step[DeleteStepAt.prevKv] === "boolean"
+        step.length === 4 && isByteString(step[DeleteStepAt.rangeEnd]) && typeof step[DeleteStepAt.prevKv] === "boolean"
       );
     default:
       return false;

@@ -18,9 +18,11 @@ export type ByteString = string;
 export type Int64 = number | bigint;
 
 /**
- * A key with etcd's metadata. Its `version` is 1 at each creation, unlike the Clerk's. The value is a string if it is
- * valid UTF-8, and "" in a keys-only range. In the result of a local read, long text may still be encoded as the store
- * keeps it (store/items/stored-value.ts). The result of a write has only ordinary strings and bytes.
+ * A key with etcd's metadata. As in etcd, `version` starts again at 1 when a deleted key is created anew, whereas the
+ * versions that a Clerk sees never repeat.
+ *
+ * The value is a string if it is valid UTF-8, and "" in a keys-only range. In the result of a local read, long text may
+ * still be encoded as the store keeps it (store/items/stored-value.ts). In the result of a write, it never is.
  */
 export type EtcdRow = readonly [
   key: ByteString,
@@ -103,13 +105,13 @@ export type Branches = readonly [
 export const BranchesAt = { compares: 0, success: 1, failure: 2 } as const;
 
 export type EtcdOp =
-  /** Returns an `EtcdTxnResult`. It also raises an empty store from revision 0 to 1, because etcd's begin at 1. */
+  /** Returns an `EtcdTxnResult`. It also raises a new store from revision 0 to 1, which is etcd's first revision. */
   | readonly [kind: typeof EtcdKind.etcdTxn, ...Branches]
-  /** Moves the replicated compaction mark. Returns the store's revision. */
+  /** Records that etcd's clients may no longer read or watch before `revision`. Returns the store's revision. */
   | readonly [kind: typeof EtcdKind.compact, revision: number]
   /**
-   * Returns the store's revision. `owner` is the user for which a node grants the lease. It is "" for the operator who
-   * uses the nodes' secret.
+   * Returns the store's revision. `owner` is the user for which a node grants the lease. It is "" if the client has no
+   * user name, because it has authenticated with the secret that the cluster's nodes share.
    */
   | readonly [kind: typeof EtcdKind.etcdGrant, lease: Int64, ttlMs: number, owner: string]
   /** Returns the store's revision. */
@@ -125,7 +127,9 @@ export function branchesOf(txn: readonly [kind: number, ...Branches]): Branches 
   return [txn[TxnStepAt.compares], txn[TxnStepAt.success], txn[TxnStepAt.failure]];
 }
 
-/** The transaction of etcd's Put call. */
+/**
+ * The transaction of etcd's Put call. It has no comparisons, so its `failure` branch never runs and may be anything.
+ */
 export type EtcdPut = readonly [
   kind: typeof EtcdKind.etcdTxn,
   compares: readonly [],

@@ -7,7 +7,7 @@ import { isText, isTtl, isValue } from "./values.js";
 
 const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
 
-/** Whether a write ends at index `at`, or has only a lease and an optional TTL from there on. */
+/** Whether a write's fields from index `at` on are a lease alone, nothing, or a new lease and its TTL. */
 export function endsWithOptionalLease(op: readonly unknown[], at: number): boolean {
   if (op.length === at + 1) return op[at] === KEEP_LEASE || isPositive(op[at]);
   return op.length === at || endsWithNewLease(op, at);
