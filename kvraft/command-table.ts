@@ -221,8 +221,12 @@ const COMMANDS: Table & { readonly [INCREMENT_STEP]: Facts<IncrementStep> } = {
   // field, it puts an ordinary key with a TTL.
   [OpKind.putFor]: {
     places: OUTSIDE_TRANSACTIONS,
-    isValid: (op) =>
-      op.length <= 6 && isValue(op[PutForAt.value]) && isPositive(op[PutForAt.lease]) && isTtl(op[PutForAt.ttlMs]),
+    isValid: (op) => {
+      const hasNoExtraField = op.length <= PutForAt.queue + 1;
+      return (
+        hasNoExtraField && isValue(op[PutForAt.value]) && isPositive(op[PutForAt.lease]) && isTtl(op[PutForAt.ttlMs])
+      );
+    },
     keysAt: [PutForAt.key, PutForAt.queue],
     minVersion: (op) => versionForTtl(op[PutForAt.ttlMs]),
     touches: (op) => {
@@ -342,8 +346,9 @@ for (const [kind, facts] of Object.entries(COMMANDS)) QUICK_BY_KIND[Number(kind)
 
 export function isQuick(op: Command): boolean {
   const kind = op[0];
-  const quick = typeof kind === "number" && QUICK_BY_KIND[kind];
-  return quick === true || (typeof quick === "function" && quick(op as never));
+  if (typeof kind !== "number") return false;
+  const fact = QUICK_BY_KIND[kind] ?? false;
+  return typeof fact === "function" ? fact(op as never) : fact;
 }
 
 /** Returns how many keys a command may give a TTL. */
@@ -366,9 +371,10 @@ export function isLargeTransaction([, conditions, then, otherwise]: CommandOf<ty
 const isBranch = (branch: unknown): boolean => isTransactionList(branch, (step) => isCommandFor("transaction", step));
 
 function minVersionOfTransaction(op: CommandOf<typeof OpKind.transaction>): number {
-  let version: number = op[TransactionAt.conditions].some(isRange) ? SINCE.rangeConditions : 1;
-  if (isLargeTransaction(op)) version = SINCE.largeTransactions;
-  return stepsIn(op).reduce((highest, step) => Math.max(highest, minVersionOfStep(step)), version);
+  const forConditions = op[TransactionAt.conditions].some(isRange) ? SINCE.rangeConditions : 1;
+  const forSize = isLargeTransaction(op) ? SINCE.largeTransactions : 1;
+  const forSteps = stepsIn(op).reduce((highest, step) => Math.max(highest, minVersionOfStep(step)), 1);
+  return Math.max(forConditions, forSize, forSteps);
 }
 
 function minVersionOfStep(step: TransactionStep): number {

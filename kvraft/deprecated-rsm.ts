@@ -124,11 +124,13 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
   submit(command: C, options?: CallOptions): Promise<R> {
     if (options === undefined) return this.#core.submit(command);
 
-    // The call fails at once if its options are invalid, the server has failed, or `refusal` finds a timeout of 0 or
-    // an aborted signal.
-    const earlyError =
-      invalidOptions("submit", options, CALL_OPTIONS) ?? this.#core.failure ?? refusal("submit", options);
-    if (earlyError !== undefined) return Promise.reject(earlyError);
+    const misuse = invalidOptions("submit", options, CALL_OPTIONS);
+    if (misuse !== undefined) return Promise.reject(misuse);
+    const { failure } = this.#core;
+    if (failure !== null) return Promise.reject(failure);
+    const timeoutOrAbort = refusal("submit", options);
+    if (timeoutOrAbort !== undefined) return Promise.reject(timeoutOrAbort);
+
     return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));
   }
 

@@ -2,15 +2,16 @@
 
 import { isCount } from "../runtime/index.js";
 import { ConditionAt, Field, isRange, KEEP_LEASE, MAX_TRANSACTION_OPS, MAX_TRANSACTION_RANGES } from "./commands.js";
-import { RANGE, type RangeCondition, type Relation } from "./commands.js";
+import { RANGE, type Condition, type RangeCondition, type Relation } from "./commands.js";
 import { isText, isTtl, isValue } from "./values.js";
 
 const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
 
-/** Whether a write's fields from index `at` on are a lease alone, nothing, or a new lease and its TTL. */
+/** Whether a write's fields from index `at` on are nothing, a lease alone, or a new lease and its TTL. */
 export function endsWithOptionalLease(op: readonly unknown[], at: number): boolean {
+  if (op.length === at) return true;
   if (op.length === at + 1) return op[at] === KEEP_LEASE || isPositive(op[at]);
-  return op.length === at || endsWithNewLease(op, at);
+  return endsWithNewLease(op, at);
 }
 
 /** Whether a write has exactly two fields from index `at` on: the id of a new lease, and its TTL. */
@@ -19,9 +20,9 @@ export function endsWithNewLease(op: readonly unknown[], at: number): boolean {
 }
 
 export function areConditions(list: unknown): boolean {
-  return (
-    isTransactionList(list, isCondition) && (list as RangeCondition[]).filter(isRange).length <= MAX_TRANSACTION_RANGES
-  );
+  if (!isTransactionList(list, isCondition)) return false;
+  const ranges = (list as (Condition | RangeCondition)[]).filter(isRange);
+  return ranges.length <= MAX_TRANSACTION_RANGES;
 }
 
 function isCondition(condition: unknown): boolean {

@@ -2,6 +2,8 @@
  * The key/value store: its client, the `Clerk`, and its server.
  * @module kvraft/kvraft
  */
+
+// The client.
 export { makeClerk, type ClerkOptions } from "./client/facade.js";
 export { countKeys } from "./client/count-keys.js";
 export {
@@ -21,22 +23,19 @@ export type {
   RangeOptions,
   TransactionOptions,
 } from "./client/call-options.js";
-export { OpKind, QueryKind, Refused } from "./commands.js";
-export type {
-  QueryResult,
-  Condition,
-  Query,
-  RangeCondition,
-  ReadResult,
-  Refusal,
-  Relation,
-  KeyValue,
-  SimpleOp,
-  TransactionOp,
-  Value,
-  WriteOp,
-  WriteResult,
-} from "./commands.js";
+export type { Change, Changes, Entry } from "./entry.js";
+export { keyFromBytes, keyToBytes } from "./keys.js";
+export type { EveryOptions, Job, JobRun } from "./client/jobs/every.js";
+export type { Lease, LeaseOptions } from "./client/leases/lease.js";
+export type { HeldLock, Lock, LockOptions } from "./client/locks/lock.js";
+export type { Followed, FollowOptions } from "./client/watches/follow.js";
+export type { Holder } from "./client/locks/observe.js";
+export type { Comparison, TxnResult, TxnOp } from "./client/transactions/compare.js";
+export type { Transaction } from "./client/transactions/transaction.js";
+export type { LeaseId, Lifetime } from "./client/values.js";
+export type { WatchOptions } from "./client/watches/watch.js";
+
+// Errors.
 export {
   CompactedError,
   CrossFolderError,
@@ -53,15 +52,35 @@ export {
   TooManyWatchesError,
   ValueTooLargeError,
 } from "./errors.js";
-export type { Change, Changes, Entry } from "./entry.js";
-export { keyFromBytes, keyToBytes } from "./keys.js";
 export { ClockSkewError } from "./client/jobs/clock.js";
+export {
+  ClosedError,
+  SessionExpiredError,
+  StateMachineError,
+  StoppedError,
+  VersionError,
+} from "../service/internal.js";
+
+// Commands, queries and results, as they are sent and stored.
+export { OpKind, QueryKind, Refused } from "./commands.js";
+export type {
+  QueryResult,
+  Condition,
+  Query,
+  RangeCondition,
+  ReadResult,
+  Refusal,
+  Relation,
+  KeyValue,
+  SimpleOp,
+  TransactionOp,
+  Value,
+  WriteOp,
+  WriteResult,
+} from "./commands.js";
+
+// The server and its store.
 export { KvStore } from "./store/kv-store.js";
-export type { EveryOptions, Job, JobRun } from "./client/jobs/every.js";
-export type { Lease, LeaseOptions } from "./client/leases/lease.js";
-export type { HeldLock, Lock, LockOptions } from "./client/locks/lock.js";
-export type { Followed, FollowOptions } from "./client/watches/follow.js";
-export type { Holder } from "./client/locks/observe.js";
 export { oldFormat } from "./store/snapshots/old-format.js";
 export {
   startKVServer,
@@ -70,16 +89,7 @@ export {
   type KVServerStatus,
   type RaftKV,
 } from "./server/server.js";
-export type { Comparison, TxnResult, TxnOp } from "./client/transactions/compare.js";
-export type { Transaction } from "./client/transactions/transaction.js";
-export type { LeaseId, Lifetime } from "./client/values.js";
-export type { WatchOptions } from "./client/watches/watch.js";
-export {
-  ClosedError,
-  SessionExpiredError,
-  StateMachineError,
-  StoppedError,
-  VersionError,
-} from "../service/internal.js";
 export type { MakeLog, ReadMode, Waiting } from "../service/internal.js";
+
+// Deprecated names.
 export * from "./deprecated.js";

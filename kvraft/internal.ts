@@ -53,13 +53,15 @@ export { remainingOf, type StoreClient } from "./client/calls.js";
 export { Clerks } from "./client/clerks.js";
 export { withDefaultTimeout } from "./client/default-timeout.js";
 export { ClerkFacade, facadeOf } from "./client/facade.js";
-export { fakeTimeGate } from "./client/fake-time-gate.js";
 export { isLocalLeaseId } from "./client/ids.js";
 export { wasAborted } from "./client/leases/checked-signal.js";
 export { DEFAULT_TTL_MS } from "./client/leases/lease.js";
 export { awaitEntry, readValue, unwrappedFacadeOf } from "./client/shortcuts.js";
 export { Surveyor } from "./client/surveyor.js";
 export { fromJson } from "./client/values.js";
+
+// For users' tests: makes calls wait until a store has caught up with fake timers.
+export { fakeTimeGate } from "./client/fake-time-gate.js";
 
 // ---- the server -----------------------------------------------------------------------------------------------------
 
@@ -74,12 +76,14 @@ export { STREAM_TIMEOUT_MS, StreamHub, withStreams } from "./server/stream-hub.j
 // ---- the store ------------------------------------------------------------------------------------------------------
 
 export type { StoreListener } from "./store/kv-store.js";
-export { Pending, type Granted, type TimedLeaseRow } from "./store/leases/leases.js";
 export { NumberList } from "./store/number-list.js";
 export { PackedMap } from "./store/packed-map.js";
 export type { WriteContext } from "./store/refusals.js";
 
-// Stored keys and values, and their memory.
+// Leases. `Granted` is a lease, and `Pending` has the states of one whose TTL has not started to run.
+export { Pending, type Granted, type TimedLeaseRow } from "./store/leases/leases.js";
+
+// Stored keys and values, and the estimates of their memory.
 export { borrowValue, ItemRefs, lazyItemBefore } from "./store/item-refs.js";
 export { bytesOf, heapBytesOf } from "./store/items/footprint.js";
 export { isShort } from "./store/items/item-record.js";
