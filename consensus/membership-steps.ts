@@ -47,7 +47,8 @@ export type MemberStep =
   /**
    * - stale: the group has seen a newer generation than the desired one.
    * - majority: too few of the present voters, or of those after the step, are alive and have stored the last change.
-   * - learner: a future voter has not caught up. This reason is also given if `mayPromote` or `mayRemove` says no.
+   * - learner: a future voter has not caught up, or `mayPromote` holds it back. A removal that `mayRemove` holds back
+   *   has no reason of its own, and shares this one.
    */
   | { readonly type: "wait"; readonly reason: "stale" | "majority" | "learner" };
 
@@ -58,7 +59,7 @@ const DEAD = -1;
 export function hasReached(members: MemberList, desired: DesiredMembers): boolean {
   if (members.generation < desired.generation || members.members.length !== desired.members.length) return false;
   return members.members.every((member) => {
-    const wanted = desiredAs(member, desired);
+    const wanted = findDesired(member, desired);
     if (wanted === undefined || wanted.isVoter !== member.isVoter) return false;
     return isEqual(member, withDetailsOf(member, wanted));
   });
@@ -85,21 +86,19 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
   });
 
   // 1. Remove a dead voter that is unwanted.
-  const unwanted = present.filter((member) => member.isVoter && desiredAs(member, desired)?.isVoter !== true);
+  const unwanted = present.filter((member) => member.isVoter && findDesired(member, desired)?.isVoter !== true);
   const dead = unwanted.find(({ id }) => storedBy(id, view) === DEAD);
   if (dead !== undefined) return change(withVoterRemoved(dead, present, desired));
 
   // 2. Make the changes that leave the voters as they are.
-  const next = withLearners(present, desired);
+  const next = withNonVotingChanges(present, desired);
   const isSame = next.length === present.length && next.every((member, i) => isEqual(member, present[i] as Member));
-  // A new leader presumes that all followers are alive. If `lastChangeIndex` is 0, they all count as ready too,
-  // although they have stored nothing. So propose even an unchanged list: only the followers that really run will store
-  // it. If the log is empty (index 0), no follower has had to store anything, so propose even an unchanged list: its
-  // entry shows which of them are alive.
+  // If `lastChangeIndex` is 0, even a dead follower counts as ready: a new leader presumes that it is alive, and it has
+  // had nothing to store. So propose even an unchanged list. Only the followers that really run will store it.
   if (!isSame || view.lastChangeIndex === 0) return change(next);
 
   // 3. Promote a learner that has caught up.
-  const futureVoters = present.filter((member) => !member.isVoter && desiredAs(member, desired)?.isVoter === true);
+  const futureVoters = present.filter((member) => !member.isVoter && findDesired(member, desired)?.isVoter === true);
   const needed = Math.max(view.caughtUpIndex, view.lastChangeIndex);
   const caughtUp = futureVoters.find(({ id }) => storedBy(id, view) >= needed && view.mayPromote?.(id) !== false);
   if (caughtUp !== undefined) {
@@ -135,7 +134,7 @@ function bestSuccessor(voters: readonly Member[], view: LeaderView): Member | un
  * Returns the entry of `desired` for the same server: one with the same id and the same storage. Returns undefined if
  * the server is unwanted, or if a server with other storage should have its id.
  */
-function desiredAs({ id, incarnation }: Member, desired: DesiredMembers): DesiredMember | undefined {
+function findDesired({ id, incarnation }: Member, desired: DesiredMembers): DesiredMember | undefined {
   const wanted = desired.members.find((each) => each.id === id);
   if (wanted === undefined) return undefined;
 
@@ -159,19 +158,19 @@ function asLearner({ address, id, incarnation }: Member): Member {
  * takes its place in the same step, as a learner.
  *
  * A voter that should become a learner is not demoted, but removed here and added again by a later step. A demoted
- * server could hold the longest log without being allowed to campaign.
+ * voter could hold the longest log. It would then refuse its vote to all others, and never campaign itself.
  */
 function withVoterRemoved(voter: Member, present: readonly Member[], desired: DesiredMembers): readonly Member[] {
-  const isStillWanted = desiredAs(voter, desired) !== undefined;
+  const isStillWanted = findDesired(voter, desired) !== undefined;
   const replacement = isStillWanted ? undefined : desired.members.find(({ id }) => id === voter.id);
   if (replacement === undefined) return present.filter((member) => member !== voter);
   return present.map((member) => (member === voter ? asLearner(replacement) : member));
 }
 
-/** Makes all changes that leave the voters as they are. */
-function withLearners(present: readonly Member[], desired: DesiredMembers): readonly Member[] {
+/** Adds the missing servers as learners, drops the unwanted learners, and updates addresses and incarnations. */
+function withNonVotingChanges(present: readonly Member[], desired: DesiredMembers): readonly Member[] {
   const kept = present.flatMap((member) => {
-    const wanted = desiredAs(member, desired);
+    const wanted = findDesired(member, desired);
     if (wanted !== undefined) return [withDetailsOf(member, wanted)];
     return member.isVoter ? [member] : [];
   });

@@ -141,7 +141,10 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     open.resolve(reply);
   }
 
-  /** Sends a request of the core. Its outcome returns to the core as a `reply` or an `unanswered` event. */
+  /**
+   * Sends a request of the core to server `to`. Its outcome returns to the core as a `reply` or an `unanswered` event.
+   * The core passes `member` if it knows a newer address of that server than its member list does.
+   */
   send(to: number, message: Q, slice?: Slice, member?: Member): void {
     const peer = this.#peers.get(to, member);
     const { type, seq } = message;

@@ -21,6 +21,7 @@ export type ReplicaInput<Q extends RequestMessage, A extends Message> =
   | ReplicaEvent<Q, A>
   /** A change of members is a proposal with `members` and without commands. */
   | { readonly type: "propose"; readonly commands: readonly Uint8Array[]; readonly members?: MemberList }
+  /** A read barrier (ReadIndex). The field `read` is its id. */
   | { readonly type: "read"; readonly read: number }
   | { readonly type: "flush" }
   | { readonly type: "compact"; readonly index: number }
@@ -137,6 +138,7 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     return this.#observe({ type: "compact", index }, () => this.#core.compact(now, index, data));
   }
 
+  /** Drops the log entries that the snapshot covers. `ReplicaInput` has no type for this, so it is not reported. */
   dropRetained(): void {
     this.#core.dropRetained?.();
   }
@@ -149,7 +151,8 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
   }
 
   /**
-   * A hint that the leader has died only sets a timer, so the observer first sees the `tick` that starts the pre-vote.
+   * Tells the core that its leader's process seems to have died. That only brings the election timer forward, so it is
+   * not reported. The observer sees the `tick` that follows.
    */
   [Internal.suspectLeader](now: number, leader: number, since: number): void {
     this.#core[Internal.suspectLeader]?.(now, leader, since);

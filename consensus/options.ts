@@ -1,7 +1,7 @@
 import { checkOptions } from "../runtime/index.js";
 import type { LogOptions } from "./engine.js";
 
-const OPTIONS = [
+const OPTION_NAMES = [
   "peers",
   "me",
   "ids",
@@ -23,8 +23,8 @@ const OPTIONS = [
 
 /** Checks the names in the options of `makeRaft` or `makePaxos`. @throws InvalidArgumentError */
 export function checkLogOptions(call: string, options: LogOptions): void {
-  // A service passes all of its own options to its engine, and has already checked their names. Such options are
-  // recognized by having `servers` and `maxRaftState`, which only a service knows, in addition to `peers`.
+  // `startService` hands its whole options object on to the engine, and has already checked the names in it. Skip the
+  // check for such an object. It has both the engine's `peers`, and the service's `servers` and `maxRaftState`.
   const isFromService = ["peers", "servers", "maxRaftState"].every((name) => name in Object(options));
-  if (!isFromService) checkOptions(call, options, OPTIONS);
+  if (!isFromService) checkOptions(call, options, OPTION_NAMES);
 }

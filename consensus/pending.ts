@@ -43,6 +43,7 @@ export class Pending<T> {
     if (startError !== undefined) return { id, promise: Promise.reject(startError) };
 
     const promise = new Promise<T>((resolve, reject) => {
+      // On a timeout or an abort, `makeError` builds the matching error, which says whether the operation may go on.
       const stopWatching = watchDeadline(this.#clock, this.#what, options, (makeError) =>
         this.reject(id, makeError(this.#mayStillHappen)),
       );

@@ -19,9 +19,8 @@ export class ReadCalls extends Pending<void> {
   constructor(clock: Clock, channel: ApplyChannel) {
     super(clock, "read barrier", { mayStillHappen: false });
     this.#channel = channel;
-    // Do not write an arrow function here. V8 expects a function literal that is assigned to a property to live long,
-    // and allocates it in the old generation. It would then keep a stopped server in memory until the next major
-    // garbage collection. A class field avoids that.
+    // Keep this callback in a field. V8 would allocate a function that is written inline here in its old generation,
+    // where it would keep a stopped server in memory until the next major garbage collection.
     channel.onApplied = this.#resolveApplied;
   }
 

@@ -38,7 +38,8 @@ export interface ReconcilerOptions {
   /** Called before each change and each leadership transfer. */
   readonly onStep?: (step: MemberStep) => void;
   /**
-   * Called if a step fails for another reason than a change of leader. The step is retried after an election timeout.
+   * Called if a step fails unexpectedly. The step is retried after an election timeout. A change of leader, a failed
+   * transfer, another change in progress and a stopped server are expected, and not reported.
    */
   readonly onError?: (error: Error) => void;
 }
@@ -58,7 +59,7 @@ export class Reconciler {
   #isStopped = false;
   /** The commit index at the first poll after the last change of members or of leader. */
   #lastChangeIndex: number | null = null;
-  /** Samples of the commit index since then, oldest first. Only the first can be older than the allowed lag. */
+  /** Recent samples of the commit index, oldest first. They tell how far a learner lags in time. */
   #samples: { readonly at: number; readonly index: number }[] = [];
 
   constructor(options: ReconcilerOptions) {

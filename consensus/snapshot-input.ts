@@ -2,19 +2,21 @@
 import { concatBytes, InvalidArgumentError, isBytes, isCount, SnapshotBlob } from "../runtime/index.js";
 import { extendChecksum } from "../storage/index.js";
 
-/** `takenIndex` is the highest index that applyCh has delivered. @throws InvalidArgumentError */
-export function checkSnapshotIndex(index: number, takenIndex: number): void {
+/** Checks that a snapshot covers only entries that applyCh has delivered. @throws InvalidArgumentError */
+export function checkSnapshotIndex(index: number, deliveredIndex: number): void {
   if (!isCount(index)) {
     throw new InvalidArgumentError(`snapshot index must be a non-negative integer, got ${String(index)}`);
   }
-  if (index > takenIndex) {
-    throw new InvalidArgumentError(`snapshot at ${index} is ahead of applyCh, which has delivered up to ${takenIndex}`);
+  if (index > deliveredIndex) {
+    throw new InvalidArgumentError(
+      `snapshot at ${index} is ahead of applyCh, which has delivered up to ${deliveredIndex}`,
+    );
   }
 }
 
 /**
- * Wraps the argument of `ReplicatedLog.snapshot`. A single array is copied, which `concatBytes` does even for one
- * input. A list of arrays is not copied.
+ * Wraps the argument of `ReplicatedLog.snapshot`. As that method promises, a single array is copied, so that the caller
+ * may reuse it. A list of arrays is not, which saves the copy of a large snapshot.
  * @throws InvalidArgumentError
  */
 export function blobOf(snapshot: Uint8Array | readonly Uint8Array[]): SnapshotBlob {

@@ -1,6 +1,8 @@
 // The driver's side of `transferLeadership` (dissertation §3.10): the promises of the callers, which settle when the
-// core reports the outcome (core/transfer.ts). A wish (`TransferWish`) holds the internal options of a transfer: which
-// successors to prefer, and how long to wait.
+// core reports the outcome (core/transfer.ts).
+//
+// kvraft's own callers can give a transfer internal options: which successors to prefer, and how long to wait. Their
+// type is `TransferWish`.
 
 import type { CallOptions, Clock } from "../runtime/index.js";
 import type { TransferWish } from "./core/index.js";
@@ -10,8 +12,8 @@ import { Pending } from "./pending.js";
 const WISH = Symbol("transfer wish");
 
 /**
- * Returns options for `transferLeadership` that carry a wish. The wish travels under a symbol, so it is no public
- * option, and a `ReplicatedLog` that a program has implemented itself does not see it.
+ * Adds internal options to the public `options` of `transferLeadership`. They travel under a symbol, so a
+ * `ReplicatedLog` that a program has implemented itself does not see them.
  */
 export function withWish(wish: TransferWish, options?: CallOptions): CallOptions {
   return Object.assign({ [WISH]: wish }, options);

@@ -1,6 +1,6 @@
 // `ReplicatedLog`, the interface through which a service uses Raft or Multi-Paxos, and the types that it returns.
 // driver.ts implements it. "The labs" are those of MIT's course 6.824, from which `start` and `applyCh` have their
-// names. Members whose key is an `Internal` symbol are for kvraft's own modules, and can be skipped at a first reading.
+// names.
 
 import { Internal, type SnapshotBlob, type CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/internal.js";
@@ -12,7 +12,7 @@ export type ApplyMsg =
   /**
    * The service must replace its state by this snapshot, whose bytes are offered in two forms. `snapshot` is a getter
    * that copies them into one array each time it is read. `data` gives them without a copy, and is valid only until the
-   * next message is requested.
+   * next message is requested. Raft and Paxos always supply `data`, but a program's own engine need not.
    */
   | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: SnapshotBlob };
 
@@ -71,6 +71,70 @@ export interface ReplicatedLog {
    * @throws DiskFullError if the disk is full (nothing has changed; retry later), or any error that `chunks` throws.
    */
   saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
+  readonly service: Service;
+  kill(): void;
+
+  /**
+   * ReadIndex (dissertation §6.4): resolves once a local read is linearizable. By then this server has confirmed that
+   * it was the leader after the call began, and the consumer of applyCh has applied everything committed at that point.
+   * @throws NotLeaderError if this server is not the leader or loses leadership; TimeoutError; AbortError.
+   */
+  readBarrier(options?: CallOptions): Promise<void>;
+  /** The id of the last known leader, or null. Clients can use it as a redirect hint. */
+  leaderHint(): number | null;
+  /**
+   * Calls `listener` when this server's term, role or leader changes, and on kill(). Returns a function that
+   * unsubscribes.
+   */
+  onStateChange(listener: () => void): () => void;
+  /** Bytes of the persisted log and term/vote, without the snapshot. */
+  stateSize(): number;
+  status(): ReplicaStatus;
+  /**
+   * Returns this server's replication lag. The lag is unknown until the leader has committed an entry of its term. So
+   * set `config.noopOnElection`, with which each new leader appends an entry at once.
+   */
+  lag?(): Lag;
+  /**
+   * Keeps followers and learners current for `durationMs`, so that they can serve reads. The leader sends them its
+   * commit index now and within milliseconds of each commit, even if `config.followerBatchMs` lets it delay messages.
+   * Does nothing on a follower.
+   */
+  announceCommits?(durationMs: number): void;
+  /**
+   * Transfers leadership to `target` (dissertation §3.10), by default the healthy voter with the longest log. Resolves
+   * when this server has stepped down for it.
+   * @throws NotLeaderError; TransferError if the target did not take over within an election timeout.
+   */
+  transferLeadership(target?: number, options?: CallOptions): Promise<void>;
+  /** Steps down immediately and does not campaign for an election timeout. Does nothing on a follower. */
+  stepDown(): void;
+
+  /** The members as this server knows them. */
+  members(): MembersView;
+  /**
+   * Replaces the member list, and resolves once that is committed. Learners and addresses may change freely, but only
+   * one voter may come or go, and not the leader. Add a server as a learner, and promote it when it has caught up.
+   * @throws NotLeaderError, TimeoutError or AbortError, after which the change may still commit; MembersBusyError until
+   * the leader has committed an entry of its term and the last change; InvalidArgumentError if `next` is not a safe
+   * step.
+   */
+  changeMembers(next: MemberList, options?: CallOptions): Promise<void>;
+  /**
+   * Sets the members with which the log begins, for a program that learns them only after it has started the server.
+   * The list is not stored, so repeat the call after each start.
+   *
+   * All servers must get the same list. No leader may ever have been elected while the log began with another list.
+   *
+   * A list whose `generation` is 0 can be replaced by a later call. Any other list is final.
+   */
+  setFirstMembers(list: MemberList): void;
+  /** Calls `listener` whenever the result of `members()` has changed. Returns a function that unsubscribes. */
+  onMembers(listener: () => void): () => void;
+
+  // The remaining members are for kvraft's own modules.
+
   /**
    * @internal Stops this server from sending its snapshot to others, as long as the snapshot's index is at most
    * `index`. The service calls it when it has found its state to be wrong. A server that needs a snapshot then waits
@@ -89,69 +153,10 @@ export interface ReplicatedLog {
   [Internal.suspectLeader]?(id: number, since: number): void;
   /** @internal Why this server began its latest election. */
   readonly [Internal.electionReason]?: ElectionReason | undefined;
-  /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
-  readonly service: Service;
-  kill(): void;
-
-  /**
-   * ReadIndex (dissertation §6.4): resolves once a local read is linearizable. By then this server has confirmed that
-   * it was the leader after the call began, and the consumer of applyCh has applied everything committed at that point.
-   * @throws NotLeaderError if this server is not the leader or loses leadership; TimeoutError; AbortError.
-   */
-  readBarrier(options?: CallOptions): Promise<void>;
   /** @internal The first half of `readBarrier`: it does not wait for the consumer of applyCh. @throws NotLeaderError */
   [Internal.confirmLeadership]?(): Promise<void>;
-  /** The id of the last known leader, or null. Clients can use it as a redirect hint. */
-  leaderHint(): number | null;
-  /**
-   * Calls `listener` when this server's term, role or leader changes, and on kill(). Returns a function that
-   * unsubscribes.
-   */
-  onStateChange(listener: () => void): () => void;
-  /** Bytes of the persisted log and term/vote, without the snapshot. */
-  stateSize(): number;
-  status(): ReplicaStatus;
-  /**
-   * Returns this server's replication lag. It needs `noopOnElection`, because the lag is unknown until the leader has
-   * committed an entry of its term.
-   */
-  lag?(): Lag;
-  /**
-   * Keeps followers and learners current for `durationMs`, so that they can serve reads. The leader sends them its
-   * commit index now and within milliseconds of each commit, and ignores `followerBatchMs`. Does nothing on a follower.
-   */
-  announceCommits?(durationMs: number): void;
-  /**
-   * Transfers leadership to `target` (dissertation §3.10), by default the healthy voter with the longest log. Resolves
-   * when this server has stepped down for it.
-   * @throws NotLeaderError; TransferError if the target did not take over within an election timeout.
-   */
-  transferLeadership(target?: number, options?: CallOptions): Promise<void>;
   /** @internal The servers that this one prefers as its successor. */
   [Internal.preferredLeaders]?: readonly number[];
-  /** Steps down immediately and does not campaign for an election timeout. Does nothing on a follower. */
-  stepDown(): void;
-
-  /** The members as this server knows them. */
-  members(): MembersView;
-  /**
-   * Replaces the member list, and resolves once that is committed. Learners and addresses may change freely, but only
-   * one voter may come or go, and not the leader. Add a server as a learner, and promote it when it has caught up.
-   * @throws NotLeaderError, TimeoutError or AbortError, after which the change may still commit; MembersBusyError until
-   * the leader has committed an entry of its term and the last change; InvalidArgumentError if `next` is not a safe
-   * step.
-   */
-  changeMembers(next: MemberList, options?: CallOptions): Promise<void>;
-  /**
-   * Sets the members with which the log begins, for a program that learns them only after it has started the server.
-   * The list is not stored, so repeat the call after each start.
-   *
-   * All servers must get the same list, and no leader may ever have been elected under a different first list. Once a
-   * list of generation 1 or higher is set, later calls have no effect.
-   */
-  setFirstMembers(list: MemberList): void;
-  /** Calls `listener` whenever the result of `members()` has changed. Returns a function that unsubscribes. */
-  onMembers(listener: () => void): () => void;
 }
 
 type MemberMethod = "members" | "changeMembers" | "setFirstMembers" | "onMembers";

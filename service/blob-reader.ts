@@ -31,7 +31,10 @@ export class BlobReader {
     return this.#bufferedEnd === this.length;
   }
 
-  /** Buffers the next `bytes`, or as many as are left. @throws CorruptLogError, or the disk's own error */
+  /**
+   * Reads from the file until the given number of bytes can be taken, or until its end.
+   * @throws CorruptLogError, or the disk's own error
+   */
   async buffer(bytes: number): Promise<void> {
     const bytesBeyond = Math.max(0, this.left - bytes);
     const wantedEnd = this.length - bytesBeyond;
@@ -51,8 +54,8 @@ export class BlobReader {
     for (let bufferIndex = 0, copied = 0; copied < length; bufferIndex++) {
       const start = bufferIndex === 0 ? this.#takenOfFirst : 0;
       const part = this.#buffers.at(bufferIndex)?.subarray(start, start + length - copied);
-      // The bytes are not buffered if a state machine reads `SnapshotChunks` with a plain `for`, which cannot wait for
-      // the disk. The message is for the author of that state machine.
+      // The caller has not awaited `buffer`. That happens if a state machine's `restore` reads its snapshot with a
+      // plain `for`, so the message is for its author.
       if (part === undefined) throw new InvariantError("this snapshot is streamed from disk; read it with `for await`");
       copy.set(part, copied);
       copied += part.length;

@@ -10,7 +10,7 @@
 //
 // If the trial call throws, the shape is guessed: "chunks" if the machine has a `query` method, and else "single". That
 // is only a guess, because in JavaScript a current machine may lack `query`, and an old one may happen to have it. So
-// it is checked after the restore, and a wrong guess stops the server with a StateMachineError.
+// it is checked after the restore, and a wrong guess throws, which stops the server.
 
 import { InvalidArgumentError, isBytes } from "../runtime/index.js";
 import type { LogPosition, StateMachine } from "./state-machine.js";
@@ -80,8 +80,8 @@ function assumedShapeOf(machine: Machine): Shape {
 }
 
 function shapeOf(machine: Machine): Shape {
-  // Only state machines with chunked snapshots define `hasStableSnapshots`, so no trial `snapshot()` call is needed to
-  // learn their format. Avoid that call: a point-in-time snapshot may hold resources until it is read.
+  // Release 0.1.0 had no `hasStableSnapshots`, so a machine that sets it, even to false, has the current shape. Spare
+  // it the trial call, because a point-in-time snapshot may hold resources until it is read.
   if (machine.hasStableSnapshots !== undefined && !observedShapes.has(machine)) return "chunks";
   return observedShapes.get(machine) ?? probe(machine);
 }
@@ -92,7 +92,8 @@ function shapeOf(machine: Machine): Shape {
 function probe(machine: Machine): Shape {
   try {
     const snapshot = snapshotOf(machine);
-    // An asynchronous snapshot() is always an error. Ignore it in this trial call; the first real snapshot reports it.
+    // A program may wrongly have made `snapshot()` async. The first real snapshot reports that mistake. Here, only keep
+    // a rejection of the promise from ending the process.
     if (snapshot instanceof Promise) snapshot.catch(() => {});
   } catch {
     observedShapes.set(machine, "unknown");

@@ -56,4 +56,5 @@ export {
   /** @deprecated Use a `StateLimits` object of your own. */
   NO_LIMITS,
 } from "./state-machine.js";
+// This type is marked as deprecated where it is declared. Use `StateMachine`.
 export type { OnePieceStateMachine } from "./deprecated-machine.js";
