@@ -61,7 +61,8 @@ export function hasReached(members: MemberList, desired: DesiredMembers): boolea
   return members.members.every((member) => {
     const wanted = findDesired(member, desired);
     if (wanted === undefined || wanted.isVoter !== member.isVoter) return false;
-    return isEqual(member, withDetailsOf(member, wanted));
+    const needsNewDetails = !isEqual(member, withDetailsOf(member, wanted));
+    return !needsNewDetails;
   });
 }
 

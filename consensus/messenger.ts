@@ -71,13 +71,13 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     this.#step = step;
 
     this.#fullNames = new Map(Array.from(engine.wire.methods.keys(), (method) => [method, `${engine.name}.${method}`]));
-    const handlers = [...engine.wire.methods].map(
-      ([method, type]) => [method, (args: unknown, caller?: Caller) => this.#handle(type, args, caller)] as const,
-    );
-    this.service = makeService(engine.name, {
-      ...Object.fromEntries(handlers),
-      [MEMBERS_METHOD]: () => reportMembers(state),
-    });
+
+    // The wire format maps each RPC method, such as "AppendEntries", to the `type` of the core's message.
+    const handlers: Record<string, (args: unknown, caller?: Caller) => unknown> = {};
+    for (const [method, messageType] of engine.wire.methods) {
+      handlers[method] = (args, caller) => this.#handle(messageType, args, caller);
+    }
+    this.service = makeService(engine.name, { ...handlers, [MEMBERS_METHOD]: () => reportMembers(state) });
   }
 
   /** Handles an incoming RPC. Returns the encoded reply, or a promise of it. */
@@ -127,7 +127,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   /** Sends the core's reply to the incoming request with the number `request`. */
   reply(request: number, message: A, slice?: Slice): void {
     const { wire } = this.#engine;
-    const loading = this.#loadFromDisk(message, slice);
+    const loading = slice === undefined ? this.#loadEntries(message) : this.#loadChunk(message, slice);
     const reply = loading === null ? wire.encode(message) : loading.then((loaded) => wire.encode(loaded));
 
     if (request === this.#currentRequest) {
@@ -151,15 +151,17 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     const reportLost = (): void => {
       if (!this.#isClosed) this.#step({ type: "unanswered", to, seq });
     };
-    // The log may name a member for which this server has no endpoint yet. The core hears that after its current step,
-    // and retries.
-    if (peer === undefined) return void MICROTASK.then(reportLost);
+    if (peer === undefined) {
+      // The log names a member for which this server has no endpoint yet. The core must not be re-entered, so it hears
+      // of the loss in a microtask, and then retries.
+      void MICROTASK.then(reportLost);
+      return;
+    }
 
     const { wire } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
       peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
-    // Only entries are kept in order. A message with a `slice` carries a snapshot chunk, and no entries.
-    const loading = slice === undefined ? this.#loadInOrder(to, message) : this.#loadFromDisk(message, slice);
+    const loading = slice === undefined ? this.#loadEntriesInOrder(to, message) : this.#loadChunk(message, slice);
     const replied = loading === null ? call(message) : loading.then(call);
 
     replied.then(
@@ -179,27 +181,30 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     );
   }
 
-  /** Returns a copy of `message` with the bytes that it lacks read from disk, or null if it lacks none. */
-  #loadFromDisk<M extends Q | A>(message: M, slice?: Slice): Promise<M> | null {
-    const { filled: withChunk, entriesIn, withEntries } = this.#engine;
-    if (slice !== undefined) return readSlice(slice).then((data) => withChunk(message, data));
+  /** Returns a copy of `message` with the bytes of its snapshot chunk read from disk. */
+  #loadChunk<M extends Q | A>(message: M, slice: Slice): Promise<M> {
+    const { filled } = this.#engine;
+    return readSlice(slice).then((chunkBytes) => filled(message, chunkBytes));
+  }
 
+  /** Returns a copy of `message` with its paged entries read from disk, or null if it can be sent as it is. */
+  #loadEntries<M extends Q | A>(message: M): Promise<M> | null {
     if (!this.#readEntries) return null;
+    const { entriesIn, withEntries } = this.#engine;
     const run = entriesIn?.(message);
     if (!run || !run.entries.some(isPaged)) return null;
+    // An engine that has `entriesIn` has `withEntries` too.
     return this.#readEntries(run).then((entries) => withEntries?.(message, entries) as M);
   }
 
   /**
-   * Like `#loadFromDisk`, but a message with entries also waits until the earlier ones for the same peer are loaded. If
+   * Like `#loadEntries`, but a message with entries also waits until the earlier ones for the same peer are loaded. If
    * it overtook them, the peer would see a gap in its log and reject it.
    */
-  #loadInOrder(to: number, message: Q): Promise<Q> | null {
+  #loadEntriesInOrder(to: number, message: Q): Promise<Q> | null {
     const previous = this.#lastLoads.get(to);
-    const load = (): Promise<Q> | Q => this.#loadFromDisk(message) ?? message;
     const mustQueue = previous !== undefined && this.#carriesEntries(message);
-    // A queued message takes its turn whether the previous load succeeds or fails.
-    const loading = mustQueue ? previous.then(load, load) : this.#loadFromDisk(message);
+    const loading = mustQueue ? this.#loadEntriesAfter(previous, message) : this.#loadEntries(message);
     if (loading === null) return null;
 
     const forget = (): void => {
@@ -208,6 +213,12 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     this.#lastLoads.set(to, loading);
     loading.then(forget, forget);
     return loading;
+  }
+
+  /** Waits until `previous` has succeeded or failed. Then resolves with `message`, loaded from disk if need be. */
+  #loadEntriesAfter(previous: Promise<Q>, message: Q): Promise<Q> {
+    const load = (): Promise<Q> | Q => this.#loadEntries(message) ?? message;
+    return previous.then(load, load);
   }
 
   /** Converts the result of an RPC into an event for the core. `reply` is null if the RPC got no reply. */

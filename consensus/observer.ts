@@ -119,8 +119,8 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#observe({ type: "propose", commands: [], members: list }, () => this.#core.setFirstMembers?.(now, list));
   }
 
-  read(now: number, read: number): boolean {
-    return this.#observe({ type: "read", read }, () => this.#core.read(now, read));
+  read(now: number, readId: number): boolean {
+    return this.#observe({ type: "read", read: readId }, () => this.#core.read(now, readId));
   }
 
   flush(now: number): void {

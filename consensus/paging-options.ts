@@ -16,10 +16,11 @@ export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingO
     // Returns the index from which storage must load entries with their data. `head` is the stored hard state, such as
     // the term and the vote, as an array.
     residentFrom: (head) => {
-      // Paxos stores the last index that is known to be chosen. A new leader needs the data of all later entries, to
-      // propose them again. Raft stores no such index, and its elections need no data: Infinity means no entry.
-      const chosenIndex = head?.[HeadAt.chosen] as number | undefined;
-      return (chosenIndex ?? Infinity) + 1;
+      const chosenIndex = head?.[HeadAt.chosen] as number | null | undefined;
+      // Raft stores no chosen index. Its elections need the data of no entry.
+      if (chosenIndex === undefined || chosenIndex === null) return Infinity;
+      // A new Paxos leader needs the data of all entries that are not known to be chosen, to propose them again.
+      return chosenIndex + 1;
     },
   };
 }

@@ -49,8 +49,12 @@ export class ReadCalls extends Pending<void> {
     const waits = this.#waits;
     if (waits.length === 0) return;
     const applied = this.#channel.appliedIndex;
+
     let count = 0;
-    while (count < waits.length && (waits[count] as { index: number }).index <= applied) count++;
+    for (const wait of waits) {
+      if (wait.index > applied) break;
+      count++;
+    }
     for (const { read } of waits.splice(0, count)) this.resolve(read, undefined);
   };
 }

@@ -101,11 +101,13 @@ export class Reconciler {
   /** Returns the desired members if this server has to work towards them, and otherwise null. */
   #target(): DesiredMembers | null {
     const { desired, log } = this.#options;
-    const target = this.#isStopped || !log.getState().isLeader ? null : desired();
+    if (this.#isStopped || !log.getState().isLeader) return null;
+    const target = desired();
     if (target === null) return null;
 
     const { committed } = log.members();
-    return target.generation < committed.generation || hasReached(committed, target) ? null : target;
+    const isOutdated = target.generation < committed.generation;
+    return isOutdated || hasReached(committed, target) ? null : target;
   }
 
   /** Makes sure that a poll follows if there is work to do, and cancels the next poll if there is none. */
@@ -162,12 +164,14 @@ export class Reconciler {
     samples.push({ at: now, index: commitIndex });
 
     // Under load, a learner with a slow disk or link always lags by the time that it takes to store an entry.
-    const slowMs = Math.max(0, ...followers.map(({ isVoter, slowStoreMs = 0 }) => (isVoter ? 0 : slowStoreMs)));
-    const allowedLagMs = this.#timeoutMs + Math.min(slowMs, MAX_SLOW_LAG_MS);
+    const learners = followers.filter((follower) => !follower.isVoter);
+    const slowestStoreMs = Math.max(0, ...learners.map((learner) => learner.slowStoreMs ?? 0));
+    const allowedLagMs = this.#timeoutMs + Math.min(slowestStoreMs, MAX_SLOW_LAG_MS);
 
     // A learner must have stored what was committed `allowedLagMs` ago. The newest sample of at least that age tells
     // what that was, so drop the first sample while the second one is old enough too.
-    while (now - (samples.at(1)?.at ?? now) >= allowedLagMs) samples.shift();
+    const ageOfSecondSample = (): number => (samples[1] === undefined ? 0 : now - samples[1].at);
+    while (ageOfSecondSample() >= allowedLagMs) samples.shift();
 
     this.#lastChangeIndex ??= commitIndex;
     const caughtUpIndex = samples[0]?.index ?? commitIndex;

@@ -25,8 +25,8 @@ export function wishOf(options: CallOptions & { readonly [WISH]?: TransferWish }
 
 /** Pending transferLeadership calls. Only one transfer runs at a time, and a new one supersedes the old. */
 export class TransferCalls extends Pending<void> {
-  /** The id of the call that waits for the transfer in progress. The list is empty if no call does. */
-  #waiting: number[] = [];
+  /** The id of the call that waits for the transfer in progress, or null if no call does. */
+  #waitingId: number | null = null;
 
   constructor(clock: Clock) {
     super(clock, "leadership transfer", { mayStillHappen: true });
@@ -34,29 +34,33 @@ export class TransferCalls extends Pending<void> {
 
   /** Runs `start` to begin the transfer for call `id`. `start` returns false if there is no transfer target. */
   begin(id: number, start: () => boolean): void {
-    const replaced = this.#waiting;
-    // Starting a transfer ends the previous one, and that outcome must not be mistaken for the new transfer's.
-    this.#waiting = [];
+    // During `start`, the core reports the end of the previous transfer, and the driver calls `end`. That outcome must
+    // settle no call, so none is waiting meanwhile.
+    const previousId = this.#waitingId;
+    this.#waitingId = null;
     try {
       if (!start()) throw new TransferError("there is no other server to take over");
     } catch (error) {
-      this.#waiting = replaced;
+      // The previous transfer goes on.
+      this.#waitingId = previousId;
       return this.reject(id, error as Error);
     }
 
     // Keep the word "superseded" in the message: a client of release 0.6.0 looks for it, and would otherwise retry.
-    for (const old of replaced) this.reject(old, new TransferError("the transfer was superseded by a newer one"));
-    this.#waiting = [id];
+    if (previousId !== null) this.reject(previousId, new TransferError("the transfer was superseded by a newer one"));
+    this.#waitingId = id;
   }
 
   /** Settles the waiting call with the outcome that the core has reported. */
   end(ok: boolean): void {
-    for (const id of this.#waiting.splice(0)) {
-      if (ok) {
-        this.resolve(id, undefined);
-      } else {
-        this.reject(id, new TransferError("the target did not take over in time"));
-      }
+    const id = this.#waitingId;
+    if (id === null) return;
+    this.#waitingId = null;
+
+    if (ok) {
+      this.resolve(id, undefined);
+    } else {
+      this.reject(id, new TransferError("the target did not take over in time"));
     }
   }
 }

@@ -36,8 +36,8 @@ export class BlobReader {
    * @throws CorruptLogError, or the disk's own error
    */
   async buffer(bytes: number): Promise<void> {
-    const bytesBeyond = Math.max(0, this.left - bytes);
-    const wantedEnd = this.length - bytesBeyond;
+    const position = this.length - this.left;
+    const wantedEnd = Math.min(position + bytes, this.length);
     while (this.#bufferedEnd < wantedEnd) {
       this.#add(await (this.#readAhead ?? this.#read()));
       this.#readAhead = this.isBuffered ? null : this.#read();
@@ -51,9 +51,11 @@ export class BlobReader {
     if (length > this.left) throw new InvariantError("the snapshot is damaged: it is truncated");
 
     const copy = new Uint8Array(length);
-    for (let bufferIndex = 0, copied = 0; copied < length; bufferIndex++) {
+    let copied = 0;
+    for (let bufferIndex = 0; copied < length; bufferIndex++) {
       const start = bufferIndex === 0 ? this.#takenOfFirst : 0;
-      const part = this.#buffers.at(bufferIndex)?.subarray(start, start + length - copied);
+      const missing = length - copied;
+      const part = this.#buffers.at(bufferIndex)?.subarray(start, start + missing);
       // The caller has not awaited `buffer`. That happens if a state machine's `restore` reads its snapshot with a
       // plain `for`, so the message is for its author.
       if (part === undefined) throw new InvariantError("this snapshot is streamed from disk; read it with `for await`");
@@ -67,8 +69,10 @@ export class BlobReader {
    * Like `peek`, but consumes the bytes. With `mayLend`, it returns a view instead of a copy if they lie in one buffer.
    */
   take(length: number, mayLend = false): Uint8Array {
-    const view = mayLend ? this.#buffers.at(0)?.subarray(this.#takenOfFirst, this.#takenOfFirst + length) : undefined;
-    const bytes = view?.length === length ? view : this.peek(length);
+    const first = this.#buffers.at(0);
+    const endInFirst = this.#takenOfFirst + length;
+    const canLend = mayLend && first !== undefined && endInFirst <= first.length;
+    const bytes = canLend ? first.subarray(this.#takenOfFirst, endInFirst) : this.peek(length);
     this.left -= length;
     this.#takenOfFirst += length;
 

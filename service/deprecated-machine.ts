@@ -52,10 +52,10 @@ export function snapshotOf(machine: Machine): Iterable<Uint8Array> {
  * @throws InvalidArgumentError if the snapshot does not fit the shape, or if the shape cannot be determined.
  */
 export function restoreInto(machine: Machine, chunks: Iterable<Uint8Array>): void | Promise<void> {
-  const shape = shapeOf(machine);
-  const assumed = assumedShapeOf(machine);
+  const isGuess = detectShape(machine) === "unknown";
+  const assumed = detectOrGuessShape(machine);
   const restoring = machine.restore(assumed === "chunks" ? chunks : (onlyChunk(chunks) as never));
-  if (shape !== "unknown") return restoring;
+  if (!isGuess) return restoring;
 
   // The shape was a guess. Check it once the restore has finished, when `snapshot()` has a state to work on.
   if (restoring instanceof Promise) return restoring.then(() => confirmShape(machine, assumed));
@@ -69,36 +69,38 @@ export function restoreInto(machine: Machine, chunks: Iterable<Uint8Array>): voi
 export function needsUniqueIndexes(machine: Machine): boolean {
   // `apply.length` is the number of declared parameters. Only with exactly one does `apply` ignore the context: with
   // two it takes the context, and `apply(...args)`, whose length is 0, may read it too.
-  return machine.apply.length !== 1 && assumedShapeOf(machine) === "single";
+  return machine.apply.length !== 1 && detectOrGuessShape(machine) === "single";
 }
 
 /** Returns the machine's shape, or a guess if that is unknown. */
-function assumedShapeOf(machine: Machine): Shape {
-  const shape = shapeOf(machine);
+function detectOrGuessShape(machine: Machine): Shape {
+  const shape = detectShape(machine);
   if (shape !== "unknown") return shape;
   return "query" in machine ? "chunks" : "single";
 }
 
-function shapeOf(machine: Machine): Shape {
+/** Returns the machine's shape. The first call for a machine may make the trial call of `snapshot()`. */
+function detectShape(machine: Machine): Shape {
   // Release 0.1.0 had no `hasStableSnapshots`, so a machine that sets it, even to false, has the current shape. Spare
   // it the trial call, because a point-in-time snapshot may hold resources until it is read.
   if (machine.hasStableSnapshots !== undefined && !observedShapes.has(machine)) return "chunks";
   return observedShapes.get(machine) ?? probe(machine);
 }
 
-/**
- * Makes a trial call of `snapshot()`, and returns the shape that `snapshotOf` has recorded, or "unknown" if it threw.
- */
+/** Makes a trial call of `snapshot()`. Records and returns the shape that it shows, or "unknown" if it throws. */
 function probe(machine: Machine): Shape {
+  let shape: Shape;
   try {
-    const snapshot = snapshotOf(machine);
+    const snapshot = machine.snapshot();
+    shape = isBytes(snapshot) ? "single" : "chunks";
     // A program may wrongly have made `snapshot()` async. The first real snapshot reports that mistake. Here, only keep
     // a rejection of the promise from ending the process.
     if (snapshot instanceof Promise) snapshot.catch(() => {});
   } catch {
-    observedShapes.set(machine, "unknown");
+    shape = "unknown";
   }
-  return observedShapes.get(machine) as Shape;
+  observedShapes.set(machine, shape);
+  return shape;
 }
 
 function confirmShape(machine: Machine, assumed: Shape): void {
