@@ -63,8 +63,8 @@ export function removalPoll(options: RemovalPollOptions): (now: number) => void 
     const { leader, me, members } = state;
     if (leader !== null || now < nextAt) return;
 
-    // A cluster with fixed members needs no poll, and must send none: the tests of MIT's labs count the messages.
-    // The members may have changed if the program can supply endpoints for new servers, or the log holds a change.
+    // The members are fixed if no endpoints but the first ones can exist, and the log holds no change. Such a cluster
+    // must send no poll, because the tests of MIT's labs count the messages.
     const mayHaveChanged = ends.isDynamic || members.list.generation > 0;
     if (!mayHaveChanged) return;
 

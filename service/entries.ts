@@ -17,6 +17,7 @@ export const EntryKind = {
   open: 0,
   end: 1,
   batch: 2,
+  /** A no-op. */
   pass: 3,
   plain: 4,
   settings: 5,
@@ -54,13 +55,16 @@ export type Entry<C> =
   /** A no-op. In the read mode "log", queries wait until it is applied. */
   | readonly [kind: typeof EntryKind.pass]
   /**
-   * Makes each replica hash its state, and changes nothing. It is urgent if an operator waits for it. It needs cluster
-   * version 3.
+   * Makes each replica hash its state, and changes nothing. It needs cluster version 3. If an operator waits for the
+   * result, `isUrgent` is true, and the replicas give more of their time to the hashing.
    */
   | readonly [kind: typeof EntryKind.compare, isUrgent: boolean]
   /** A command without a session, proposed by the server itself or written by release 0.1. */
   | readonly [kind: typeof EntryKind.plain, command: C]
-  /** Advances the log time to the leader's value, and sets the size limits for later entries. */
+  /**
+   * Sets the size limits for later entries, and advances the "log time". That is a clock which all replicas read from
+   * the log, so that they agree on which sessions are idle.
+   */
   | readonly [kind: typeof EntryKind.settings, timeMs: number, ...limits: WrittenLimits]
   /**
    * A version entry, which sets the state machine version. Its kind is a distinctive string, not a number: a log of
@@ -70,7 +74,8 @@ export type Entry<C> =
   /** A version entry that sets the cluster version too. This form is used from cluster version 2 on. */
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
 
-// The positions of the fields in each kind of entry above. Position 0 is the kind.
+// The positions of the fields in each kind of entry above. Position 0 is the kind. Only the fields that some code
+// reads by position are listed.
 export const OpenEntryAt = { token: 1, maxSessions: 2 } as const;
 export const EndEntryAt = { session: 1, token: 2 } as const;
 export const BundleEntryAt = { batches: 1 } as const;
@@ -163,13 +168,13 @@ export const END_SESSION: readonly Check[] = [isPositiveInteger, isToken];
  */
 export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
 /**
- * Dummy "EndSession" arguments with which a server makes the leader append an entry that changes nothing. Unlike
- * `NO_SESSION` they get no special treatment, so a leader of any release logs the end of this session, which never
- * existed.
+ * Dummy "EndSession" arguments with which a server makes the leader append an entry that changes nothing. A server that
+ * repairs its snapshot needs such an entry in an idle log, because the new snapshot must have a higher index. Unlike
+ * `NO_SESSION`, these arguments get no special treatment, so they work with a leader of any release.
  */
 export const NEVER_OPENED = [Number.MAX_SAFE_INTEGER - 1, "-".repeat(TOKEN_LENGTH)] as const;
 
-/** Validates a tuple that has one element for each check. @throws InvalidArgumentError */
+/** Validates the arguments of one of the three session methods above, given its checks. @throws InvalidArgumentError */
 export function parseFields(args: unknown, checks: readonly Check[]): readonly unknown[] {
   if (Array.isArray(args) && args.length === checks.length && checks.every((check, i) => check(args[i]))) return args;
   throw malformed("a valid session token, and positive integers as session id and sequence number");

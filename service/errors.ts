@@ -89,14 +89,14 @@ export class SessionExpiredError extends KvraftError {
   override maybeApplied = true;
 
   constructor() {
-    const what =
+    const advice =
       "read to find out whether this write was applied, and in a cluster raise maxSessions if more clients write at once";
-    super("SESSION_EXPIRED", `this client's session has expired: ${what}`);
+    super("SESSION_EXPIRED", `this client's session has expired: ${advice}`);
   }
 }
 
 /**
- * The state machine applied the command, but its result (the "answer") is lost: it is not plain data, so it cannot be
+ * The state machine applied the command, but its result is lost: it is not plain data, so it cannot be
  * encoded into a reply. Code `BAD_REPLY`.
  */
 export class LostAnswerError extends KvraftError {

@@ -10,17 +10,20 @@ export const SINCE = {
   shards: 2,
   /** etcd's commands, and the fields that they need in items, results and snapshots. */
   etcdApi: 2,
-  /** Keys are ordered by their UTF-8 bytes, and a snapshot's header also records the leases' clock. */
+  /**
+   * Keys are ordered by their UTF-8 bytes. The snapshot format that came with this order also records the clock by
+   * which leases expire.
+   */
   byteKeys: 2,
-  /** The log records the leases' clock and their renewals, and one entry can expire many leases. */
+  /** The log records the clock by which leases expire, and their renewals, and one entry can expire many leases. */
   leaseClock: 2,
   /** A lease records the user who created it. */
   leaseOwners: 2,
   /** Large deletes, transactions and the history are applied in bounded steps. */
   boundedWork: 2,
-  /** Leases and the overhead of values count against the size limit. */
+  /** The size limit also counts the memory that leases, and the objects that hold values, take beyond their data. */
   surcharges: 2,
-  /** Watches are streams, and the result of listing keys states its key order and a count. */
+  /** Watches are streams. The same gate adds two fields to the result of listing keys: its key order, and a count. */
   streams: 2,
   /** A transaction can require that a range of keys is unchanged. */
   rangeConditions: 2,
@@ -54,21 +57,24 @@ export const SINCE = {
   /** An entry can expire a lease on the condition that no key is attached to it. */
   expireIfEmpty: 3,
   /**
-   * A store that is restored from a backup starts at a revision that is derived from the time of day. With this
-   * feature, that revision stays within 14 digits if the backup's revisions did.
+   * A store that is restored from a backup starts at a revision that follows the time of day, so that no revision is
+   * used twice. This feature makes that revision smaller: at most 14 digits, unless the backup's revisions had more.
    */
   scaledRestoreFloor: 3,
 
   /**
-   * When replicas are compared, a replica that was copied from another counts as one vote together with its source. An
-   * operator can settle a conflict between replicas.
+   * If the hashes of replicas differ, the majority decides which state is right. With this feature, a replica that was
+   * copied from another does not count a second time, and an operator can settle a conflict.
    */
   independentWitnesses: 4,
   /** The source's replicas confirm a shard's digest before its move is published. */
   confirmedMoves: 4,
   /** Moving a shard, or abandoning a lost shard group, reserves disk space at its target. */
   diskClaims: 4,
-  /** A log entry cancels ("recalls") the watches and paged reads that a leader served while its state had diverged. */
+  /**
+   * A leader's state may turn out to have diverged from the other replicas'. A log entry then invalidates ("recalls")
+   * the watches and paged reads that it has served.
+   */
   recalls: 4,
   /** A key with a TTL has a wall-clock deadline, and the time that a host was suspended counts as downtime. */
   ttlDeadlines: 4,

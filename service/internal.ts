@@ -3,6 +3,7 @@
 // A type that is marked as internal is stripped from the generated declarations, so its re-export needs the same mark.
 
 export * from "./index.js";
+// The layers above the service checksum their data with this, without importing storage themselves.
 export { extendChecksum } from "../storage/index.js";
 
 // The client.

@@ -7,7 +7,7 @@ import { EncodeError, isWellFormed } from "../runtime/index.js";
 import { Status, type Reply } from "./messages.js";
 import { encodeForCache, type Result } from "./results.js";
 
-/** A server keeps this many of the latest reasons. Without one, the client's error is less exact. */
+/** A server keeps this many of the latest reasons. If a reason is gone, the client reports a general one. */
 const MAX_REASONS = 1024;
 /**
  * A reason quotes the property names of a result, which may have any length. A longer reason is not kept, and the
@@ -26,6 +26,7 @@ const ASYNC_APPLY_REASON = "apply() returned a promise; make it synchronous, wit
 const withRemedy = (problem: string): string =>
   problem.includes("; ") ? problem : `${problem}; return plain data from apply()`;
 
+/** Encodes the results of commands, and remembers the reason for each result that could not be encoded. */
 export class LostResults {
   /** The reasons by session and sequence number, oldest first. */
   readonly #reasons = new Map<string, string>();
@@ -49,7 +50,8 @@ export class LostResults {
     const [status, server, results, hint = []] = reply;
     if (!results.includes(null)) return reply;
     const reasons = results.map((_, i) => this.#reasons.get(`${session} ${firstSeq + i}`) ?? null);
-    // The optional fourth field of the reply must be present, so that the reasons are at `REASONS_AT`.
+    // The fourth field of a reply is an optional hint to the client (messages.ts). It is sent even if it is empty, so
+    // that the reasons come fifth. The published type `Reply` does not list them, hence the cast.
     return [status, server, results, hint, reasons] as unknown as Reply;
   }
 

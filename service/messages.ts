@@ -17,8 +17,8 @@ export const Method = {
   /**
    * Takes `[queries, isLongPoll]`, and returns one result per query. `isLongPoll` has three values:
    * - true: a long poll, which may wait for later commands.
-   * - false: a plain read, as clients up to release 0.6.0 send it.
-   * - null: a plain read that the server may turn into a long poll. Later clients send this instead of false.
+   * - null: a plain read, which the server may turn into a long poll.
+   * - false: a plain read, which the server may not turn into one. Only clients up to release 0.6.0 send this.
    */
   ask: "Ask",
   /** Takes `[session, token]`, and returns no results. The status is `expired` if the session does not exist. */
@@ -30,8 +30,8 @@ export const Method = {
    */
   rules: "Rules",
   /**
-   * Takes `[]`, and returns the server's wall-clock time, or null if it has none. Leaders send it from cluster version
-   * 3 on.
+   * Takes `[]`, and returns the server's wall-clock time, or null if it has none. From cluster version 3 on, a leader
+   * calls this on the other voters, so that one wrong clock cannot make a TTL expire early.
    */
   clock: "Clock",
 } as const;
@@ -54,17 +54,19 @@ export const Status = {
 } as const;
 
 /**
- * Says why one command or query of a request was denied.
+ * Says why one command or query of a request was denied. `index` is the position of the call in its request, and `why`
+ * is the error message. `hasMap` says whether the service holds a shard map, by which the client can route.
  *
- * - `index`: the position of the call in its request.
- * - `why`: the error message.
- * - `isVersion`: despite its name, this field has two uses. True means that the call needs a higher version. A string
- *   is the error code of a temporary condition, and means that an earlier copy of the request may have been applied.
- * - `code`: the error code of a call that the service accepts from no caller.
- * - `hasMap`: whether the service holds a shard map, by which the client can route.
+ * The two fields in between select the kind of denial:
  *
- * A temporary condition cannot use `code`, because a client of release 0.2.0 would conclude that nothing was applied.
- * Such a client reports a string in `isVersion` as NOT_PERMITTED.
+ *     isVersion        code             the call is denied because
+ *     absent or false  absent           its caller lacks permission
+ *     true             absent           it needs a higher version
+ *     absent or false  an error code    it is never allowed, whoever the caller is
+ *     an error code    absent           of a temporary condition; an earlier copy may have been applied
+ *
+ * The last kind puts its code into `isVersion` for the sake of clients of release 0.2.0. They would conclude from
+ * `code` that nothing was applied. As it is, they report NOT_PERMITTED.
  */
 export type Denial = readonly [
   index: number,
@@ -75,9 +77,9 @@ export type Denial = readonly [
 ];
 
 /**
- * The error code of a call for which the program's `isCommand`, `minRules` or guard has refused or thrown. It is sent
- * as a temporary condition (see `Denial`), because a previous leader may have run another version of the program, and
- * applied an earlier copy of the call.
+ * The error code of a call that one of the program's own checks has failed: `isCommand`, `minRules` or the guard either
+ * refused the call, or threw. It is sent as a temporary condition (see `Denial`), because a previous leader may have
+ * run another version of the program, and applied an earlier copy of the call.
  */
 export const HANDLER_FAILED = "HANDLER_FAILED";
 export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
@@ -90,8 +92,8 @@ export type Reply =
   /**
    * A successful reply. `answers` is shorter than the request if the remaining results did not fit.
    *
-   * The meaning of `open` depends on the request. For queries, it lists the indexes of those that are still unanswered,
-   * which the client must resend one by one. For commands, it is a hint to the client: `LEAVE` or `OTHERS_WRITE`.
+   * In a reply to queries, `open` lists the indexes of those that are still unanswered. The client must resend them one
+   * by one. A reply to commands has no such list, and uses the same position for a hint: `LEAVE` or `OTHERS_WRITE`.
    */
   | readonly [status: typeof Status.ok, server: number, answers: readonly unknown[], open?: readonly number[]]
   | readonly [status: typeof Status.notLeader, server: number, leader: number | null, why?: string]
@@ -108,13 +110,16 @@ export const RefusedReplyAt = { server: 1, why: 2 } as const;
 export const DeniedReplyAt = { server: 1, denials: 2 } as const;
 export const StoppedReplyAt = { server: 1, why: 2, servers: 3 } as const;
 
+// The hints in a reply to commands. They take the place of `open`, a list of indexes. So each is a list too, and holds
+// a negative number, which no index can be.
+
 /**
- * Sent as `open` in a reply to commands: other clients are waiting for a session, so the client should end its own and
- * open another for its next command.
+ * Asks the client to give up its session, because other clients are waiting for one. The client opens a new session for
+ * its next command.
  */
 export const LEAVE: readonly number[] = [-1];
 /**
- * Sent as `open` in a reply to commands: other sessions write too. A client that writes alone sends ever larger
+ * Tells the client that other sessions write too. A client that writes alone sends ever larger
  * requests. It should now return to the normal size, because the other sessions' writes wait behind its requests.
  * Clients before 0.12.0 ignore it.
  */

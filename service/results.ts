@@ -28,8 +28,8 @@ const MAX_HEADER_BYTES = 9;
 const MAX_BYTES_PER_CHAR = 3;
 
 /**
- * Returns as many results as fit into a reply, but at least one, and computes at most one more. It stops early once
- * `isEnough` returns true. The client asks again for the rest.
+ * Computes the results of `items` in order, until the reply is full or `isEnough` returns true. The result that no
+ * longer fits is discarded, unless it is the first. The client asks again for the rest.
  */
 export function firstResults<T>(
   items: readonly T[],
@@ -63,7 +63,9 @@ function maxBytesOf(value: Field): number {
 }
 
 /**
- * Copies a query's result. Arrays of primitives stay arrays, so that they are encoded only once. @throws EncodeError
+ * Copies a query's result. Primitives, and arrays of them, are copied as they are, because the reply will be encoded as
+ * a whole anyway. Any other value is copied by encoding it.
+ * @throws EncodeError
  */
 export function copyResult(result: unknown): Field {
   const copy = copyPlain(result, 0);
@@ -96,11 +98,12 @@ export function decodeResult(result: unknown): unknown {
 /** Copies a command's result for the session's cache. @throws EncodeError */
 export function encodeForCache(result: unknown): Result {
   const encoded = encodeResult(result);
-  // Count the copying on the process's work meter, which measures how much a step of applying has done.
+  // Report the copied bytes as work done. A server that applies a large entry yields after a certain amount of work.
   if (typeof encoded !== "number") chargeBytes(encoded.length);
   return encoded;
 }
 
+/** Returns the size of the encoded results in a session's cache. Numbers and null count as 0. */
 export function bytesOf(results: readonly Result[]): number {
   return results.reduce<number>((bytes, result) => bytes + (result instanceof Uint8Array ? result.length : 0), 0);
 }

@@ -76,8 +76,8 @@ export async function* streamChunks(
   buffer.add(MAGIC);
 
   const iterator = checkChunks(chunks)[Symbol.iterator]();
-  let writeBeganAt = clock.now();
-  const hasFilledTooLong = (): boolean => atTurnEnd !== undefined && clock.now() - writeBeganAt >= MAX_FILL_MS;
+  let fillingBeganAt = clock.now();
+  const hasFilledTooLong = (): boolean => atTurnEnd !== undefined && clock.now() - fillingBeganAt >= MAX_FILL_MS;
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
     buffer.add(encodeLength(next.value.length));
     buffer.add(next.value);
@@ -89,13 +89,13 @@ export async function* streamChunks(
     yield buffer.take();
 
     // Pause before the next write: only for one turn of the event loop if the snapshot is behind, and else to throttle.
-    const workedMs = clock.now() - writeBeganAt;
+    const workedMs = clock.now() - fillingBeganAt;
     if (atTurnEnd !== undefined && isBehind()) {
       await new Promise<void>((resolve) => atTurnEnd(resolve));
     } else if (atTurnEnd !== undefined && workedMs > 0) {
       await clock.sleep(Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS));
     }
-    writeBeganAt = clock.now();
+    fillingBeganAt = clock.now();
   }
 
   buffer.add(encodeLength(END));
@@ -142,7 +142,7 @@ const decodeLength = (prefix: Uint8Array): number => prefix.reduce((sum, byte) =
  * @throws InvalidArgumentError
  */
 export function listedChunks(method: string, chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
-  // A Uint8Array is iterable too, but yields numbers.
+  // A Uint8Array is iterable too, but yields numbers. An empty one yields nothing, so it passes as an empty list.
   if (hasMethod(chunks, Symbol.iterator) && !(isBytes(chunks) && chunks.length > 0)) return chunks;
   throw notChunksError(method, chunks);
 }
@@ -184,10 +184,13 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   readonly isOld: boolean;
   /**
    * @internal True if the server is loading this snapshot from its own storage as it starts. False if, for example, the
-   * leader sent it. The key/value store may put off decoding the history only in the first case.
+   * leader sent it. In the first case, a state machine may put off some of its decoding, to start sooner.
    */
   [Internal.isOwnSnapshot] = false;
-  /** @internal A reader that changes no chunk may set this. It then gets views in place of copies. */
+  /**
+   * @internal Whether this iterator lends out views of its own buffers, instead of copies. A state machine that changes
+   * no chunk may turn this on.
+   */
   [Internal.lendsChunks] = false;
 
   constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
@@ -205,8 +208,8 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 
   /**
    * @internal Makes the restore check the heap before each step, so that it fails with an error before V8 runs out of
-   * memory. `makeCheck` is the runtime's factory for that check. `logBytes` returns the size of the log after the
-   * snapshot, which must fit too.
+   * memory. `logBytes` returns the size of the log after the snapshot, which must fit too. `makeCheck` creates the
+   * check. The caller takes it from the runtime, which offers it under the same symbol as this method.
    */
   [Internal.guardHeap](makeCheck: Runtime[typeof Internal.guardHeap], logBytes?: () => number): void {
     this.#checkHeap = makeCheck?.(() => this[Internal.progress], logBytes);
@@ -230,8 +233,8 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   }
 
   /**
-   * Whether a restore should use `for await`. This does not depend on the number of chunks. It is true if some of them
-   * are still on disk, or if they have so many bytes that a plain `for` would block the event loop.
+   * Whether the chunks hold too many bytes for a plain `for`, so that a restore should use `for await`. That is so if
+   * some are still on disk, or if reading them all at once would block the event loop.
    */
   get areMany(): boolean {
     return (
@@ -291,8 +294,8 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 }
 
 /**
- * Opens a snapshot that is only in its file. If `isStreamed`, the caller must use `for await`, or call `prefetch`
- * before each chunk. Otherwise the whole snapshot is read first.
+ * Opens a snapshot whose bytes are on disk, and not in memory. If `isStreamed`, the caller must use `for await`, or
+ * call `prefetch` before each chunk. Otherwise the whole snapshot is read first.
  */
 export async function openChunks(data: SnapshotBlob, runtime: Runtime, isStreamed: boolean): Promise<SnapshotChunks> {
   const bytes = new BlobReader(data);

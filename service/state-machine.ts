@@ -31,8 +31,9 @@ export interface StateLimits {
    */
   readonly historyBytes?: number;
   /**
-   * Maximum bytes of the state on V8's heap: the keys, and all but large values. Below cluster version 3 it bounds the
-   * whole state, because an older replica may hold all of it there. Default: no limit.
+   * Maximum bytes of the state on V8's heap. Keys and small values count, but large values are kept outside the heap.
+   * Below cluster version 3, large values count too, because an older replica may keep them on its heap. Default: no
+   * limit.
    */
   readonly heapBytes?: number;
   /**
@@ -44,6 +45,7 @@ export interface StateLimits {
 /** @internal The memory of one member. A figure is Infinity if the member does not know it. */
 export interface MemoryReport {
   readonly id: number;
+  /** Identifies the member's storage. A member that replaces another keeps the id, but has a new incarnation. */
   readonly incarnation: string;
   readonly heapBytes: number;
   readonly memoryBytes: number;
@@ -53,9 +55,9 @@ export interface MemoryReport {
 export interface LimitBasis {
   readonly reports: readonly MemoryReport[];
   /**
-   * From cluster version 4 on, the limits are normally those that a majority of the voters can hold. Before, the
-   * leader's memory alone set them. True means that this old rule still applies, because the state was already too
-   * large for a majority when the cluster was upgraded.
+   * Normally false: the limits are those that a majority of the voters can hold. True if the leader's memory alone sets
+   * them, as it did before cluster version 4. An upgraded cluster keeps that rule if its state was already too large
+   * for a majority.
    */
   readonly keepsOldLimit: boolean;
   /** The id of the member whose memory sets the limit `heapBytes`. */
@@ -87,6 +89,9 @@ export function writtenLimits({
 }: StateLimits): WrittenLimits {
   const written = (limit: number): number => (limit === Infinity ? 0 : limit);
   const common = [written(valueBytes), written(stateBytes), written(keys), historyBytes] as const;
+
+  // The last two fields came with cluster versions 3 and 4. They are left out unless they are needed, so that a cluster
+  // at an older version keeps its format.
   if (basis !== undefined) return [...common, written(heapBytes), basis];
   return heapBytes === Infinity ? common : [...common, heapBytes];
 }
@@ -131,22 +136,6 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    */
   apply(command: C, context: ApplyContext): R;
   /**
-   * @internal Returns the work of `apply` as a generator, between whose steps the server may yield to the event loop.
-   * Returns undefined if `apply` is quick for this command. If a state machine has this method, the server may also
-   * yield between the commands of one entry. It runs no query and takes no snapshot until the whole entry is applied.
-   */
-  [Internal.stepsOf]?(command: C, context: ApplyContext): Steps<R> | undefined;
-  /**
-   * @internal Called for a version entry just before `onRules`. It does the slow part of an upgrade in steps, between
-   * which the server may yield.
-   */
-  [Internal.prepareRules]?(rules: number): Steps;
-  /**
-   * @internal Called with the log's cluster version after each version entry and each restore. It is for a state
-   * machine that depends on the cluster version, but keeps a state machine version of its own.
-   */
-  [Internal.onClusterVersion]?(clusterVersion: number): void;
-  /**
    * Answers a query without changing the state. Returns plain data, or a promise of it if the query must wait for later
    * commands (a long poll). A waiting query blocks no other call.
    */
@@ -178,9 +167,9 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
   readonly hasStableSnapshots?: boolean;
   /**
    * Lets the nodes of a cluster compare their replicas. Returns bytes that describe the state, and are identical on all
-   * correct replicas once concatenated. `snapshot` need not promise that, for example if it writes a Map in insertion
-   * order. The same rules apply as for `snapshot`, including `hasStableSnapshots`. Default: the replicas are not
-   * compared.
+   * correct replicas once concatenated. The bytes of `snapshot` may differ between correct replicas, for example if it
+   * writes a Map in insertion order, so they cannot serve. Otherwise the same rules apply as for `snapshot`, including
+   * `hasStableSnapshots`. Default: the replicas are not compared.
    * @example
    * canonicalSnapshot() { return [Buffer.from(JSON.stringify([...this.accounts].sort()))]; }
    */
@@ -190,12 +179,34 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * which yields to the event loop. No other method is called until the restore has finished.
    */
   restore(chunks: Iterable<Uint8Array>): void | Promise<void>;
+
+  // The remaining members are for kvraft's own modules.
+
+  /**
+   * @internal Returns the work of `apply` as a generator, between whose steps the server may yield to the event loop.
+   * Returns undefined if `apply` is quick for this command. If a state machine has this method, the server may also
+   * yield between the commands of one entry. It runs no query and takes no snapshot until the whole entry is applied.
+   */
+  [Internal.stepsOf]?(command: C, context: ApplyContext): Steps<R> | undefined;
+  /**
+   * @internal Called for a version entry just before `onRules`. It does the slow part of an upgrade in steps, between
+   * which the server may yield.
+   */
+  [Internal.prepareRules]?(rules: number): Steps;
+  /**
+   * @internal Called with the log's cluster version after each version entry and each restore. It is for a state
+   * machine that depends on the cluster version, but keeps a state machine version of its own.
+   */
+  [Internal.onClusterVersion]?(clusterVersion: number): void;
   /**
    * @internal True if `restore` reads a large snapshot with `for await`. The server can then stream the chunks from
    * disk, instead of loading them all first. `SnapshotChunks.areMany` tells `restore` whether a snapshot is large.
    */
   readonly [Internal.streamsRestore]?: boolean;
-  /** @internal If this state machine is an adapter, the program's object that holds the state. */
+  /**
+   * @internal Set if this state machine only wraps an object of the program, as that of a `PaxosNode` does. Warnings
+   * about the state machine then refer to that object. Null means the same as absent.
+   */
   readonly [Internal.wrapped]?: object | null;
 }
 
@@ -207,8 +218,8 @@ export interface Replicated<E, R> {
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
   /**
-   * The size of one write to storage. The chunks of a point-in-time snapshot (`hasStableSnapshots`) are collected until
-   * they have about this many bytes, and then written together. Default: 256 KB.
+   * The bytes per write when a snapshot is stored. The chunks of a point-in-time snapshot (`hasStableSnapshots`) are
+   * collected until they have about this many bytes, and then written together. Default: 256 KB.
    */
   readonly pieceBytes?: number;
   /** Replaces the state with a snapshot whose last included entry is `index`. */

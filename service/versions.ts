@@ -43,9 +43,12 @@ export interface ClusterView {
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
-  /** @internal Like `reachedVersion`, but it considers a log only if each of `members` is a member of that log too. */
+  /** @internal Like `reachedVersion`, but only among the groups that include all of `members`. */
   readonly [Internal.versionReachedWith]?: (members: MemberList) => number;
-  /** @internal Whether another group has a member that `polled` lacks, and that may not support a higher version. */
+  /**
+   * @internal Whether another group has a member that is not in `polled`. Such a member might run an older release, and
+   * the poll would not have shown that.
+   */
   readonly [Internal.hasUnpolledMembers]?: (polled: MemberList) => Promise<boolean>;
   /** @internal If set, the cluster version rises above this one only for a client that needs more. */
   readonly [Internal.restingVersion]?: number;
@@ -95,19 +98,25 @@ function commonRules(reports: readonly VersionReport[]): number {
   return Math.min(...reports.map(([maxRules]) => maxRules));
 }
 
-/** Raises the versions of one log while this server leads. */
+/**
+ * Raises the versions of one log while this server leads. It works in rounds. A round polls the other members for the
+ * versions that they support, and proposes a version entry if a version can rise.
+ *
+ * A round compares two cluster versions. The "adopted" one is already in force, in this group or another, so it needs
+ * no poll. The "allowed" one also counts the poll's answers. If it is higher, this group is the one that chooses it.
+ */
 export class Upgrader {
   readonly #options: UpgraderOptions;
-  /** The poll in progress. */
+  /** The round in progress. */
   #round: Promise<void> | undefined;
   #timer: TimerHandle | undefined;
-  /** The cluster version to rise to, if all servers support and allow it. */
-  #goal: number;
+  /** The newest cluster version, or for an embedded store the highest that it has needed. `max` may not allow it. */
+  #wantedCluster: number;
 
   constructor(options: UpgraderOptions) {
     this.#options = options;
-    this.#goal = options.view[Internal.restingVersion] ?? CLUSTER_VERSION;
-    options.log.onStateChange(() => this.#poll());
+    this.#wantedCluster = options.view[Internal.restingVersion] ?? CLUSTER_VERSION;
+    options.log.onStateChange(() => this.#upgradePeriodically());
   }
 
   report(): VersionReport {
@@ -119,10 +128,10 @@ export class Upgrader {
   async begin(): Promise<void> {
     const { inForce, propose, readBarrier } = this.#options;
     // If this server would use nothing above the first versions, no poll is needed: every server supports those.
-    if (!this.#isBelowTarget()) return void (await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES }));
+    if (!this.#wantsUpgrade()) return void (await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES }));
 
     await readBarrier();
-    if (inForce().rules < FIRST_RULES) await this.#raise();
+    if (inForce().rules < FIRST_RULES) await this.#joinOrStartRound();
   }
 
   /**
@@ -133,45 +142,42 @@ export class Upgrader {
     const { inForce, max, view } = this.#options;
     if (view[Internal.restingVersion] === undefined || needed > max.cluster || needed <= inForce().cluster) return;
 
-    this.#goal = Math.max(this.#goal, needed);
-    // A poll in progress may already have proposed the previous goal.
+    this.#wantedCluster = Math.max(this.#wantedCluster, needed);
+    // A round in progress may already have proposed a lower version.
     await this.#round;
-    if (this.#isBelowTarget()) await this.#raise();
+    if (this.#wantsUpgrade()) await this.#joinOrStartRound();
   }
 
   /** Whether a version in force is lower than this server would like. The other members may still hold it back. */
-  #isBelowTarget(): boolean {
+  #wantsUpgrade(): boolean {
     const { max, view, inForce } = this.#options;
     const { cluster, rules } = inForce();
-    const ownTarget = Math.min(max.cluster, this.#goal);
+    const ownTarget = Math.min(max.cluster, this.#wantedCluster);
     // A version that another group has reached is adopted even if it is above this server's own target.
     const targetCluster = Math.max(ownTarget, view.reachedVersion());
     return cluster < targetCluster || Math.max(rules, FIRST_RULES) < max.rules;
   }
 
-  /**
-   * Polls the servers for their supported versions and upgrades, until no version can rise or this server stops
-   * leading.
-   */
-  #poll(): void {
+  /** Starts a round now and at intervals, until no version can rise or this server stops leading. */
+  #upgradePeriodically(): void {
     const { clock, log } = this.#options;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timer = undefined;
     if (!log.getState().isLeader) return;
 
-    // Stop polling only at the goal. Below it, the timer keeps running even while `maxClusterVersion` holds this leader
+    // Stop only at the wanted version. Below it, the timer keeps running even while `max` holds this leader
     // back, because another group may reach a higher version, which this group must then adopt.
-    if (this.#options.inForce().cluster >= this.#goal && !this.#isBelowTarget()) return;
-    this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
+    if (this.#options.inForce().cluster >= this.#wantedCluster && !this.#wantsUpgrade()) return;
+    this.#timer = clock.setTimeout(() => this.#upgradePeriodically(), POLL_INTERVAL_MS);
 
     // A leader that is held back has nothing to ask in this round.
-    if (!this.#isBelowTarget()) return;
-    // Ignore an upgrade that failed from lost leadership or overload: the next poll, or the next leader, tries again.
-    this.#raise().catch(ignoreExpected);
+    if (!this.#wantsUpgrade()) return;
+    // Ignore an upgrade that failed from lost leadership or overload: the next round, or the next leader, tries again.
+    this.#joinOrStartRound().catch(ignoreExpected);
   }
 
-  /** Polls the servers for their versions and proposes an upgrade if possible. Concurrent callers share one poll. */
-  #raise(): Promise<void> {
+  /** Concurrent callers share one round. */
+  #joinOrStartRound(): Promise<void> {
     return (this.#round ??= this.#runRound().finally(() => (this.#round = undefined)));
   }
 
@@ -182,7 +188,7 @@ export class Upgrader {
 
     const peers = this.#options.peers();
     const members = log.members?.().latest;
-    const reports = this.#isBelowTarget() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
+    const reports = this.#wantsUpgrade() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
     const answers = reports.filter((report) => report !== null);
 
     // The other groups adopt a version that this one chooses, so the poll must have covered their members too.
@@ -191,7 +197,7 @@ export class Upgrader {
     let mustOnlyAdopt: boolean | undefined = false;
     if (choosesVersion && members !== undefined) mustOnlyAdopt = await view[Internal.hasUnpolledMembers]?.(members);
 
-    // A server that was added during the poll has not been asked, so the next poll decides.
+    // A server that was added during the poll has not been asked, so the next round decides.
     if (members !== undefined && !isSameList(members, log.members().latest)) return;
 
     // Compute the versions again, because this log or another may have risen during the await above.
@@ -240,7 +246,7 @@ export class Upgrader {
     const mayChooseCluster = haveAllAnswered || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
     let cluster = this.#adoptedVersion(others, peerCount);
     if (mayChooseCluster) {
-      const chosen = Math.min(commonClusterVersion(reports), this.#goal);
+      const chosen = Math.min(commonClusterVersion(reports), this.#wantedCluster);
       cluster = Math.max(cluster, chosen);
     }
 
