@@ -75,6 +75,7 @@ export type Denial = readonly [
   code?: string,
   hasMap?: boolean,
 ];
+export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
 
 /**
  * The error code of a call that one of the program's own checks has failed: `isCommand`, `minRules` or the guard either
@@ -82,7 +83,6 @@ export type Denial = readonly [
  * run another version of the program, and applied an earlier copy of the call.
  */
 export const HANDLER_FAILED = "HANDLER_FAILED";
-export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
 
 /**
  * The reply of every method. `server` is the id of the replying server. A client's endpoints may be in any order, so it

@@ -31,6 +31,8 @@ const END = 0xffff_ffff;
  * efficient on disk.
  */
 const WRITE_BYTES = 256 << 10;
+/** The write buffer starts a quarter larger than a write, because the last chunk of a write usually overshoots. */
+const MIN_BUFFER_BYTES = WRITE_BYTES + WRITE_BYTES / 4;
 /**
  * If the log grows faster than the snapshot is written, the snapshot is "behind". Its writes are then this many times
  * as large, because each write must wait for a turn of a busy event loop.
@@ -111,7 +113,7 @@ class WriteBuffer {
   add(bytes: Uint8Array): void {
     const length = this.length + bytes.length;
     if (length > this.#bytes.length) {
-      const grown = new Uint8Array(Math.max(length, 2 * this.#bytes.length, WRITE_BYTES + WRITE_BYTES / 4));
+      const grown = new Uint8Array(Math.max(length, 2 * this.#bytes.length, MIN_BUFFER_BYTES));
       grown.set(this.#bytes.subarray(0, this.length));
       this.#bytes = grown;
     }
@@ -142,9 +144,10 @@ const decodeLength = (prefix: Uint8Array): number => prefix.reduce((sum, byte) =
  * @throws InvalidArgumentError
  */
 export function listedChunks(method: string, chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+  if (!hasMethod(chunks, Symbol.iterator)) throw notChunksError(method, chunks);
   // A Uint8Array is iterable too, but yields numbers. An empty one yields nothing, so it passes as an empty list.
-  if (hasMethod(chunks, Symbol.iterator) && !(isBytes(chunks) && chunks.length > 0)) return chunks;
-  throw notChunksError(method, chunks);
+  if (isBytes(chunks) && chunks.length > 0) throw notChunksError(method, chunks);
+  return chunks;
 }
 
 function* checkChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
@@ -227,9 +230,14 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 
   /** @internal Reads the next chunk into memory, or with `isAll` all remaining ones. */
   async [Internal.prefetch](isAll = false): Promise<void> {
-    await this.#reader.buffer(isAll || this.isOld ? Infinity : LENGTH_BYTES);
+    // An old snapshot is a single chunk, so its next chunk is all of it.
+    const wantsAll = isAll || this.isOld;
+    await this.#reader.buffer(wantsAll ? Infinity : LENGTH_BYTES);
     if (this[Internal.isBuffered]) return;
-    await this.#reader.buffer(LENGTH_BYTES + decodeLength(this.#reader.peek(LENGTH_BYTES)));
+
+    // The read above has brought in the next chunk's length. Now read the chunk itself.
+    const chunkLength = decodeLength(this.#reader.peek(LENGTH_BYTES));
+    await this.#reader.buffer(LENGTH_BYTES + chunkLength);
   }
 
   /**

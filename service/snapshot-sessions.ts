@@ -1,10 +1,8 @@
 import { decode, encode, Internal } from "../runtime/index.js";
 import { clusterTag, splitClusterTag } from "./entries.js";
 import type { SessionRow } from "./server/sessions.js";
+import type { HeaderFields } from "./snapshot-header.js";
 import { limitsIn, writtenLimits, type WrittenLimits } from "./state-machine.js";
-
-/** The fields of a snapshot's header that follow the cluster version. `rules` is the state machine version. */
-type HeaderFields = readonly [rules: number, sessionChunkCount: number, timeMs: number, ...limits: WrittenLimits];
 
 const NO_SESSION_CHUNKS = 0;
 
@@ -14,7 +12,7 @@ const NO_SESSION_CHUNKS = 0;
  *
  * - It ends each of them with a log entry. `ids` holds their ids.
  * - It starts from a new snapshot. `header` is the first chunk for that snapshot. It has the same versions and limits,
- *   but lists no sessions, and no reports of the old members' memory.
+ *   but lists no sessions, and says nothing about the old cluster's members.
  */
 export function splitSessions(snapshot: Iterable<Uint8Array>): { readonly ids: number[]; readonly header: Uint8Array } {
   const chunks = snapshot[Symbol.iterator]();
@@ -22,11 +20,15 @@ export function splitSessions(snapshot: Iterable<Uint8Array>): { readonly ids: n
 
   const [clusterVersion, fields] = splitClusterTag(decodeNextChunk());
   const [rules, sessionChunkCount, timeMs, ...limits] = fields as HeaderFields;
-  const sessions = Array.from({ length: sessionChunkCount }, decodeNextChunk).flat() as SessionRow[];
+
+  const ids: number[] = [];
+  for (let count = 1; count <= sessionChunkCount; count++) {
+    for (const [id] of decodeNextChunk() as SessionRow[]) ids.push(id);
+  }
 
   const newLimits = withoutMemoryReports(limits);
   const newFields: HeaderFields = [rules, NO_SESSION_CHUNKS, timeMs, ...newLimits];
-  return { ids: sessions.map(([id]) => id), header: encode([...clusterTag(clusterVersion), ...newFields]) };
+  return { ids, header: encode([...clusterTag(clusterVersion), ...newFields]) };
 }
 
 /** Size limits may include their basis: the reports of each member's memory, from which the leader derived them. */

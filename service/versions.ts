@@ -60,6 +60,32 @@ export interface ClusterView {
  */
 export type VersionReport = readonly [maxRules: number, maxCluster?: number, isNew?: boolean, rulesInForce?: number];
 
+// ---- what a version in force means for calls ------------------------------------------------------------------------
+
+/**
+ * Returns the size limits that a leader puts into force under this cluster version. Before the feature "memoryBudget",
+ * the log has no separate heap limit, and a replica may hold the whole state on its heap. So the heap limit then caps
+ * the size of the whole state.
+ */
+export function limitsUnder(clusterVersion: number, limits: StateLimits): StateLimits {
+  const { heapBytes, ...others } = limits;
+  if (supports(clusterVersion, "memoryBudget") || heapBytes === undefined) return limits;
+  return { ...others, stateBytes: Math.min(others.stateBytes, heapBytes) };
+}
+
+/**
+ * Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's.
+ */
+export function versionTooLow(needed: number, inForce: number, isCluster: boolean): string {
+  const [what, setting] = isCluster ? ["cluster version", "maxClusterVersion"] : ["state machine version", "maxRules"];
+  return (
+    `this call needs ${what} ${needed}, but version ${inForce} is in force; upgrade and start all nodes, and remove ` +
+    `${setting} if it is set. "kvraft status" shows the versions`
+  );
+}
+
+// ---- raising the versions -------------------------------------------------------------------------------------------
+
 export interface UpgraderOptions {
   readonly clock: Clock;
   readonly log: ReplicatedLog;
@@ -127,8 +153,11 @@ export class Upgrader {
   /** Resolves once the log has a version entry, which must precede every other entry. Rejects as `Rsm.submit` does. */
   async begin(): Promise<void> {
     const { inForce, propose, readBarrier } = this.#options;
-    // If this server would use nothing above the first versions, no poll is needed: every server supports those.
-    if (!this.#wantsUpgrade()) return void (await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES }));
+    if (!this.#wantsUpgrade()) {
+      // The first versions are all that this server wants. Every server supports those, so no poll is needed.
+      await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES });
+      return;
+    }
 
     await readBarrier();
     if (inForce().rules < FIRST_RULES) await this.#joinOrStartRound();
@@ -152,10 +181,11 @@ export class Upgrader {
   #wantsUpgrade(): boolean {
     const { max, view, inForce } = this.#options;
     const { cluster, rules } = inForce();
-    const ownTarget = Math.min(max.cluster, this.#wantedCluster);
-    // A version that another group has reached is adopted even if it is above this server's own target.
-    const targetCluster = Math.max(ownTarget, view.reachedVersion());
-    return cluster < targetCluster || Math.max(rules, FIRST_RULES) < max.rules;
+    const canChooseHigher = cluster < Math.min(max.cluster, this.#wantedCluster);
+    const canAdoptHigher = cluster < view.reachedVersion();
+    // The step from 0 to `FIRST_RULES` is no upgrade: `begin` takes it in any case.
+    const hasNewerRules = max.rules > Math.max(rules, FIRST_RULES);
+    return canChooseHigher || canAdoptHigher || hasNewerRules;
   }
 
   /** Starts a round now and at intervals, until no version can rise or this server stops leading. */
@@ -178,24 +208,32 @@ export class Upgrader {
 
   /** Concurrent callers share one round. */
   #joinOrStartRound(): Promise<void> {
-    return (this.#round ??= this.#runRound().finally(() => (this.#round = undefined)));
+    this.#round ??= this.#runRound().finally(() => {
+      this.#round = undefined;
+    });
+    return this.#round;
   }
 
   async #runRound(): Promise<void> {
     const { inForce, log, propose, readBarrier, view } = this.#options;
-    // After a restart, a version entry may be in the log but not applied yet. Once caught up, skip the read barrier.
-    if (log.lag?.().isCurrent !== true) await readBarrier();
+    // Catch up first: after a restart, a version entry may be in the log but not applied yet.
+    const isCaughtUp = log.lag?.().isCurrent === true;
+    if (!isCaughtUp) await readBarrier();
 
     const peers = this.#options.peers();
+    // This is undefined with a program's own engine, if that has fixed members.
     const members = log.members?.().latest;
     const reports = this.#wantsUpgrade() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
     const answers = reports.filter((report) => report !== null);
 
-    // The other groups adopt a version that this one chooses, so the poll must have covered their members too.
+    // The other groups will adopt a version that this one chooses. So it may choose only if the poll has covered their
+    // members too.
     const choosesVersion =
       this.#allowedVersions(answers, peers.length).cluster > this.#adoptedVersion(answers, peers.length);
-    let mustOnlyAdopt: boolean | undefined = false;
-    if (choosesVersion && members !== undefined) mustOnlyAdopt = await view[Internal.hasUnpolledMembers]?.(members);
+    let hasUnpolledMembers = false;
+    if (choosesVersion && members !== undefined) {
+      hasUnpolledMembers = (await view[Internal.hasUnpolledMembers]?.(members)) ?? false;
+    }
 
     // A server that was added during the poll has not been asked, so the next round decides.
     if (members !== undefined && !isSameList(members, log.members().latest)) return;
@@ -203,7 +241,7 @@ export class Upgrader {
     // Compute the versions again, because this log or another may have risen during the await above.
     const current = inForce();
     const allowed = this.#allowedVersions(answers, peers.length);
-    const next = mustOnlyAdopt ? { ...allowed, cluster: this.#adoptedVersion(answers, peers.length) } : allowed;
+    const next = hasUnpolledMembers ? { ...allowed, cluster: this.#adoptedVersion(answers, peers.length) } : allowed;
     if (next.cluster > current.cluster || next.rules > current.rules) await propose(next);
   }
 
@@ -219,19 +257,28 @@ export class Upgrader {
 
   /** Returns the cluster version that this group need not choose, because it or another group has reached it. */
   #adoptedVersion(others: readonly VersionReport[], peerCount: number): number {
-    const { inForce, log, view } = this.#options;
-    const members = log.members?.().latest;
-    const reached = members && view[Internal.versionReachedWith]?.(members);
-    const adopted = Math.max(inForce().cluster, reached ?? view.reachedVersion());
+    const { inForce, view } = this.#options;
+    const reached = this.#versionReachedByOurMembers();
+    const adopted = Math.max(inForce().cluster, reached);
     const hasVersionEntry = inForce().rules >= FIRST_RULES;
     if (hasVersionEntry || !isMajority(others.length, peerCount)) return adopted;
 
-    // This log has no version entry yet. Suppose that its group was added to a running cluster, and begins with a
-    // member that the other groups have since removed. No other log has all of its members, so it would adopt nothing,
-    // and serve at version 1 until it has removed that member too. To avoid that, its first entry takes the version of
-    // the other groups, as far as the majority that has answered supports it.
+    // A log's first version entry may go higher: to the version of any other group, as far as the majority that has
+    // answered supports it. Otherwise a new group that still lists a server which all others have removed could adopt
+    // from none of them, and would serve at version 1.
     const supported = Math.min(view.reachedVersion(), commonClusterVersion(others));
     return Math.max(adopted, supported);
+  }
+
+  /**
+   * Returns the highest cluster version among the groups that include all members of this one, because those members
+   * are known to support it. If the log or the view cannot tell the members, every group counts.
+   */
+  #versionReachedByOurMembers(): number {
+    const { log, view } = this.#options;
+    const members = log.members?.().latest;
+    if (members === undefined) return view.reachedVersion();
+    return view[Internal.versionReachedWith]?.(members) ?? view.reachedVersion();
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */
@@ -255,28 +302,4 @@ export class Upgrader {
 
     return { cluster, rules };
   }
-}
-
-// ---- what a version in force means for calls ------------------------------------------------------------------------
-
-/**
- * Returns the size limits that a leader puts into force under this cluster version. Before the feature "memoryBudget",
- * the log has no separate heap limit, and a replica may hold the whole state on its heap. So the heap limit then caps
- * the size of the whole state.
- */
-export function limitsUnder(clusterVersion: number, limits: StateLimits): StateLimits {
-  const { heapBytes, ...others } = limits;
-  if (supports(clusterVersion, "memoryBudget") || heapBytes === undefined) return limits;
-  return { ...others, stateBytes: Math.min(others.stateBytes, heapBytes) };
-}
-
-/**
- * Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's.
- */
-export function versionTooLow(needed: number, inForce: number, isCluster: boolean): string {
-  const [what, setting] = isCluster ? ["cluster version", "maxClusterVersion"] : ["state machine version", "maxRules"];
-  return (
-    `this call needs ${what} ${needed}, but version ${inForce} is in force; upgrade and start all nodes, and remove ` +
-    `${setting} if it is set. "kvraft status" shows the versions`
-  );
 }
