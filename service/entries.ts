@@ -74,8 +74,8 @@ export type Entry<C> =
   /** A version entry that sets the cluster version too. This form is used from cluster version 2 on. */
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
 
-// The positions of the fields in each kind of entry above. Position 0 is the kind. Only the fields that some code
-// reads by position are listed.
+// The positions of the fields in each kind of entry above. Position 0 is the kind. The last two of a settings entry's
+// limits are not listed: `limitsIn` (state-machine.ts) reads them.
 export const OpenEntryAt = { token: 1, maxSessions: 2 } as const;
 export const EndEntryAt = { session: 1, token: 2 } as const;
 export const BundleEntryAt = { batches: 1 } as const;

@@ -2,10 +2,20 @@
  * Any state machine as a replicated service that applies each command exactly once.
  * @module kvraft/service
  */
-export type { Result } from "./results.js";
-export type { ServiceCallOptions } from "./client/call-options.js";
+
+// State machines.
+export type { ApplyContext, LogPosition, Replicated, StateLimits, StateMachine } from "./state-machine.js";
+export type { SnapshotChunks } from "./snapshot-chunks.js";
+
+// The client.
 export { Client, type ClientOptions } from "./client/client.js";
+export type { ServiceCallOptions } from "./client/call-options.js";
+export type { Waiting } from "./client/batcher.js";
+
+// Log entries, errors and replies.
 export { EntryKind, MAX_COMMANDS, type Batch, type Check, type Entry, type RequestArgs, type Slot } from "./entries.js";
+export type { Result } from "./results.js";
+export type { Results, OldFormat, SessionRow } from "./server/sessions.js";
 export {
   ClosedError,
   LeadershipLostError,
@@ -17,12 +27,11 @@ export {
   StoppedError,
   VersionError,
 } from "./errors.js";
-export type { Waiting } from "./client/batcher.js";
 export { Status, type Reply } from "./messages.js";
-export type { MakeLog, ServerOptions } from "./server/rsm.js";
-export type { SnapshotChunks } from "./snapshot-chunks.js";
+
+// The server.
 export { ReplicatedService, startService } from "./server/server.js";
 export type { Guard, ReadMode, ServiceOptions } from "./server/options.js";
-export type { Results, OldFormat, SessionRow } from "./server/sessions.js";
-export type { ApplyContext, LogPosition, Replicated, StateLimits, StateMachine } from "./state-machine.js";
+export type { MakeLog, ServerOptions } from "./server/rsm.js";
+
 export * from "./deprecated.js";

@@ -204,8 +204,8 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    */
   readonly [Internal.streamsRestore]?: boolean;
   /**
-   * @internal Set if this state machine only wraps an object of the program, as that of a `PaxosNode` does. Warnings
-   * about the state machine then refer to that object. Null means the same as absent.
+   * @internal Set if this state machine only wraps an object of the program, as that of a `PaxosNode` does. A node can
+   * then warn if the same object is started twice. Null means the same as absent.
    */
   readonly [Internal.wrapped]?: object | null;
 }
