@@ -82,7 +82,7 @@ export const Known = {
   clerk: ["runtime", "maxBytes", "onWaiting"],
 } as const satisfies Record<string, readonly string[]>;
 
-/** Checks the names in a call's options, and that no argument follows them. */
+/** Checks that a call's options have known names, that `onRevision` is a function, and that no argument follows. */
 export function checkArguments(
   call: string,
   options: unknown,
@@ -135,7 +135,7 @@ export function explainLargeTransaction(error: unknown, found: string): unknown 
   );
 }
 
-/** Throws if a call that returns a lock was given a function, as if it were `withLock`. */
+/** Throws for `lock(name, work)` and the like. Only `withLock` takes a function, `work`, to run under the lock. */
 export function refuseWork(call: string, options: unknown, surplus: readonly unknown[]): void {
   if (typeof options !== "function" && typeof surplus[0] !== "function") return;
   throw new InvalidArgumentError(

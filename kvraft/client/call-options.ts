@@ -20,9 +20,8 @@ export interface RangeOptions {
   /**
    * Starts the range at this key (inclusive). Like every bound, it is a whole key, including the prefix.
    *
-   * Pass a string. The type is `any` so that an options type of your own can extend this one and use `from` for
-   * something else; a value that is not a string is ignored. Wrap the options in `listOptions` to have the type
-   * checked.
+   * Pass a string; any other value is ignored. The type is `any`, so that your own options type can extend this one
+   * even if it has a different `from`. To have the type checked, wrap the options in `listOptions`.
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- programs extend this type with a `from` of their own
   readonly from?: any;
@@ -30,7 +29,10 @@ export interface RangeOptions {
   readonly after?: string;
   /** Ends the range before this key (exclusive). */
   readonly before?: string;
-  /** If `true`, returns the keys in descending order; see `ListOptions.reverse`. */
+  /**
+   * If `true`, returns the keys in descending order; see `ListOptions.reverse`. Here the type is `any`, for the same
+   * reason as that of `from`.
+   */
   // oxlint-disable-next-line typescript/no-explicit-any -- programs extend this type with a `reverse` of their own
   readonly reverse?: any;
   /** Omits the values: each entry's `value` is `""`. */
@@ -80,7 +82,8 @@ export interface TransactionOptions extends KvCallOptions {
   /**
    * Ends each attempt when the function returns, so that a later write throws. Set it if the function abandons async
    * work that uses `tx`, such as the losers of a `Promise.race` or the rest of a failed `Promise.all`. By default, the
-   * commit waits for pending reads, and includes the writes that directly follow them.
+   * commit waits for pending reads. It includes the writes that the code awaiting such a read makes next, before it
+   * waits for a timer or for I/O.
    */
   readonly endAtReturn?: boolean | undefined;
 }

@@ -89,9 +89,12 @@ export interface MethodCall {
   readonly args: unknown[];
   /** Whether a lock, a job or another part of the Clerk makes the call, instead of the program. */
   readonly isInternal: boolean;
-  /** Whether the call belongs to an operation that `close` waits for. See `ClerkFacade.keepOpen`. */
+  /** Set if the call may run even while the Clerk is closing, because `close` waits for the operation that makes it. */
   readonly isAdmitted?: true;
-  /** If set, this function runs in place of the method, after the interceptors. shortcuts.ts uses it. */
+  /**
+   * If set, this function runs in place of the method. An internal operation that is no method, such as counting keys,
+   * thereby gets the same tracing and interceptors (shortcuts.ts).
+   */
   readonly run?: Method;
 }
 
@@ -104,7 +107,7 @@ export type Method = (...args: unknown[]) => unknown;
 export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
   const methods = METHOD_NAMES.map((name) => {
     const facts = CALLS[name];
-    // A function takes its name from the property of an object literal.
+    // The object literal gives the function the method's name, which stack traces then show.
     const named = { [name]: (...args: unknown[]) => dispatch({ name, facts, args, isInternal }) };
     return [name, named[name as string]];
   });
@@ -134,8 +137,8 @@ export function checkCall(call: MethodCall, next: Dispatch): unknown {
 }
 
 /**
- * Whether a call's timeout is 0 or its signal is already aborted. The Clerk's own frames fill the stack trace of such
- * an error, so `rejectAtCaller` gives it a new trace that shows the caller.
+ * Whether a call's timeout is 0 or its signal is already aborted. Its error is then created at once, deep inside the
+ * Clerk, whose frames use up the limited depth of the stack trace. `rejectAtCaller` gives it a trace with the caller.
  */
 function failsBeforeStart(options: CallOptions | undefined): boolean {
   return options?.timeoutMs === 0 || options?.signal?.aborted === true;

@@ -92,10 +92,13 @@ export class PlainClerk implements Clerk {
   #cachedLockStore: (LockStore & LeaseStore) | undefined;
   /** The state that this clerk's transactions share. The first transaction creates it. */
   #transactor: Transactor | undefined;
-  /** See `useLocalLeases`. */
+  /**
+   * Whether the store runs in this process. The clerk's locks and leases then get ids that mark them as *local*, and
+   * the store revokes them after a restart (ids.ts).
+   */
   #hasLocalLeases = false;
   /**
-   * Returns the id for the lease that implements a key's TTL. Such a key outlives the clerk, so the id is never local.
+   * Returns the id for the lease that implements a key's TTL. It is never local, because the key outlives the clerk.
    */
   readonly #newTtlLeaseId = (): number => newLeaseId(this.runtime);
 
@@ -160,8 +163,8 @@ export class PlainClerk implements Clerk {
     const ttlMs = op[PutAt.ttlMs];
     if (ttlMs === undefined) return this.#write(name, op, options);
 
-    // A TTL is a lease of the key's own, whose id `putOf` has chosen. A `put` with a TTL needs cluster version 2, so
-    // the same fields are sent as a `putFor`, which every version knows.
+    // The command `put` takes a TTL only from cluster version 2 on. The command `putFor` has the same effect in every
+    // version, so it is sent instead. It needs the id of the lease that implements the TTL, which `putOf` has chosen.
     return this.#write(name, [OpKind.putFor, key, op[PutAt.value], op[PutAt.lease] as number, ttlMs], options);
   }
 
@@ -177,6 +180,7 @@ export class PlainClerk implements Clerk {
   async increment(key: string, by = 1, options: IncrementOptions = {}): Promise<number> {
     const name = "increment";
     if (!Number.isSafeInteger(by)) throw mustBe("the amount of increment", "a safe integer", by);
+    // These are the command's last fields: `[lease, ttlMs]`, or none without a TTL.
     const lifetime = lifetimeOf(name, { ttlMs: options.ttlMs }, this.#newTtlLeaseId);
     const { clock } = this.runtime;
     const beganAt = clock.now();
@@ -375,10 +379,10 @@ export class PlainClerk implements Clerk {
     return new JobRunner(jobContext, periodMs, job, options);
   }
 
-  /** Returns the wait queue of a lock, semaphore or job. Its waiters are the keys under `folder` and `name`. */
-  #lockQueue(folder: string, name: string, permits?: number): LockQueue {
+  /** Returns the wait queue of a lock, semaphore or job. `root` is the prefix of all locks, or that of all jobs. */
+  #lockQueue(root: string, name: string, permits?: number): LockQueue {
     checkKey(name, "name");
-    return new LockQueue(this.#lockStore, `${folder}${name}/`, permits);
+    return new LockQueue(this.#lockStore, `${root}${name}/`, permits);
   }
 
   /** The few operations of this clerk that locks, leases, `observe` and `follow` need. */
@@ -404,6 +408,9 @@ export class PlainClerk implements Clerk {
     checkKey(prefix);
     const { coalesce, exact, signal } = givenOptions ?? {};
     checkFlag("coalesce", coalesce ?? false);
+
+    // `follow` lists and watches through `source`, which covers either the one key or all keys with the prefix.
+    // `isExact` takes the runtime in order to warn of an option of the wrong type.
     const source = isExact(this.runtime, exact) ? exactSource(this.#tracedClerk()) : this.#lockStore;
     return follow(source, prefix, { coalesce, signal }, this.#watches.isClosed);
   }
@@ -423,6 +430,7 @@ export class PlainClerk implements Clerk {
   /** The first step of closing. The client stays open for the keep-alives and releases of locks that are in use. */
   closeLeasesAndWatches(options: CallOptions = {}): void {
     const draining = this.#leases.close(options);
+    // `track` makes the client's own `close` wait until those locks have been released.
     if (draining !== undefined) this.client.track(() => draining).catch(ignoreExpected);
     this.#watches.close();
   }
@@ -433,13 +441,11 @@ export class PlainClerk implements Clerk {
    */
   onRestored(isLost?: (key: string) => boolean): void {
     this.#leases.loseAll(isLost);
+    // Transactions remember which commands the store supports, but the restored store may have a lower version.
     this.#transactor?.finalCommits.onRestored();
   }
 
-  /**
-   * Called if the store runs in this process. The clerk's locks and leases then get special ids (ids.ts), by which the
-   * store can tell after a restart that their holder is gone.
-   */
+  /** Called if the store runs in this process. */
   useLocalLeases(): void {
     this.#hasLocalLeases = true;
   }

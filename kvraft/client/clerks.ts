@@ -16,7 +16,10 @@ import type { Clerk } from "./contract.js";
 import { KV_SERVICE } from "../service-name.js";
 import type { StreamQuery } from "../stream-protocol.js";
 
-/** The number of request batchers. With fewer, calls wait for each other; with more, the batches get too small. */
+/**
+ * The number of request batchers, each of which has a session of its own. With fewer, calls wait for each other; with
+ * more, the batches get too small.
+ */
 const BATCHERS = 8;
 
 /**
@@ -64,7 +67,8 @@ export class Clerks implements AsyncDisposable {
     this.#batchers.retireSessions();
     // The next watch must ask again whether the cluster supports watch streams.
     this.#streams.plain.forgetSupport();
-    for (const { plain } of this.#openClerks) plain.onRestored();
+
+    for (const { plain: clerk } of this.#openClerks) clerk.onRestored();
   }
 
   /** @internal Gives up the locks and leases in the shards of a group that was restored from a backup. */

@@ -40,10 +40,16 @@ import type { WatchOptions } from "./watches/watch.js";
  * A write that exceeds the cluster's limits changes nothing, and rejects with `ValueTooLargeError` (`VALUE_TOO_LARGE`)
  * or `StoreFullError` (`STORE_FULL`).
  *
- * A sharded store places each key by its folder, the text before its first "/". Revisions and tokens then compare only
- * within a folder, and a call that would span folders rejects with `CrossFolderError` (`CROSS_FOLDER`). A write rejects
- * with `GroupLeftError` (`GROUP_LEFT`) if it was sent to a replica group that has since left the store and no longer
- * replies. The outcome of that write is unknown.
+ * A sharded store places each key by its folder, the text before its first "/". Revisions, and the fencing tokens of
+ * locks, are then comparable only within a folder. A call that would span folders rejects with `CrossFolderError`
+ * (`CROSS_FOLDER`). A write rejects with `GroupLeftError` (`GROUP_LEFT`) if it was sent to a replica group that has
+ * since left the store and no longer replies. The outcome of that write is unknown.
+ *
+ * `get`, `getJSON` and `read` can reject with `CompactedError` in one rare case, after which you can simply read the
+ * key again. It takes a read that is made between two overlapping writes of the key by this Clerk, and so must return
+ * the value between them. The store must have compacted that revision, and must also have lost the result that it
+ * logged for the read. It loses that result if the Clerk's session expires during an outage, or if another client grows
+ * the value beyond 1 MiB meanwhile.
  *
  * Some features need a minimum *cluster version*. That is the feature level at which the whole cluster runs, as in
  * etcd. It rises once all nodes have been upgraded.
@@ -52,10 +58,7 @@ export interface Clerk {
   /**
    * Returns the key's value, or `""` if the key does not exist.
    * @throws NotTextError if the key holds bytes. Read those with {@link Clerk.entry}.
-   * @throws CompactedError in one rare case, after which you can simply read the key again. A read that is made between
-   * two overlapping writes of the key by this Clerk must return the value between them. The error means that the store
-   * has compacted that revision, and has also lost the result that it logged for the read. It loses that result if the
-   * Clerk's session expires during an outage, or if another client grows the value beyond 1 MiB meanwhile.
+   * @throws CompactedError in the rare case that {@link Clerk} describes. Read the key again.
    *
    * @example
    * ```ts
@@ -134,7 +137,7 @@ export interface Clerk {
   /**
    * Returns the key's value and version, or `null` if the key does not exist. The version is for {@link Clerk.putIf}.
    * @throws NotTextError if the key holds bytes.
-   * @throws CompactedError in the rare case that {@link Clerk.get} describes. Read the key again.
+   * @throws CompactedError in the rare case that {@link Clerk} describes. Read the key again.
    *
    * @example
    * ```ts
@@ -183,7 +186,8 @@ export interface Clerk {
    * Returns the keys that start with `prefix` at one revision, sorted by their UTF-8 bytes. Without `limit` it returns
    * all of them; {@link Clerk.scan} needs less memory. `more` says whether `limit` has left any out.
    *
-   * To count the keys without fetching them, use `countKeys`. To read an entry that `putJSON` wrote, use `parseJSON`.
+   * The package also exports two functions: `countKeys(clerk, prefix)` counts the keys without fetching them, and
+   * `parseJSON(entry)` reads an entry that `putJSON` wrote.
    * @throws CompactedError if revision `at` has been compacted, or if the range keeps changing faster than it can be
    * read.
    * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
@@ -200,9 +204,11 @@ export interface Clerk {
   list(prefix: string, options?: ListOptions): Promise<{ entries: Entry[]; revision: number; more: boolean }>;
   /**
    * Yields the keys that start with `prefix` at one revision, in order. It holds one page of about 1 MiB at a time, and
-   * `timeoutMs` limits the wait for each page. The loop may be slow, and may change the keys that it has received.
+   * `timeoutMs` limits the wait for each page. Your loop is free to take its time, and to change the keys that it has
+   * received.
    *
-   * To count the keys without fetching them, use `countKeys`. To read an entry that `putJSON` wrote, use `parseJSON`.
+   * The package also exports two functions: `countKeys(clerk, prefix)` counts the keys without fetching them, and
+   * `parseJSON(entry)` reads an entry that `putJSON` wrote.
    *
    * In a sharded store, a prefix that spans folders merges all shards. It holds one page of each, reads each at its own
    * revision, and refuses `at` and `onRevision`.
@@ -235,12 +241,12 @@ export interface Clerk {
    * early, its writes are committed. The option `endAtReturn` decides what happens to reads that are still pending
    * then.
    *
-   * Once `body` has used a key, this clerk's later writes to that key wait until the transaction ends. Since `body`
-   * might itself await one of those writes, they stop waiting if `body` spends 100 ms awaiting something other than
-   * `tx`.
+   * Once `body` has used a key, this clerk's later writes to that key wait until the transaction ends. That would
+   * be a deadlock if `body` itself awaited such a write. So the writes go ahead once `body` has spent 100 ms awaiting
+   * something other than `tx`.
    *
    * Transactions that keep conflicting queue up on a lock under `locks/KEY/`. To add to a counter without a conflict,
-   * use `incrementOnCommit`.
+   * call the package's function `incrementOnCommit(tx, key)`.
    * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example
@@ -411,8 +417,8 @@ export interface Clerk {
   /**
    * Runs `job` once per period, in one of the processes that call this with the same name and period. If a process dies
    * during a run, another one repeats the run with a higher token. Missed periods run one after another, unless
-   * `skipMissed` is set. The processes compare their wall clocks, follow the majority, and report a wrong clock to
-   * `onError`.
+   * `skipMissed` is set. The processes compare their wall clocks. If these disagree, the job runs by the time that most
+   * of them show, and the wrong clock is reported to `onError`.
    *
    * @example
    * ```ts

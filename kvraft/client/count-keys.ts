@@ -10,7 +10,7 @@ import { countOnServer, unwrappedFacadeOf } from "./shortcuts.js";
  * needs the same permissions as `list`.
  *
  * If `clerk` is your own implementation of `Clerk`, or a wrapper around one, the keys are counted with its `scan`.
- * `timeoutMs` then limits each page.
+ * `timeoutMs` then callOptions each page.
  * @example const orders = await countKeys(kv, "orders/", { from: "orders/2026" });
  */
 export async function countKeys(
@@ -21,17 +21,18 @@ export async function countKeys(
   if (typeof clerk?.scan !== "function") throw notAClerk(clerk);
   checkOptions("countKeys", options ?? undefined, [...CALL_OPTIONS, ...BOUNDS]);
   const { from, after, before, signal, timeoutMs } = options ?? {};
-  const limits = { signal, timeoutMs } as CallOptions;
+  const callOptions = { signal, timeoutMs } as CallOptions;
 
-  // Counting on the server bypasses `list` and `scan`, so it is done only if the program has replaced neither method.
+  // Counting on the server bypasses `list` and `scan`. If the program has wrapped the Clerk, or replaced one of those
+  // methods, there is no facade, and the keys are scanned instead.
   const facade = unwrappedFacadeOf(clerk, "list", "scan");
-  if (facade !== undefined) return await countOnServer(facade, prefix, { ...limits, from, after, before });
+  if (facade !== undefined) return await countOnServer(facade, prefix, { ...callOptions, from, after, before });
 
   // The bounds are applied here, because a Clerk that was written for an earlier release does not know all of them.
   // A span is `[prefix, start, end]`, in which an empty `end` means that there is no upper bound.
   const [, start = "", end = ""] = spanOfBounds(prefix, { from, after, before }).map(toByteString);
   let count = 0;
-  for await (const entry of clerk.scan(prefix, { ...limits, keysOnly: true })) {
+  for await (const entry of clerk.scan(prefix, { ...callOptions, keysOnly: true })) {
     const key = toByteString(entry.key);
     if (key >= start && (end === "" || key < end)) count++;
   }
@@ -41,6 +42,7 @@ export async function countKeys(
 function notAClerk(given: unknown): InvalidArgumentError {
   const field = "the first argument of countKeys";
   const methods = Object(given) as Partial<Clerk>;
+  // A `tx` has `list` like a Clerk, but it cannot start a transaction of its own.
   const isTransaction = typeof methods.list === "function" && methods.transaction === undefined;
   if (!isTransaction) return mustBe(field, "a Clerk", given);
   return new InvalidArgumentError(

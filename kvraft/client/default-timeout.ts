@@ -9,7 +9,9 @@ import { facadeOf, type ClerkFacade } from "./facade.js";
 export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
   if (timeoutMs === Infinity) return clerk;
   const facade = facadeOf(clerk) as ClerkFacade;
+  // This is for waits that do not pass the interceptors, such as `awaitEntry` in shortcuts.ts.
   facade.defaultTimeoutMs = timeoutMs;
+
   facade.intercept((call, next) => {
     const { optionsAt, waits } = call.facts;
     if (call.isInternal || waits || optionsAt === null) return next(call);
