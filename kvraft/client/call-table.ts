@@ -22,7 +22,7 @@ export interface CallFacts {
   readonly optionsAt: number | null;
   /** The names of its options. */
   readonly known: readonly string[];
-  /** What the method returns. Undefined means a promise. */
+  /** What the method returns, if that is not a promise. */
   readonly returns?: "iterable" | "job";
   /** The method waits for other programs, and so has no default timeout. */
   readonly waits?: true;
@@ -45,7 +45,7 @@ export interface CallFacts {
 }
 
 const KEY = { optionsAt: 1, known: Known.key };
-const LOCK = { known: Known.lease, isComposite: true, lock: "returns" } as const;
+const LOCK = { known: Known.lock, isComposite: true, lock: "returns" } as const;
 const STREAM = { optionsAt: 1, returns: "iterable", waits: true } as const;
 
 export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
@@ -65,7 +65,7 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
   deleteRange: { optionsAt: 1, known: Known.deleteRange },
   transaction: { optionsAt: 1, known: Known.transaction, isComposite: true },
   compare: { optionsAt: 3, known: Known.key, takesBytes: true },
-  lease: { optionsAt: 0, known: Known.openLease, isComposite: true },
+  lease: { optionsAt: 0, known: Known.lease, isComposite: true },
   tryLock: { ...LOCK, optionsAt: 1, known: Known.tryLock },
   lock: { ...LOCK, optionsAt: 1, waits: true },
   semaphore: { ...LOCK, optionsAt: 2, waits: true },
@@ -80,6 +80,15 @@ export const CALLS: Readonly<Record<keyof Clerk, CallFacts>> = {
 };
 
 export const METHOD_NAMES = Reflect.ownKeys(CALLS) as readonly (keyof Clerk)[];
+
+export function returnsPromise(facts: CallFacts): boolean {
+  return facts.returns === undefined;
+}
+
+/** Whether the method is `watch`, `follow`, `observe` or `every`. These return at once, and go on until stopped. */
+export function isWatchOrJob(facts: CallFacts): boolean {
+  return !returnsPromise(facts) && facts.waits === true;
+}
 
 /** One call of a Clerk's method. It may take several calls of the service client (`Call` in service/client/call.ts). */
 export interface MethodCall {
@@ -119,20 +128,20 @@ export function methodsOf(dispatch: Dispatch, isInternal: boolean): Clerk {
  * rely on the options being an object or undefined.
  */
 export function checkCall(call: MethodCall, next: Dispatch): unknown {
-  const { optionsAt, returns } = call.facts;
+  const { optionsAt } = call.facts;
   if (optionsAt === null || call.args.length <= optionsAt) return next(call);
 
-  const returnsPromise = returns === undefined;
+  const isAsync = returnsPromise(call.facts);
   try {
     dropCallbackArguments(call);
     normalizeAndCheckOptions(optionsAt, call);
   } catch (error) {
-    if (returnsPromise) return Promise.reject(error);
+    if (isAsync) return Promise.reject(error);
     throw error;
   }
 
   const options = call.args[optionsAt] as CallOptions | undefined;
-  if (returnsPromise && failsBeforeStart(options)) return Promise.resolve(next(call)).catch(rejectAtCaller);
+  if (isAsync && failsBeforeStart(options)) return Promise.resolve(next(call)).catch(rejectAtCaller);
   return next(call);
 }
 

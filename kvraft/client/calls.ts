@@ -1,7 +1,5 @@
-// The helpers with which the parts of the clerk turn a call into requests of the service client.
-//
-// A store refuses a write with a result, because `apply` must not throw. `accepted` turns that result into the caller's
-// error. Read service/client/client.ts next.
+// The helpers with which the parts of the clerk send requests through the service client (service/client/client.ts).
+// They send a request, build its options, and turn its result into a value or an error.
 
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import type { Client, InternalCallOptions, Reads, Span } from "../../service/internal.js";
@@ -17,32 +15,25 @@ export type StoreClient = Client<WriteOp, WriteResult, Query, QueryResult>;
 export function submit<const Op extends WriteOp>(
   client: StoreClient,
   op: Op,
-  call: InternalCallOptions,
+  options: InternalCallOptions,
 ): Promise<ResultOf<Op> | Refusal> {
-  return client.submit(op, call) as Promise<ResultOf<Op> | Refusal>;
+  return client.submit(op, options) as Promise<ResultOf<Op> | Refusal>;
 }
 
 export function query<const Q extends Query>(
   client: Client<never, unknown, Query>,
   request: Q,
-  call: InternalCallOptions,
+  options: InternalCallOptions,
 ): Promise<QueryResultOf<Q>> {
-  return client.query(request, call) as Promise<QueryResultOf<Q>>;
+  return client.query(request, options) as Promise<QueryResultOf<Q>>;
 }
 
-/**
- * Returns the result of a write, or throws the error for its refusal. `key` is undefined if several keys may be the
- * cause.
- */
-export function accepted<T>(name: string, key: string | undefined, result: T | Refusal): T {
-  if (isRefusal(result)) throw errorOfRefusal(name, key, result);
-  return result;
-}
+// ---- The options of a request ---------------------------------------------------------------------------------------
 
 /**
  * Transactions that keep conflicting on a key take turns by means of a *contention lock* (transactions/contention.ts).
- * The lock's name is the key plus this suffix, so that permissions by prefix cover it. `callOf` must recognize the keys
- * of these locks.
+ * The lock's name is the key plus this suffix, so that permissions by prefix cover it. Each waiter for the lock has a
+ * key of the form `locks/KEY/.transactions/WAITER`, which `callOf` must recognize.
  */
 export const LOCK_SUFFIX = "/.transactions";
 
@@ -102,6 +93,17 @@ export function readOptionsOf(
 export function remainingOf(clock: Clock, beganAt: number, { signal, timeoutMs }: CallOptions): CallOptions {
   const left = timeoutMs === undefined ? undefined : Math.max(0, Math.ceil(timeoutMs - (clock.now() - beganAt)));
   return { signal, timeoutMs: left } as CallOptions;
+}
+
+// ---- The result of a request ----------------------------------------------------------------------------------------
+
+/**
+ * Returns the result of a write, or throws the error for its refusal. A store refuses a write with a result, because
+ * its `apply` must not throw. `key` is undefined if several keys may be the cause.
+ */
+export function accepted<T>(name: string, key: string | undefined, result: T | Refusal): T {
+  if (isRefusal(result)) throw errorOfRefusal(name, key, result);
+  return result;
 }
 
 type KeyedOp = readonly [kind: unknown, key: string, ...rest: unknown[]];

@@ -69,7 +69,7 @@ import { list } from "./ranges/ranges.js";
 import { RenewedLeases } from "./leases/renewed-leases.js";
 import { scan } from "./ranges/scan.js";
 import type { Transaction } from "./transactions/transaction.js";
-import { runTransaction, type Transactor } from "./transactions/transactor.js";
+import { runTransaction, type TransactionContext } from "./transactions/transactor.js";
 import type { ContentionStore } from "./transactions/wait-queues.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
 import { Watches, type WatchOptions } from "./watches/watch.js";
@@ -91,7 +91,7 @@ export class PlainClerk implements Clerk {
   readonly #watches: Watches;
   #cachedLockStore: (LockStore & LeaseStore) | undefined;
   /** The state that this clerk's transactions share. The first transaction creates it. */
-  #transactor: Transactor | undefined;
+  #transactionContext: TransactionContext | undefined;
   /**
    * Whether the store runs in this process. The clerk's locks and leases then get ids that mark them as *local*, and
    * the store revokes them after a restart (ids.ts).
@@ -110,8 +110,8 @@ export class PlainClerk implements Clerk {
         sizeOf,
         // Holds back the requests that the cluster version does not allow yet.
         gate: VERSION_GATE,
-        // Options with `Internal` symbols as keys are not public. This one keeps the order of calls on a key even if a
-        // query is resent as a long poll.
+        // Options with `Internal` symbols as keys are not public. A server may decline a large query in a batch,
+        // and the client then resends it alone. This option makes later writes of the key keep waiting for it.
         [Internal.keepsOrder]: true,
         // Answers a read that waits behind this clerk's writes of its key from the results of those writes.
         [Internal.forwardReads]: (control) => new ReadForwarder(control, options.runtime),
@@ -280,11 +280,11 @@ export class PlainClerk implements Clerk {
   }
 
   #transact<T>(name: string, body: (tx: Transaction) => T | Promise<T>, options: TransactionOptions): Promise<T> {
-    this.#transactor ??= this.#makeTransactor();
-    return runTransaction(this.#transactor, name, body, options);
+    this.#transactionContext ??= this.#makeTransactionContext();
+    return runTransaction(this.#transactionContext, name, body, options);
   }
 
-  #makeTransactor(): Transactor {
+  #makeTransactionContext(): TransactionContext {
     // Transactions that keep conflicting take turns by means of ordinary locks. They need to acquire such a lock, and
     // to list its waiters.
     const contentionStore: ContentionStore = {
@@ -293,7 +293,7 @@ export class PlainClerk implements Clerk {
         // If the waiter's lease is lost, the result is null. A program's `lock` would join the queue again instead.
         return this.#lockQueue(LOCKS, name).acquire(value, options, /* wait: */ "untilLeaseIsLost");
       },
-      values: async (prefix, limit, options) => {
+      listValues: async (prefix, limit, options) => {
         const { entries } = await this.#tracedClerk().list(prefix, { ...options, limit });
         return entries.map(({ value }) => value);
       },
@@ -331,7 +331,7 @@ export class PlainClerk implements Clerk {
     if (typeof work !== "function" || surplus.some((argument) => argument !== undefined)) {
       throw new InvalidArgumentError("withLock takes a function as its last argument: withLock(name, [options], work)");
     }
-    checkOptions("withLock", options, Known.lease);
+    checkOptions("withLock", options, Known.lock);
 
     const lock = await this.#acquire(name, "", options as LockOptions).catch(rejectAtCaller);
     return await runLocked(lock, (options as LockOptions).signal, work as (lock: HeldLock) => T);
@@ -442,7 +442,7 @@ export class PlainClerk implements Clerk {
   onRestored(isLost?: (key: string) => boolean): void {
     this.#leases.loseAll(isLost);
     // Transactions remember which commands the store supports, but the restored store may have a lower version.
-    this.#transactor?.finalCommits.onRestored();
+    this.#transactionContext?.finalCommits.onRestored();
   }
 
   /** Called if the store runs in this process. */

@@ -53,7 +53,10 @@ export class Clerks implements AsyncDisposable {
    */
   make(): Clerk {
     if (this.#closing !== undefined) throw new ClosedError();
-    const onClosed = (): void => void this.#openClerks.delete(facade);
+
+    const onClosed = (): void => {
+      this.#openClerks.delete(facade);
+    };
     const facade: ClerkFacade = new ClerkFacade({ ...this.#options, onClosed }, this.#batchers, this.#streams);
     this.#openClerks.add(facade);
     return facade.clerk;
@@ -68,7 +71,7 @@ export class Clerks implements AsyncDisposable {
     // The next watch must ask again whether the cluster supports watch streams.
     this.#streams.plain.forgetSupport();
 
-    for (const { plain: clerk } of this.#openClerks) clerk.onRestored();
+    for (const facade of this.#openClerks) facade.plain.onRestored();
   }
 
   /** @internal Gives up the locks and leases in the shards of a group that was restored from a backup. */

@@ -29,8 +29,11 @@ export async function countKeys(
   if (facade !== undefined) return await countOnServer(facade, prefix, { ...callOptions, from, after, before });
 
   // The bounds are applied here, because a Clerk that was written for an earlier release does not know all of them.
-  // A span is `[prefix, start, end]`, in which an empty `end` means that there is no upper bound.
-  const [, start = "", end = ""] = spanOfBounds(prefix, { from, after, before }).map(toByteString);
+  // Keys are compared as bytes. An empty `end` means that there is no upper bound.
+  const [, startKey, endKey] = spanOfBounds(prefix, { from, after, before });
+  const start = toByteString(startKey);
+  const end = toByteString(endKey);
+
   let count = 0;
   for await (const entry of clerk.scan(prefix, { ...callOptions, keysOnly: true })) {
     const key = toByteString(entry.key);

@@ -15,8 +15,12 @@ export function withDefaultTimeout(clerk: Clerk, timeoutMs: number): Clerk {
   facade.intercept((call, next) => {
     const { optionsAt, waits } = call.facts;
     if (call.isInternal || waits || optionsAt === null) return next(call);
+
     const options = (call.args[optionsAt] ?? {}) as CallOptions;
-    if (options.timeoutMs === undefined) call.args[optionsAt] = { ...inheritedBy(options), ...options, timeoutMs };
+    if (options.timeoutMs === undefined) {
+      // The program's own object must not be modified, so the call gets a copy.
+      call.args[optionsAt] = { ...inheritedBy(options), ...options, timeoutMs };
+    }
     return next(call);
   });
   return clerk;

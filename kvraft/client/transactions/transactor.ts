@@ -28,7 +28,7 @@ import { errorOfIncrement, isIncrement, isRangeDelete, type Write } from "./writ
 import { warnOnce } from "../warn-once.js";
 
 /** The state that the transactions of one clerk share. */
-export interface Transactor {
+export interface TransactionContext {
   readonly client: StoreClient;
   readonly contention: Contention;
   readonly finalCommits: FinalCommits;
@@ -49,18 +49,18 @@ const lateWriteOf = (key: string): string =>
  * Runs `body` until an attempt commits, within the limits of `options`. `name` is the call's name in error messages.
  */
 export function runTransaction<T>(
-  transactor: Transactor,
+  context: TransactionContext,
   name: string,
   body: (tx: Transaction) => T | Promise<T>,
   options: TransactionOptions,
 ): Promise<T> {
-  const { clock } = transactor.contention.store.runtime;
+  const { clock } = context.contention.store.runtime;
 
   // The host takes a place in the clerk's call order, so it is created only if `within` lets the call start. That is
   // before any timeout can call `describeStall`.
   let host: ClerkHost;
   const run = async (callOptions: CallOptions): Promise<T> => {
-    host = new ClerkHost(transactor, name, options, callOptions);
+    host = new ClerkHost(context, name, options, callOptions);
     try {
       return await transact(body, host);
     } finally {
@@ -70,7 +70,7 @@ export function runTransaction<T>(
   const describeStall = (timeoutMs: number): Stall => host.describeStall(timeoutMs);
 
   // `track` makes the clerk's `close` wait for the transaction.
-  return transactor.client.track(() => within(clock, name, options, run, describeStall));
+  return context.client.track(() => within(clock, name, options, run, describeStall));
 }
 
 /** Sends the reads and commits of one transaction, for all its attempts. `TransactionHost` documents the members. */
@@ -83,7 +83,7 @@ class ClerkHost implements TransactionHost {
   /** commit.ts sets this when it finds that the cluster version is too low for increments. */
   lacksIncrements = false;
 
-  readonly #shared: Transactor;
+  readonly #shared: TransactionContext;
   readonly #name: string;
   /** The options that the program has passed. */
   readonly #options: TransactionOptions;
@@ -101,7 +101,7 @@ class ClerkHost implements TransactionHost {
    */
   #lastCall: Call | undefined;
 
-  constructor(shared: Transactor, name: string, options: TransactionOptions, callOptions: CallOptions) {
+  constructor(shared: TransactionContext, name: string, options: TransactionOptions, callOptions: CallOptions) {
     this.#shared = shared;
     this.#name = name;
     this.#options = options;

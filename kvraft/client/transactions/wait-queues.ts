@@ -35,7 +35,7 @@ export interface ContentionStore {
    */
   lock(name: string, value: string, options: LockOptions): Promise<Lock | null>;
   /** Returns the values of the keys with this prefix, up to `limit` of them. */
-  values(prefix: string, limit: number, options: CallOptions): Promise<unknown[]>;
+  listValues(prefix: string, limit: number, options: CallOptions): Promise<unknown[]>;
 }
 
 /** The contention state of a key that this clerk's transactions have written recently. */
@@ -99,7 +99,7 @@ export class WaitQueues {
     // another reader or the end of the queue. Only if an overwriter is in the way does the second step read further.
     const shortLimit = ownReaders + 1;
     for (const limit of [shortLimit, MAX_CHECKED_WAITERS]) {
-      const waiters = await this.#store.values(`${LOCKS}${key}${LOCK_SUFFIX}/`, limit, { timeoutMs: TTL_MS });
+      const waiters = await this.#store.listValues(`${LOCKS}${key}${LOCK_SUFFIX}/`, limit, { timeoutMs: TTL_MS });
       const readers = waiters.filter((value) => value !== OVERWRITER);
       if (readers.length > ownReaders) return true;
       const hasSeenWholeQueue = waiters.length < limit;
