@@ -1,34 +1,11 @@
 // Checks the arguments and option names of the Clerk's calls. The Clerk validates them before it sends anything,
 // because one invalid call would fail its whole batch.
 
-import {
-  CALL_OPTIONS,
-  checkOptions,
-  InvalidArgumentError,
-  isBytes,
-  isCount,
-  mustBe,
-  utf8Length,
-} from "../../runtime/index.js";
-import { SINCE, VersionError } from "../../service/internal.js";
-import { isText, MAX_SMALL_TRANSACTION_OPS, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError, isBytes, isCount, mustBe } from "../../runtime/index.js";
+import { isText } from "../commands.js";
 import { checkSurplus } from "../surplus-arguments.js";
 
-/** Only strings of this length or more are worth measuring as UTF-8. */
-const LONG_TEXT = 1024;
-
-/**
- * Estimates the size in bytes of a command or query. Strings and byte arrays count with their length. The numbers in a
- * tuple are ignored, and any other value, such as a flag or null, counts as 8 bytes.
- */
-export function sizeOf(what: unknown): number {
-  if (typeof what === "string") return what.length < LONG_TEXT ? what.length : utf8Length(what);
-  if (isBytes(what)) return what.length;
-  if (!Array.isArray(what)) return 8;
-  let bytes = 0;
-  for (const element of what as unknown[]) bytes += typeof element === "number" ? 0 : sizeOf(element);
-  return bytes;
-}
+export { sizeOf } from "./request-size.js";
 
 export function checkCount(name: string, count: unknown): void {
   if (!isCount(count)) throw mustBe(name, "a non-negative integer", count);
@@ -113,26 +90,6 @@ export function closeOptionsOf<T>(options: T | undefined, surplus: readonly unkn
 export function checkCallback(name: string, callback: unknown): void {
   const isGiven = callback !== undefined && callback !== null;
   if (isGiven && typeof callback !== "function") throw mustBe(name, "a function", callback);
-}
-
-export function checkTransactionBytes(transaction: WriteOp): void {
-  const bytes = sizeOf(transaction);
-  if (bytes <= MAX_TRANSACTION_BYTES) return;
-  const limit = `${MAX_TRANSACTION_BYTES >> 20} MiB`;
-  throw new InvalidArgumentError(`a transaction may take at most ${limit}; this one takes ${bytes} bytes, so split it`);
-}
-
-/**
- * Takes the error with which a large transaction has failed. If the cause is that the cluster version allows only small
- * transactions, returns an error that says so, with `found` as the description of the size. Otherwise returns `error`.
- */
-export function explainLargeTransaction(error: unknown, found: string): unknown {
-  if (!(error instanceof VersionError) || error.maybeApplied) return error;
-  return new InvalidArgumentError(
-    `below cluster version ${SINCE.largeTransactions}, a transaction may read at most ${MAX_SMALL_TRANSACTION_OPS} ` +
-      `keys and write as many; ${found}. Split it, or let the version rise: upgrade and start all nodes, or the ` +
-      "process that owns a shared store, and remove maxClusterVersion if it is set",
-  );
 }
 
 /** Throws for `lock(name, work)` and the like. Only `withLock` takes a function, `work`, to run under the lock. */

@@ -30,7 +30,8 @@ import type { ReadResult, ResultOf, Value } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
-import { checkCount, checkFlag, checkKey, checkValue, Known, sizeOf } from "./arguments.js";
+import { checkCount, checkFlag, checkKey, checkValue, Known } from "./arguments.js";
+import { sizeOf } from "./request-size.js";
 import { spanOfBounds, warnOfBounds, type ReadBounds } from "./ranges/bounds.js";
 import { countSpan } from "./ranges/count.js";
 import type {

@@ -9,7 +9,8 @@ import {
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/internal.js";
 import { ClerkFacade, type ClerkOptions } from "./facade.js";
-import { Known, sizeOf } from "./arguments.js";
+import { Known } from "./arguments.js";
+import { sizeOf } from "./request-size.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { VERSION_GATE } from "../command-versions.js";
 import type { Clerk } from "./contract.js";

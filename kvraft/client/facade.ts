@@ -8,9 +8,10 @@
 // - The `PlainClerk` (clerk.ts) does the work at the end of the chain.
 // - The `ClerkFacade` joins the two, and owns the chain.
 //
-// A program's test may replace a method with a spy, on the `KVClerk` or on its prototype. To make the latter work, the
-// prototype has all methods too, which call the `PlainClerk` directly. If one of them has been replaced, the chain ends
-// by calling the replacement.
+// The facade also supports two special cases:
+// - A program's test may *replace* a method with a spy, on its `KVClerk` or on the prototype (prototype-methods.ts).
+// - An operation of several calls can run in `keepOpen`, so that `close` waits for it. During that wait the Clerk is
+//   *draining*: it accepts the calls of the operation, and refuses the program's other calls (draining.ts).
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import {
@@ -21,14 +22,16 @@ import {
   runtimeArgument,
   withArguments,
 } from "../../runtime/index.js";
-import { ClosedError, type BatcherPool, type ClientOptions } from "../../service/internal.js";
+import type { BatcherPool, ClientOptions } from "../../service/internal.js";
 import { KV_SERVICE } from "../service-name.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { Known } from "./arguments.js";
-import { checkCall, METHOD_NAMES, methodsOf } from "./call-table.js";
+import { checkCall, methodsOf } from "./call-table.js";
 import type { Dispatch, Interceptor, Method, MethodCall } from "./call-table.js";
 import { PlainClerk } from "./clerk.js";
 import type { Clerk } from "./contract.js";
+import { closedResultOf, isRefusedWhileDraining } from "./draining.js";
+import { addPrototypeMethods } from "./prototype-methods.js";
 import { traceCall } from "./tracing.js";
 import type { ClientStreams } from "./watches/client-streams.js";
 
@@ -43,13 +46,24 @@ export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiti
  */
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk;
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, ...surplus: unknown[]): Clerk {
-  // If `servers` or `runtime` is invalid, `withArguments` reports that and shows the correct call.
+  // `endsArgument` and `runtimeArgument` check the two arguments. If one is invalid and makes the function below fail,
+  // `withArguments` throws an error that shows the correct call.
   const checkedArguments = { servers: endsArgument(servers), runtime: runtimeArgument(options?.runtime) };
   return withArguments("makeClerk(servers, { runtime })", checkedArguments, () => {
     checkSurplus("makeClerk", surplus);
     checkOptions("makeClerk", options, Known.clerk);
     return new ClerkFacade({ ...options, name: KV_SERVICE, servers }).clerk;
   });
+}
+
+/** The class of the objects that programs hold. Its instances and its prototype get their methods at run time. */
+export class KVClerk {}
+
+/** The methods that `KVClerk.prototype` has until a program replaces one. */
+const ORIGINAL_PROTOTYPE_METHODS = addPrototypeMethods(KVClerk.prototype, plainClerkOf);
+
+function plainClerkOf(clerk: Clerk): PlainClerk {
+  return (facadeOf(clerk) as ClerkFacade).plain;
 }
 
 const facades = new WeakMap<object, ClerkFacade>();
@@ -86,12 +100,13 @@ export class ClerkFacade {
     return traceCall(tracer, call, (traced) => checkCall(traced, this.#interceptorChain));
   };
 
-  /**
-   * Runs a call through the interceptors. At first there are none, and it just runs the method. `intercept` wraps it.
-   */
-  #interceptorChain: Dispatch = (call) => {
+  /** Runs a call through the interceptors, and then its method. `intercept` wraps this function in each interceptor. */
+  #interceptorChain: Dispatch = this.#runMethod.bind(this);
+
+  /** The last step of the chain. */
+  #runMethod(call: MethodCall): unknown {
     const { name, args, run } = call;
-    if (this.#isDraining && isTooLate(call)) return refusalOf(call);
+    if (this.#isDraining && isRefusedWhileDraining(call)) return closedResultOf(call);
     if (run !== undefined) return run(...args);
 
     // The prototype's original method only forwards to the `PlainClerk`. It is skipped, because stack traces have a
@@ -99,14 +114,18 @@ export class ClerkFacade {
     const method = this.#prototypeMethod(name);
     if (method === ORIGINAL_PROTOTYPE_METHODS.get(name)) return (this.plain[name] as Method)(...args);
     return method.apply(this.clerk, args);
-  };
+  }
 
   /** `batchers` and `streams` are shared with other Clerks. If they are omitted, the Clerk creates its own. */
   constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
-    const internal = (): Clerk => (this.#internalMethods ??= methodsOf(this.dispatch, true));
-    const isDraining = (): boolean => this.#isDraining;
-    this.plain = new PlainClerk({ ...options, [Internal.isDraining]: isDraining }, internal, batchers, streams);
-    this.#originalMethods = methodsOf(this.dispatch, false);
+    const getInternalMethods = (): Clerk => {
+      this.#internalMethods ??= methodsOf(this.dispatch, /* isInternal: */ true);
+      return this.#internalMethods;
+    };
+    const clientOptions = { ...options, [Internal.isDraining]: (): boolean => this.#isDraining };
+    this.plain = new PlainClerk(clientOptions, getInternalMethods, batchers, streams);
+
+    this.#originalMethods = methodsOf(this.dispatch, /* isInternal: */ false);
     this.clerk = Object.assign(new KVClerk(), this.#originalMethods);
     facades.set(this.clerk, this);
   }
@@ -138,61 +157,27 @@ export class ClerkFacade {
    * because a closing Clerk refuses the program's other calls.
    */
   keepOpen<T>(work: (admitted: Clerk) => Promise<T>): Promise<T> {
-    const result = work((this.#admittedMethods ??= methodsOf(this.#dispatchAdmitted, false)));
+    this.#admittedMethods ??= methodsOf(this.#dispatchAdmitted, /* isInternal: */ false);
+    const result = work(this.#admittedMethods);
+
     this.#keptOpen++;
-    const end = (): void => void this.#keptOpen--;
-    this.plain.client.track(() => result.then(end, end)).catch(ignoreExpected);
+    const onEnded = (): void => {
+      this.#keptOpen--;
+    };
+    // `track` makes the client's `close` wait. The caller gets any error of `work` through `result`.
+    const tracked = this.plain.client.track(() => result.then(onEnded, onEnded));
+    tracked.catch(ignoreExpected);
     return result;
   }
 
   readonly #dispatchAdmitted: Dispatch = (call) => {
     if (this.isOriginal(call.name)) return this.dispatch({ ...call, isAdmitted: true });
-    // The program's replacement must see the call. It takes only the arguments, so the call cannot be marked.
+    // The program's replacement must see the call. It takes only the arguments, so the call cannot be marked, and a
+    // draining Clerk refuses it.
     return (this.clerk[call.name] as Method)(...call.args);
   };
 
-  /** Whether the Clerk is closing, but its client must still accept the calls of `keepOpen`. */
   get #isDraining(): boolean {
     return this.#keptOpen > 0 && this.isClosing;
   }
-}
-
-/** Whether a closing Clerk must refuse a call, although it still accepts those of `keepOpen`. */
-function isTooLate({ facts, isInternal, isAdmitted }: MethodCall): boolean {
-  if (isInternal || isAdmitted || facts.closes) return false;
-
-  // `watch`, `follow`, `observe` and `every` notice by themselves that the Clerk is closing.
-  const isWatchOrJob = facts.returns !== undefined && facts.waits;
-  return !isWatchOrJob;
-}
-
-/** Returns the result of a call that came too late, in the form that its method returns. */
-function refusalOf({ facts }: MethodCall): unknown {
-  const fail = (): Promise<never> => Promise.reject(new ClosedError());
-  const returnsPromise = facts.returns === undefined;
-  if (returnsPromise) return fail();
-
-  // A scan returns an iterable, whose first step fails.
-  return { [Symbol.asyncIterator]: () => ({ next: fail }) };
-}
-
-/** The class of the objects that programs hold. The loop below gives its prototype the methods of `Clerk`. */
-export class KVClerk {}
-
-/** The methods that `KVClerk.prototype` has until a program replaces one. */
-const ORIGINAL_PROTOTYPE_METHODS = new Map<keyof Clerk, unknown>();
-for (const name of METHOD_NAMES) {
-  const method = forwardingMethod(name);
-  Object.defineProperty(KVClerk.prototype, name, { value: method, writable: true, configurable: true });
-  ORIGINAL_PROTOTYPE_METHODS.set(name, method);
-}
-
-/** Returns a method that calls the `PlainClerk`'s, and has the same name and number of parameters. */
-function forwardingMethod(name: keyof Clerk): unknown {
-  function method(this: Clerk, ...args: unknown[]): unknown {
-    return ((facadeOf(this) as ClerkFacade).plain[name] as Method)(...args);
-  }
-  const plain = PlainClerk.prototype[name] as Method;
-  Object.defineProperties(method, { name: { value: plain.name }, length: { value: plain.length } });
-  return method;
 }

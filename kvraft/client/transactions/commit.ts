@@ -11,7 +11,7 @@ import {
   MAX_TRANSACTION_RANGES,
 } from "../../commands.js";
 import type { Compacted, Condition, EntryResult, RangeCondition, TimedKeyValue } from "../../commands.js";
-import { explainLargeTransaction } from "../arguments.js";
+import { explainLargeTransaction } from "../request-size.js";
 import type { TransactionOrder } from "./transaction-order.js";
 import { errorOfIncrement, isIncrement, withSums, type Write } from "./write-buffer.js";
 

@@ -9,7 +9,8 @@ import type { Condition, KeyValue, RangeCondition, Relation, TransactionOp, Valu
 import { entryOf, type Entry } from "../../entry.js";
 import { show } from "../../errors.js";
 import { checkSurplus } from "../../surplus-arguments.js";
-import { checkArguments, checkTransactionBytes, checkKey, explainLargeTransaction, Known } from "../arguments.js";
+import { checkArguments, checkKey, Known } from "../arguments.js";
+import { checkTransactionBytes, explainLargeTransaction } from "../request-size.js";
 import { spanToDelete } from "../ranges/bounds.js";
 import type { DeleteBounds, KvCallOptions } from "../call-options.js";
 import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";

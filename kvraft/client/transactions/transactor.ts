@@ -15,7 +15,7 @@ import type { CallOptions, Runtime, Stall } from "../../../runtime/index.js";
 import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
 import { isIncrementRefusal, OpAt, OpKind, QueryKind } from "../../commands.js";
 import type { Compacted, Condition, EntryResult, ListResult, RangeCondition, SimpleOp } from "../../commands.js";
-import { checkTransactionBytes } from "../arguments.js";
+import { checkTransactionBytes } from "../request-size.js";
 import type { TransactionOptions } from "../call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
 import { Contender, type Contention } from "./contention.js";
