@@ -23,7 +23,10 @@ const REORDER_DELAY_SPREAD_MS = 2000;
 /** How often the labs' network checks whether a call whose handler is running has been disconnected. */
 const CUT_CHECK_MS = 100;
 
-/** A name under which a server is, was, or may yet be reachable. */
+/**
+ * Holds the server that is registered under one name. Endpoints point at the slot, so they reach a restarted server
+ * without being connected again.
+ */
 export interface Slot {
   readonly name: string;
   /** Null before addServer and after deleteServer. */
@@ -42,11 +45,13 @@ export interface ObservedCall {
 
 /** Receives an event at each stage of every call. An observer must not change anything. */
 export interface CallObserver {
+  /** Called when the caller makes the call. */
   sent(call: ObservedCall): void;
   /** Called when the request reaches the server and its handler starts. */
   arrived(call: ObservedCall): void;
   /** Called when the handler has finished and the encoded reply leaves the server. */
   replied(call: ObservedCall, reply: Uint8Array | RemoteError): void;
+  /** Called when a successful reply reaches the caller. */
   answered(call: ObservedCall): void;
   /** Called when the request or reply is lost, so that the caller gets null. */
   lost(call: ObservedCall, why: string): void;
@@ -58,7 +63,7 @@ export class NetworkState {
   readonly random: Random;
   /** Calls whose handler has not finished. */
   readonly running = new Set<LabCall>();
-  /** A record of the last calls that could not be served, for the report of a stuck simulation. */
+  /** The last calls that reached no server or got an error, for the report of a stuck simulation. */
   readonly refusals: Refusals;
   observer: CallObserver | null = null;
   closed = false;
@@ -90,6 +95,7 @@ export class End implements ClientEnd {
     const state = this.#state;
     let request: Uint8Array;
     try {
+      // Scheduling hints matter only over TCP. This network ignores them, but validates them in the same way.
       checkHint(hint);
       request = encodeRequest(method, args);
     } catch (error) {
@@ -196,12 +202,12 @@ export class LabCall {
   }
 
   /**
-   * The network calls this if the call's endpoint is disabled, or its server removed or replaced, while the handler
-   * runs.
+   * Fails this call soon, unless it is reconnected by then. The network calls this if the call's endpoint is disabled,
+   * or its server removed or replaced, while the handler runs.
    *
-   * While a handler runs, the labs' network polls every 100 ms whether the
-   * endpoint was disabled or the server removed, and then fails the call. Checking only at the next such instant after
-   * a disconnection is equivalent: one that has healed by then goes unnoticed, as in the labs.
+   * The labs' network polls for such a disconnection every 100 ms, counted from the handler's start. This method sets a
+   * timer for the next of those polls only. For example, a call that is cut off at 230 ms fails at 300 ms, unless its
+   * endpoint is enabled again before then.
    */
   scheduleDisconnectCheck(): void {
     if (this.checkPending) return;

@@ -6,6 +6,7 @@
 //   that write is durable once `durableWrite` has reached the number.
 // - A field such as `heartbeatAt` is a timer: the time at which it fires, or Infinity while it is off.
 // - `Q` is the type of the engine's requests, `A` of its replies, and `P` of a follower's progress.
+// - A key such as `[Internal.electionReason]` is a symbol, which keeps that field out of the published API.
 //
 // Example: a follower grants a vote. `setTerm` records the vote, and `reply` queues write 7 with the new hard state,
 // and then the reply with `after: 7`. The driver holds the reply back until write 7 is durable.
@@ -35,7 +36,7 @@ import { VoteTiming } from "./vote-timing.js";
  */
 export const HeadAt = { term: 0, votedFor: 1, chosen: 2 } as const;
 
-/** The value of `voteRetryAt` from the start of a campaign until its first vote requests are sent. */
+/** The value of the timer `voteRetryAt` when a campaign starts: the first vote requests are due at once. */
 export const VOTES_NOT_REQUESTED = -Infinity;
 
 const NO_ENTRIES: readonly Row[] = [];
@@ -115,7 +116,10 @@ export abstract class ServerState<
   votersToRequest = new Set<number>();
 
   // Volatile state on leaders.
-  /** @internal After a slow election, check-quorum waits until this time. */
+  /**
+   * @internal The time by which a new leader expects its followers' first replies, which is later after a slow
+   * election. Until then, check-quorum does not make it step down.
+   */
   firstRepliesDueAt = 0;
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
@@ -124,7 +128,10 @@ export abstract class ServerState<
   readonly notices = new CommitNotices();
   /** True if entries were appended or reads requested since the last flush. */
   needsFlush = false;
-  /** @internal The leadership transfer in progress, or null. It keeps the next two fields up to date. */
+  /**
+   * @internal The leadership transfer in progress, or null. It stores its target and its deadline in the next two
+   * fields, which are published, so that observers can read them.
+   */
   transfer: Transfer | null = null;
   /** The id of the server to which leadership is being transferred, or null. */
   transferTarget: number | null = null;
@@ -258,8 +265,8 @@ export abstract class ServerState<
   }
 
   /**
-   * @internal Call it for each reply to a vote request for `term`. If this server has already given up that campaign,
-   * the reply is late. That shows that elections need more time, so the election timeout grows.
+   * @internal Lengthens the election timeout if a vote has arrived too late. Call it for each reply to a vote request
+   * for `term`. The reply is late if this server has already given up that campaign.
    */
   noteVoteTime(term: number): void {
     if (this.isCampaigning(term, /* preVote */ false)) return;
@@ -386,7 +393,7 @@ export abstract class ServerState<
   /** Converts a candidate with the votes of a majority to leader (§5.2). */
   becomeLeader(): void {
     assert(this.role === "candidate", () => `a ${this.role} cannot become leader`);
-    // Until its own vote is durable, a candidate can win only with the votes of others, and then needs at least two.
+    // A sanity check: if its own vote is not durable, a candidate cannot have won with fewer than two replies.
     assert(this.durableWrite >= this.ownVoteWrite || this.votes.size > 1, "leads without a durable majority");
 
     this.setRole("leader", this.me);
@@ -396,7 +403,7 @@ export abstract class ServerState<
     this.#voteTiming.onLeader();
     this.leaseForfeited = false;
 
-    // Nothing here reads `seqBeforeLeading`. It is deprecated, and stays current for programs that observe the state.
+    // `seqBeforeLeading` is an inherited, deprecated field (deprecated.ts). Only users' `RaftObserver`s may read it.
     this.seqBeforeLeading = this.seq;
     this.resetProgress();
   }
@@ -453,11 +460,14 @@ export abstract class ServerState<
   }
 
   /**
-   * Handles a reply saying that the follower lacks entries it had acknowledged. Returns false if the reply was merely
-   * reordered. Otherwise the follower has lost data, so this reports the loss and resets its match index.
+   * Handles a follower that lacks entries it had acknowledged, according to its reply to request `seq`. If it has lost
+   * data, this method reports the loss, resets the follower's match index and returns true. If messages were merely
+   * reordered, it changes nothing and returns false.
    */
   detectDataLoss(progress: P, seq: number): boolean {
+    // Requests up to `matchSeq` were sent before the acknowledgement arrived, and may have overtaken the entries.
     if (seq <= progress.matchSeq) return false;
+
     this.effects.push({ type: "amnesia", server: progress.id, index: progress.matchIndex });
     progress.matchIndex = 0;
     progress.matchSeq = this.seq;
@@ -474,7 +484,14 @@ export abstract class ServerState<
 
   // ---- snapshot transfer (§7) ---------------------------------------------------------------------------------------
 
-  /** Returns the reassembly buffer for the given snapshot, and discards the buffer of any other snapshot. */
+  // A follower receives a snapshot in three steps: `incomingFrom` finds the buffer, `addChunk` fills it, and
+  // `takeIncoming` returns the whole snapshot. A sender uses `checksumOf` and `canSend`.
+
+  /**
+   * Returns the reassembly buffer for the given snapshot. If there is none, it creates one, which replaces the buffer
+   * of any other snapshot. `source` is any number that identifies the sender: Raft uses the leader's term, and Paxos
+   * the server's id.
+   */
   incomingFrom(source: number, index: number, size: number): IncomingSnapshot {
     const known = this.incomingSnapshot;
     if (known?.source === source && known.index === index && !known.isLost(this.durableWrite)) return known;
@@ -491,6 +508,7 @@ export abstract class ServerState<
   addChunk(incoming: IncomingSnapshot, offset: number, data: Uint8Array): boolean {
     const isKept = incoming.add(offset, data, this.config.maxInflightBytes);
     incoming.spill((chunk) => {
+      // This write holds only the chunk. It does not go through `persist`, which would add the hard state.
       const write: ChunkWrite = { ...NO_CHANGE, chunk };
       this.#writes.lastWrite++;
       this.effects.push({ ...write, type: "persist", write: this.#writes.lastWrite });
@@ -510,7 +528,7 @@ export abstract class ServerState<
     if (data === null) {
       this.effects.push({ type: "badSnapshot", server: from, index: incoming.index });
     } else {
-      // The node's integrity checks later ask which server this state was copied from.
+      // Remember the sender, so that if this state turns out to be corrupt, the node knows where it came from.
       snapshotSenders.set(data, from);
     }
     return data;
@@ -604,9 +622,14 @@ export abstract class ServerState<
   }
 
   /**
-   * Queues a disk write, which includes the hard state if that has changed. `isForeign` is storage's word for
-   * `isInstalled`: `snapshot` came from another server, and the local log may not lead up to it. Unless `cutFrom` is 0,
-   * the stored entries from that index on are discarded. `rows` are the entries to store from `firstIndex` on.
+   * Queues a disk write, which includes the hard state if that has changed. The three `persist...` methods above call
+   * it. Its parameters are the fields of a `StorageWrite`.
+   *
+   * @param snapshot A snapshot to store, or null.
+   * @param isForeign Whether the snapshot was installed from another server, so the local log may not lead up to it.
+   * @param cutFrom The index from which stored entries are discarded, or 0 to discard none.
+   * @param firstIndex The index of the first of `rows`.
+   * @param rows The entries to store.
    */
   protected persist(
     snapshot: StoredSnapshot | null,
@@ -636,7 +659,12 @@ export abstract class ServerState<
     if (membersMayHaveChanged) this.updateMembers();
   }
 
-  /** Records that all disk writes numbered up to `write` are durable. */
+  // ---- completed writes ---------------------------------------------------------------------------------------------
+
+  /**
+   * Records that all disk writes numbered up to `write` are durable. If an election was waiting for them, this also
+   * adjusts the election timer.
+   */
   markDurable(write: number): void {
     const completesHardState = this.durableWrite < this.#hardStateWrite && write >= this.#hardStateWrite;
     const wasSlow = this.isSyncingVote;

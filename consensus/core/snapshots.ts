@@ -13,18 +13,24 @@ import type { ServerLog, Slice, Snapshot } from "./types.js";
 const RESTART_MS = 600_000;
 
 /**
- * The id of the server that sent each received snapshot. With Paxos, that need not be the leader. A node's integrity
- * checks (server/group/integrity.ts) see only the snapshot on its way to storage, and look up here whose state it is.
+ * The id of the server that sent each received snapshot. With Paxos, that need not be the leader.
+ *
+ * Only server/group/integrity.ts reads it, to know whose state a node has copied. That code sees nothing but the blob
+ * on its way to storage, so the blob is the key.
  */
 export const snapshotSenders = new WeakMap<SnapshotBlob, number>();
 
 /**
  * Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled.
  *
- * A large snapshot is spooled: its chunks go to a file as they arrive. When the last chunk arrives, its write has yet
- * to complete, so the snapshot cannot be installed. Once all chunks are acknowledged, the sender therefore sends one
- * more chunk, which is empty, and that chunk triggers the installation. An empty snapshot is sent as one empty chunk
- * too.
+ * A small snapshot is collected in memory. A large one is "spooled": its chunks go to a file as they arrive. A spooled
+ * transfer ends with an extra round trip, because the receiver installs a snapshot only while it handles a chunk:
+ *
+ * 1. The last chunk arrives. The receiver cannot install yet, because the chunk is not on disk.
+ * 2. The write completes, and the receiver acknowledges the chunk.
+ * 3. The sender has no bytes left, so it sends an empty chunk. The receiver now installs the snapshot.
+ *
+ * An empty snapshot is sent as one empty chunk too.
  */
 export class IncomingSnapshot {
   /** Identifies the sender. Two servers may serialize the same state differently, so their chunks must not be mixed. */
@@ -35,7 +41,10 @@ export class IncomingSnapshot {
   readonly parts: Uint8Array[] = [];
   /** The number of bytes that have arrived without a gap. */
   received = 0;
-  /** The size of the first chunk, and so of all but the last. Paxos computes from it which offsets to request next. */
+  /**
+   * The size of the first chunk, and so of all but the last. Only Paxos uses it: there the receiver asks for each chunk
+   * by its offset, so it must know how far apart the offsets are.
+   */
   chunkBytes = 0;
   /** The blob that storage fills, or null if the snapshot is collected in `parts`. */
   readonly spool: SnapshotBlob | null;
@@ -109,7 +118,10 @@ export class IncomingSnapshot {
     return true;
   }
 
-  /** Returns the whole snapshot, or null if it does not have the sender's checksum. Older releases send none. */
+  /**
+   * Finishes the transfer: returns the whole snapshot, labelled with its checksum and ready to install. Returns null if
+   * the checksum differs from the sender's, `expected`. Older releases send none.
+   */
   verified(expected: number | undefined): SnapshotBlob | null {
     if (expected !== undefined && expected !== this.#checksum) return null;
 
@@ -131,19 +143,22 @@ export interface Chunk {
 }
 
 /** Returns the chunk of at most `maxBytes` that starts at `offset`. */
-export function chunkAt(data: SnapshotBlob, offset: number, maxBytes: number): Chunk {
-  const length = Math.min(maxBytes, data.length - offset);
-  const found = data.at(offset, length);
-  const slice = found === null ? { data, offset, length } : undefined;
-  return { data: found ?? NO_BYTES, slice, length };
+export function chunkAt(blob: SnapshotBlob, offset: number, maxBytes: number): Chunk {
+  const length = Math.min(maxBytes, blob.length - offset);
+  const bytesInMemory = blob.at(offset, length);
+  const slice = bytesInMemory === null ? { data: blob, offset, length } : undefined;
+  return { data: bytesInMemory ?? NO_BYTES, slice, length };
 }
 
 // ---- log compaction -------------------------------------------------------------------------------------------------
 
 /**
- * Returns the highest index that compaction may drop. The log retains `keptLogBytes` of the entries that the snapshot
- * covers. While a follower is catching up, it retains up to the snapshot's size if that is more, because those entries
- * are cheaper to send than a second snapshot. That does not apply if a snapshot fits in one message.
+ * Returns the highest index that compaction may drop. Of the entries that the snapshot covers, the log retains the
+ * newest, up to a budget in bytes.
+ *
+ * The budget is normally `keptLogBytes`. While a follower is receiving a snapshot (`isCatchingUp`), the budget is at
+ * least the snapshot's size, because so many entries are still cheaper to send than a second snapshot. A snapshot that
+ * fits in one message is cheap anyway, and does not raise the budget.
  */
 export function compactionLimit(
   log: ServerLog,
@@ -183,14 +198,17 @@ export function pagedCompactionLimit(
   const { log, snapshot, config, followers, maxLogEntries, now } = state;
   const limit = compactionLimit(log, snapshot, config, isCatchingUp);
 
-  // Without any such follower, `Math.min()` is Infinity, and nothing more is retained.
+  // Find the slowest follower that may still come back. If there is none, `Math.min()` is Infinity.
   const recentFollowers = followers.filter(({ lastReplyAt }) => now - lastReplyAt < RESTART_MS);
   const lowestMatchIndex = Math.min(...recentFollowers.map(({ matchIndex }) => matchIndex));
   if (lowestMatchIndex >= limit) return limit;
 
-  // Retain the entries after `lowestMatchIndex`, as far as both bounds allow.
-  const boundByCount = (snapshot?.index ?? 0) - maxLogEntries;
-  const boundBySize = compactionLimit(log, snapshot, config, /* isCatchingUp */ true);
-  const limitForFollowers = Math.max(lowestMatchIndex, boundByCount, boundBySize);
+  // Each of these values is an index up to which to drop, so a higher value retains less. Drop what the slowest
+  // follower has already, and more if the rest would be too many entries or too many bytes.
+  const limitByCount = (snapshot?.index ?? 0) - maxLogEntries;
+  const limitBySize = compactionLimit(log, snapshot, config, /* isCatchingUp */ true);
+  const limitForFollowers = Math.max(lowestMatchIndex, limitByCount, limitBySize);
+
+  // Never drop more than the ordinary rule would.
   return Math.min(limit, limitForFollowers);
 }

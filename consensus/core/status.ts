@@ -31,7 +31,7 @@ export function statusOf<Q extends RequestMessage, A extends Message, P extends 
       inflightMessages: progress.inflightMessages,
       inflightBytes: progress.inflightBytes,
       active: state.isActive(progress),
-      // The status shows the time to store entries only if it was slow.
+      // A follower acknowledges entries only once it has stored them, so a long round trip suggests a slow disk.
       ...(progress.lastRoundTripMs > state.config.heartbeatMs && { slowStoreMs: progress.lastRoundTripMs }),
       hasReplied: progress.hasReplied,
       isVoter: state.voters.includes(progress),

@@ -13,7 +13,10 @@ import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js
  */
 type SnapshotMetadata = [term: number, voterIds?: readonly number[], packedList?: unknown, listIndex?: number];
 
-/** @throws InvariantError if another engine wrote the stored entry. */
+/**
+ * Decodes a stored entry.
+ * @throws InvariantError if `row` is missing, or if another engine wrote it.
+ */
 export function entryOf(row: Row | Packed | undefined): Entry {
   // Storage in memory returns the entry object itself, which has a method `toRow`. Disk storage returns an array.
   if (row !== undefined && "toRow" in row) return row as Entry;
@@ -33,7 +36,10 @@ export function storedOf({ index, term, data, members, memberList, membersIndex 
   return { index, about: [term, members, ...listAndIndex], data };
 }
 
-/** Decodes a stored snapshot. If it does not record its voters, as in release 0.1, they are `firstMembers`. */
+/**
+ * Decodes a stored snapshot. Release 0.1 did not record the voters, so such a snapshot gets `firstMembers`: the ids of
+ * the cluster's initial configuration.
+ */
 export function snapshotOf({ index, about, data }: StoredSnapshot, firstMembers: readonly number[] = []): Snapshot {
   const [term, members = firstMembers, packedList, membersIndex] = about as SnapshotMetadata;
   return {

@@ -36,6 +36,8 @@ const MAX_DELAY_MS = 10_000;
 export function pickSuccessor(leader: Leader, { among, preferred = [] }: TransferWish): Progress | undefined {
   const { now, config } = leader;
   const active = leader.voters.filter((voter) => leader.isActive(voter));
+  // The caller may restrict the choice to `among`. If it does not, or none of those is active, any active voter will
+  // do.
   const allowed = active.filter(({ id }) => among?.includes(id));
   const candidates = allowed.length > 0 ? allowed : active;
 
@@ -45,8 +47,10 @@ export function pickSuccessor(leader: Leader, { among, preferred = [] }: Transfe
     const heartbeatOverdueMs = now - voter.lastReplyAt - config.heartbeatMs;
     return Math.max(voter.lastRoundTripMs, unacknowledgedMs, heartbeatOverdueMs);
   };
-  // A voter is healthy if its delay is within about twice the lowest, because all disks may be slow. The factor is two
-  // because even on equal disks, an entry waits for one sync on one voter and for two on another.
+
+  // A voter is healthy if its delay is within about twice the lowest. The limit is relative, because all disks may be
+  // slow. Even equal disks differ by a factor of two: an entry that arrives during a sync must wait for that sync to
+  // end, and then for its own.
   const maxDelayMs = 2 * Math.min(...candidates.map(delayOf)) + config.heartbeatMs;
   const healthy = candidates.filter((voter) => delayOf(voter) <= maxDelayMs);
 
@@ -54,11 +58,21 @@ export function pickSuccessor(leader: Leader, { among, preferred = [] }: Transfe
   return healthy.sort((a, b) => rankOf(a) - rankOf(b) || b.matchIndex - a.matchIndex)[0];
 }
 
-/** The transfer in progress. Its target and its next deadline are fields of the leader's state. */
+/**
+ * The transfer in progress. Its target and its next deadline are fields of the leader's state. Two flags give its
+ * phase:
+ *
+ *     isHandingOver  hasToldTarget
+ *     false          false          Catch-up.
+ *     true           false          Handover: the target is storing the last entries.
+ *     true           true           Handover: the target is campaigning.
+ *     false          true           The handover has timed out, but the target may still win. The leader takes writes,
+ *                                   and begins no second handover.
+ */
 export class Transfer {
   /** The leader refuses writes while this is true. */
   isHandingOver = false;
-  /** Whether the leader has told the target to campaign. */
+  /** Whether the leader has told the target to campaign. `ServerCore` sets it when it sends that message. */
   hasToldTarget = false;
   readonly #leader: Leader;
   /** The caller's options: which successors it prefers, and whether it keeps waiting for a stalled target. */
@@ -76,9 +90,10 @@ export class Transfer {
     this.#catchUpIndex = leader.commitIndex;
     leader.transferTarget = target.id;
 
-    // If the caller cannot wait, the catch-up has a single deadline, which allows for a slow target. If the caller can,
-    // the deadline is only the first time at which `tick` asks it whether to go on.
-    const waitMs = options.keepsWaiting === undefined ? this.#handoverMs(target) : leader.config.electionTimeoutMaxMs;
+    // If the caller cannot wait, the catch-up fails at its deadline. If the caller can, the deadline is only the first
+    // time at which `tick` asks it whether to go on.
+    const waitMs =
+      options.keepsWaiting === undefined ? this.#phaseTimeoutMs(target) : leader.config.electionTimeoutMaxMs;
     leader.transferDeadline = leader.now + waitMs;
   }
 
@@ -88,7 +103,7 @@ export class Transfer {
     if (this.isHandingOver || this.hasToldTarget || !leader.isActive(follower)) return;
     if (follower.id !== leader.transferTarget || follower.matchIndex < this.#catchUpIndex) return;
     this.isHandingOver = true;
-    leader.transferDeadline = leader.now + this.#handoverMs(follower);
+    leader.transferDeadline = leader.now + this.#phaseTimeoutMs(follower);
   }
 
   /** Replaces a target that the leader picked and that is not catching up. Ends a wait that has run out of time. */
@@ -109,8 +124,9 @@ export class Transfer {
     const keepsWaiting = this.#options.keepsWaiting?.();
     if (!keepsWaiting) return leader.endTransfer(/* ok */ false);
 
-    // Take writes again. Do not stop them a second time before the target has stored the entries that this handover
-    // waited for.
+    // Take writes again, and ask the caller again after a heartbeat interval. If the target has been told to campaign,
+    // the leader now only waits to be deposed. Otherwise the transfer is back in catch-up, and the next handover begins
+    // only once the target has stored all that this one waited for.
     if (this.isHandingOver) this.#catchUpIndex = leader.log.lastIndex;
     this.isHandingOver = false;
     leader.transferDeadline = leader.now + heartbeatMs;
@@ -132,8 +148,10 @@ export class Transfer {
     return voteMs > config.electionTimeoutMaxMs ? voteMs : 0;
   }
 
-  /** Returns the time limit of a handover: an election timeout, plus a few syncs if the target is slow. */
-  #handoverMs(target: Progress): number {
+  /**
+   * Returns the time limit of a catch-up or a handover: an election timeout, plus a few syncs if the target is slow.
+   */
+  #phaseTimeoutMs(target: Progress): number {
     const { electionTimeoutMaxMs, heartbeatMs } = this.#leader.config;
     const isSlow = this.#leader.isActive(target) && target.lastRoundTripMs > heartbeatMs;
     return electionTimeoutMaxMs + (isSlow ? Math.min(HANDOVER_SYNCS * target.lastRoundTripMs, MAX_DELAY_MS) : 0);

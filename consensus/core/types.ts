@@ -1,6 +1,8 @@
 // The contract between a core and its driver. A core is the logic of Raft or Multi-Paxos as a deterministic state
 // machine without I/O. The driver (../driver.ts) passes it events, and performs the effects that it returns. Begin with
 // `ReplicaCore`, near the end. `Q` is the type of an engine's requests, `A` of its replies, and `S` of its state.
+//
+// Members with a key like `[Internal.suspend]` are named by symbols, so that only this package's modules can use them.
 
 import { type Internal, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
@@ -15,7 +17,8 @@ export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
 /**
  * A log entry (Raft §5.3), or the value of a Paxos instance. It does not store its index. Entries are immutable and
- * shared.
+ * shared. They inherit two members for storage from `Packed`: `toRow()` returns the array that is stored, and `size` is
+ * the encoded size of that array.
  */
 export interface Entry extends Packed {
   readonly term: number;
@@ -23,9 +26,10 @@ export interface Entry extends Packed {
   readonly data: Uint8Array;
 }
 
-/** Creates an entry as an object literal, because V8 can pretenure long-lived literals but not class instances. */
+/** Creates a log entry. */
 export function makeEntry(term: number, type: EntryType, data: Uint8Array): Entry {
-  // `size` is the encoded size of the array `[term, type, data]`, whose header takes one byte.
+  // Entries live long, and V8's garbage collector handles long-lived object literals more cheaply than class instances.
+  // The 1 in `size` is the header byte of the encoded array.
   return { term, size: 1 + sizeOf(term) + sizeOf(type) + sizeOf(data), type, data, toRow };
 }
 
@@ -39,8 +43,8 @@ export interface Snapshot {
   readonly term: number;
   readonly data: SnapshotBlob;
   /**
-   * The ids of the voters as of `index`. It is empty if the snapshot was taken by a server that was joining the cluster
-   * and had not yet learned who the members are.
+   * The ids of the voters as of `index`, without the learners. It is empty if the snapshot was taken by a server that
+   * was joining the cluster and had not yet learned who the members are.
    */
   readonly members: readonly number[];
   /**
@@ -60,11 +64,16 @@ export interface CoreOptions {
   readonly me: number;
   /** The initial configuration. One in the stored log overrides it. */
   readonly members: readonly number[];
-  /** Identifies this server's storage, so that a server with a new disk counts as a new member. "" matches any. */
+  /**
+   * Identifies this server's storage, so that a server with a new disk counts as a new member. If it is absent or "",
+   * the server recognizes itself in a member list by its id alone.
+   */
   readonly incarnation?: string | undefined;
   /**
-   * True for a server that joins an existing cluster: it ignores `members`, and waits until a leader adds it. With a
-   * function, the server starts with `members`, and asks the function whenever it might campaign.
+   * True for a server that joins an existing cluster: it ignores `members`, and waits until a leader adds it.
+   *
+   * Pass a function if that is not known at the start. The server then starts with `members`. But while the function
+   * returns true, the server counts as joining, and does not campaign until a leader has added it.
    */
   readonly isJoining?: boolean | (() => boolean) | undefined;
   /** Returns whether all servers are new enough to understand a checksum in a snapshot message. Default: no. */
@@ -92,8 +101,8 @@ export interface Message {
 
 export interface RequestMessage extends Message {
   /**
-   * A sequence number that is unique until the sender restarts. It matches even a late or duplicated reply to this
-   * request.
+   * A sequence number that is unique until the sender restarts. The sender uses it to tell which request a reply
+   * answers, even if the reply is late or duplicated.
    */
   readonly seq: number;
 }
@@ -135,7 +144,10 @@ export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
       readonly to: number;
       readonly message: Q;
       readonly slice?: Slice;
-      /** Where to reach the recipient, if the core knows that better than its member list does. */
+      /**
+       * The recipient, with its address. A Paxos server that lags sets it when it calls the leader, because its own
+       * member list may lack the leader, or have an old address.
+       */
       readonly member?: Member;
     }
   /** Sends a reply once write `after` is durable, because the peer relies on what the reply acknowledges. */
@@ -255,8 +267,9 @@ export interface MemberLists {
   /** The last member list at or before log index `index`. */
   at(index: number): MemberList;
   /**
-   * Whether another server's report shows that this server was removed from the cluster. The other server has committed
-   * up to `index`, and `list` is in effect there. `ownCommitIndex` is this server's commit index.
+   * Whether this server was removed from the cluster. Leaders send nothing more to a removed server, so it can find out
+   * only by asking other servers. One of them has answered that it has committed up to `index`, and that `list` is in
+   * effect there. `ownCommitIndex` is this server's commit index.
    */
   provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean;
 }
@@ -296,7 +309,10 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   takeEffects(): readonly ReplicaEffect<Q, A>[];
   /** Returns a copy of the server's status as plain data. */
   describe(): ServerStatus;
-  /** The leader's latest commit index. Null without a leader, and until an entry of its term is committed here. */
+  /**
+   * Returns the leader's latest commit index. Returns null if this server knows no leader, or has not yet committed an
+   * entry of that leader's term.
+   */
   leaderCommit?(): LeaderCommit | null;
   /** The time at which the next `tick` is due. It can move earlier only during a call into the core. */
   deadline(): number;
@@ -313,7 +329,10 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
    * @throws MembersBusyError; InvalidArgumentError if `next` is not a safe step.
    */
   changeMembers(now: number, next: MemberList): boolean;
-  /** Replaces the member list with which the log begins, for a caller that learns it only after the start. */
+  /**
+   * Replaces the initial configuration, `CoreOptions.members`. It is for a program that must start the server before it
+   * knows who the first members are.
+   */
   setFirstMembers?(now: number, list: MemberList): void;
   /**
    * Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards.

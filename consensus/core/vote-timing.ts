@@ -1,11 +1,11 @@
 // Adapts the election timer to slow disks and links. An election takes a sync of the candidate, a round trip and a sync
-// of each voter, so with a fixed timeout that is shorter, no election would ever end.
+// of each voter. If the election timeout were fixed, and those steps took longer, no election would ever finish.
 //
 // The extra time is called the allowance. Only evidence of slowness raises it:
 //
 // - This server's own term or vote took long to sync.
 // - A vote arrived after this server had given up its campaign.
-// - Several leaders in a row were elected too late: this server had already moved on to a higher term.
+// - Several times in a row, a new leader's first message arrived after this server had moved on to a higher term.
 // - This server transferred its leadership while the voters were slow.
 //
 // Silence does not raise it, so the election after a long partition is as quick as any.

@@ -1,6 +1,9 @@
 import { Queue } from "../../runtime/index.js";
 
-/** A request in flight. It carries either a range of log entries or a chunk of a snapshot. */
+/**
+ * A request in flight. It carries a range of either log entries or snapshot bytes, so the two "indexes" count entries
+ * or bytes.
+ */
 export interface InflightRequest {
   /** The sequence number that matches a reply to this request. */
   readonly seq: number;
@@ -14,17 +17,22 @@ export interface InflightRequest {
 
 /**
  * A sliding window of the requests in flight to one peer, for flow control. A closed window allows one request at a
- * time, and an open one pipelines requests up to a count and a byte limit.
+ * time, and an open one pipelines requests up to a count and a byte limit. A leader has one window per follower, as the
+ * subclass `Progress`.
  *
  * The requests carry either log entries or snapshot chunks. Both are ranges that the peer acknowledges cumulatively, as
  * in TCP, so one window serves both. During a snapshot transfer, two offsets divide the snapshot's bytes:
  *
- *     0 ... received ... offset ... in flight ... nextOffset ... not sent yet ... end
+ *     |---- received ----|---- in flight ----|---- not sent yet ----|
+ *     0                offset            nextOffset                end
+ *
+ * With Paxos, the receiver of a snapshot asks for each chunk, so it is the receiver that keeps the window. Read "sent"
+ * as "requested" there.
  */
 export class Window {
   /** The receiver has every byte of the snapshot before this offset. It may also have buffered later chunks. */
   offset = 0;
-  /** Every byte of the snapshot before this offset has been sent or, on a Paxos learner, requested. */
+  /** Every byte of the snapshot before this offset has been sent. */
   nextOffset = 0;
   /** The requests in flight, oldest first. */
   protected readonly inflight = new Queue<InflightRequest>();
@@ -38,7 +46,8 @@ export class Window {
 
   /**
    * Whether several requests may be in flight at once. This is the rule for snapshot chunks: the window is open from
-   * the first acknowledgement until a loss, so that a dead server is not flooded. `Progress` adds the rule for entries.
+   * the first acknowledgement until a loss, so that a dead server is not flooded. `Progress` overrides this to add the
+   * rule for entries.
    */
   protected get isOpen(): boolean {
     return this.#isPipeliningChunks;
@@ -99,8 +108,8 @@ export class Window {
       this.removeUpTo(offset);
     }
 
-    // The oldest chunk that remains in the window is one that the receiver lacks. If the receiver has acknowledged that
-    // chunk, it must have restarted and lost it. Send everything again from the receiver's offset.
+    // Detect a receiver that has restarted and lost its chunks. The oldest chunk in the window is the next one that the
+    // receiver needs. If it acknowledged that very chunk earlier, it has lost it since, so resend from its offset.
     const oldest = this.inflight.at(0);
     if (oldest !== undefined && this.#acknowledgedChunks.has(oldest.seq)) this.restartAt(offset);
   }
