@@ -190,14 +190,14 @@ export class LabCall {
     const { running, observer } = this.state;
     observer?.arrived(this);
 
-    // A synchronous handler replies inside `serve`, while `isAsync` is still false. For an asynchronous handler,
-    // `serve` returns true, and the call stays in `running` until it replies. If it is no longer there by then, it was
-    // cut off, and its caller has already got null.
-    let isAsync = false;
-    isAsync = serve(this.server, this.method, decode(this.request), this.slot.name, (reply) => {
-      const isCallerWaiting = !isAsync || running.delete(this);
+    // A synchronous handler replies before `serve` returns. An asynchronous one replies later, and its call is in
+    // `running` meanwhile. If the call is no longer there by then, it was cut off, and its caller has already got null.
+    let hasServeReturned = false;
+    const isAsync = serve(this.server, this.method, decode(this.request), this.slot.name, (reply) => {
+      const isCallerWaiting = !hasServeReturned || running.delete(this);
       if (isCallerWaiting) this.finish(reply);
     });
+    hasServeReturned = true;
     if (isAsync) running.add(this);
   }
 
@@ -235,15 +235,14 @@ export class LabCall {
       this.state.refusals.onAnswer();
     }
 
-    if (this.isReplyLost()) {
-      this.lose("reply lost");
-    } else if (reply instanceof RemoteError) {
-      this.afterReorderDelay(() => this.reject(reply));
-    } else if (this.longReordering) {
-      this.afterReorderDelay(() => this.arrive(reply));
+    if (this.isReplyLost()) return this.lose("reply lost");
+
+    const delayMs = this.drawReorderDelay();
+    if (delayMs === null) {
+      this.deliver(reply);
     } else {
-      // `afterReorderDelay` would do the same here, but this common case saves the closure.
-      this.arrive(reply);
+      // A delayed reply arrives even if the end is disabled or the server deleted meanwhile.
+      this.state.clock.setTimeout(() => this.deliver(reply), delayMs);
     }
   }
 
@@ -255,20 +254,14 @@ export class LabCall {
     return this.isCut() || (!this.reliable && this.state.random.int(0, 999) < DROPPED_IN_1000);
   }
 
-  /**
-   * Runs `deliver` at once, or after a delay if long reordering holds the reply back. Such a reply arrives even if the
-   * end is disabled or the server deleted meanwhile.
-   */
-  private afterReorderDelay(deliver: () => void): void {
-    const { clock, random } = this.state;
-    if (!this.longReordering || random.int(0, 899) >= REORDERED_IN_900) {
-      deliver();
-      return;
-    }
+  /** Returns how long reordering holds this reply back, or null if the reply is delivered at once. */
+  private drawReorderDelay(): number | null {
+    const { random } = this.state;
+    if (!this.longReordering || random.int(0, 899) >= REORDERED_IN_900) return null;
 
     // As in the labs, the delay's upper bound is itself random, which makes short delays likelier than long ones.
     const spreadMs = random.int(1, REORDER_DELAY_SPREAD_MS);
-    clock.setTimeout(deliver, REORDER_DELAY_MIN_MS + random.int(0, spreadMs - 1));
+    return REORDER_DELAY_MIN_MS + random.int(0, spreadMs - 1);
   }
 
   private lose(why: string): void {
@@ -276,10 +269,12 @@ export class LabCall {
     this.resolve(null);
   }
 
-  private arrive(bytes: Uint8Array): void {
+  private deliver(reply: Uint8Array | RemoteError): void {
+    if (reply instanceof RemoteError) return this.reject(reply);
+
     this.state.observer?.answered(this);
-    this.state.totalBytes += bytes.length;
-    this.resolve(decode(bytes));
+    this.state.totalBytes += reply.length;
+    this.resolve(decode(reply));
   }
 
   get waitedMs(): number {

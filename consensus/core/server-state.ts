@@ -24,7 +24,7 @@ import { MemberState } from "./member-state.js";
 import type { Progress } from "./progress.js";
 import type { VoteResult } from "./quorum.js";
 import { ReadRounds } from "./reads.js";
-import { snapshotOf, storedOf } from "./stored-entries.js";
+import { snapshotOf, toStoredSnapshot } from "./stored-entries.js";
 import { IncomingSnapshot, snapshotSenders } from "./snapshots.js";
 import type { Transfer } from "./transfer.js";
 import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestMessage } from "./types.js";
@@ -413,7 +413,9 @@ export abstract class ServerState<
     if (this.transfer?.hasToldTarget) this.#voteTiming.onHandover(this.transfer.slowVoteMs());
     this.resetElectionTimer();
 
-    this.followers = this.voters = [];
+    // Forget the progress of all followers. `voters` holds the progress of those that vote.
+    this.followers = [];
+    this.voters = [];
     this.heartbeatAt = this.nextBatchAt = Infinity;
     this.needsFlush = false;
 
@@ -529,7 +531,7 @@ export abstract class ServerState<
     if (data === null) {
       this.effects.push({ type: "badSnapshot", server: from, index: incoming.index });
     } else {
-      // Remember the sender, so that if this state turns out to be corrupt, the node knows where it came from.
+      // Remember the sender, because the node's integrity checks ask whose state this server has copied.
       snapshotSenders.set(data, from);
     }
     return data;
@@ -606,7 +608,7 @@ export abstract class ServerState<
   persistSnapshot(snapshot: Snapshot, isInstalled: boolean, truncates: boolean): void {
     this.snapshot = snapshot;
     const cutFrom = truncates ? snapshot.index + 1 : NO_TRUNCATION;
-    this.persist(storedOf(snapshot), isInstalled, cutFrom, /* firstIndex */ 0, NO_ENTRIES);
+    this.persist(toStoredSnapshot(snapshot), isInstalled, cutFrom, /* firstIndex */ 0, NO_ENTRIES);
 
     // An installed snapshot replaces the log from index 1 on, so no index is durable until this write completes. A
     // local snapshot replaces no entry.

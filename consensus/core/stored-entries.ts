@@ -31,9 +31,10 @@ export function entryOf(row: Row | Packed | undefined): Entry {
 }
 
 /** Returns the stored form of a snapshot. */
-export function storedOf({ index, term, data, members, memberList, membersIndex = index }: Snapshot): StoredSnapshot {
-  const listAndIndex = memberList === undefined ? [] : [packMembers(memberList), membersIndex];
-  return { index, about: [term, members, ...listAndIndex], data };
+export function toStoredSnapshot(snapshot: Snapshot): StoredSnapshot {
+  const { index, term, data, members, memberList, membersIndex = index } = snapshot;
+  if (memberList === undefined) return { index, about: [term, members], data };
+  return { index, about: [term, members, packMembers(memberList), membersIndex], data };
 }
 
 /**

@@ -132,7 +132,10 @@ export class Transfer {
     leader.transferDeadline = leader.now + heartbeatMs;
   }
 
-  /** Estimates how long the target waits for a majority's votes. Returns 0 if an election timeout is enough. */
+  /**
+   * Estimates how long the target waits for a majority's votes. Returns 0 if an election timeout is enough, or if too
+   * few voters are active to tell.
+   */
   slowVoteMs(): number {
     const { config, transferTarget, voters } = this.#leader;
     const roundTrips = voters
@@ -141,10 +144,12 @@ export class Transfer {
       .sort((a, b) => a - b);
 
     // `voters` excludes the leader. The target has its own vote and the leader's, and gets the rest of its majority
-    // from the fastest other voters. With five servers, for example, it needs one more vote.
+    // from the fastest other voters. With five servers it needs one more vote, and with three it needs none.
     const majority = Math.floor((voters.length + 1) / 2) + 1;
     const missingVotes = majority - 2;
-    const voteMs = roundTrips[missingVotes - 1] ?? 0;
+    if (missingVotes <= 0 || missingVotes > roundTrips.length) return 0;
+
+    const voteMs = roundTrips[missingVotes - 1] as number;
     return voteMs > config.electionTimeoutMaxMs ? voteMs : 0;
   }
 

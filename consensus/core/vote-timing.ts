@@ -65,7 +65,8 @@ export class VoteTiming {
 
   /** Allows as much time as a vote for the abandoned campaign of `term` has taken to arrive. */
   onLateVote(term: number, now: number): void {
-    this.#raiseAllowanceTo(now - (this.#requestedAt.get(term) ?? now));
+    const requestedAt = this.#requestedAt.get(term);
+    if (requestedAt !== undefined) this.#raiseAllowanceTo(now - requestedAt);
   }
 
   /**
