@@ -9,6 +9,7 @@ export type RemoteErrorCode = "BAD_METHOD" | "UNKNOWN_SERVICE" | "UNKNOWN_METHOD
  * `cause`), and `BAD_REPLY` (the handler returned nothing, or a value that cannot be encoded).
  */
 export class RemoteError extends KvraftError {
+  // Identifies the class for `instanceof`, even after bundling or across two copies of this package.
   static override kvraftName = "RemoteError";
 
   declare readonly code: RemoteErrorCode;

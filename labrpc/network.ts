@@ -4,9 +4,10 @@
 // delay is drawn from the runtime, so a seed repeats them. A call that arrives goes through server.ts to its handler:
 // service/server/handlers.ts for a Clerk's, and consensus/messenger.ts for Raft's.
 //
-// Several methods run their body through `withArguments`, which explains a wrong argument to a JavaScript caller. The
-// body runs in any case. If it then throws a TypeError, the caller gets an InvalidArgumentError that shows the right
-// call. If it succeeds, the caller gets a warning.
+// Several methods run their body through `withArguments(usage, args, body)`, which helps JavaScript callers. If all of
+// `args` are valid, it just runs the body. If one is invalid, it still runs the body, and then reports that argument
+// with the right `usage`: as an InvalidArgumentError if the body threw a TypeError, or as a warning if the body
+// succeeded.
 
 import {
   argument,
@@ -90,6 +91,7 @@ export class Network {
    * Points an end at the server of a name, which may be added later. @throws InvalidArgumentError for an unknown end.
    */
   connect(endName: string, serverName: string): void {
+    // Without a third parameter, `argument` checks only that the value is not missing.
     const args = { serverName: argument(serverName, "the name that addServer gets") };
     const end = this.#end(endName);
     end.slot = withArguments("network.connect(endName, serverName)", args, () => this.#slot(serverName));
@@ -108,6 +110,7 @@ export class Network {
   /** Registers a server under `name`, replacing any other server of that name. */
   addServer(name: string, server: Server): void {
     const slot = this.#slot(name);
+    // Unlike `slot.server`, this reference survives `deleteServer`, so that `getCount` still works.
     slot.lastServer = server;
 
     // An argument that is not a Server is registered all the same, with a warning.

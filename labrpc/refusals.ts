@@ -13,6 +13,7 @@ export class Refusals {
   readonly #clock: Clock;
   readonly #recent: { end: string; method: string; why: string }[] = [];
   readonly #missingServices = new Set<string>();
+  /** The time of the last refusal, or -Infinity if no outage is in progress. */
   #lastRefusalMs = -Infinity;
   /** For how long the network has been refusing calls without answering any. */
   outageMs = 0;

@@ -36,7 +36,8 @@ export function checkHint(hint: unknown): void {
   const isLongPoll = Boolean((hint as Partial<LongPoll>).setQueued);
   if (isLongPoll) return;
 
-  // The list of known options is empty, so every option gets an error or a warning.
+  // Anything else is probably an options object, such as `{ timeoutMs }`. `checkOptions` reports each option that is
+  // not in the given list, and `call` has none.
   checkOptions("call", hint, []);
 }
 

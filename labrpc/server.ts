@@ -13,20 +13,22 @@ import type { Handler, Service } from "./types.js";
  * @throws InvalidArgumentError for an empty name, a name with a dot, and a handler that is not a function.
  */
 export function makeService(name: string, handlers: Record<string, Handler>): Service {
-  // `withArguments` explains arguments of the wrong type, with a warning or a better error. `buildService` checks the
-  // names and the single handlers.
+  // `args` only describes the expected types, so that `withArguments` can show the right call after a mistake. The
+  // checks that reject a bad name or handler are in `buildService`.
   const args = {
     name: argument(name, "a string", typeof name === "string"),
-    handlers: argument(handlers, "an object whose own properties are functions", hasOwnHandlers(handlers)),
+    handlers: argument(handlers, "an object whose own properties are functions", canBeHandlerTable(handlers)),
   };
   return withArguments("makeService(name, { Method: (args) => reply })", args, () => buildService(name, handlers));
 }
 
 /**
+ * Whether the argument looks like an object of handlers by name.
+ *
  * An empty object is a valid service without methods. An instance of a class has no own keys either, because its
  * methods are on the prototype, but passing one is a mistake.
  */
-function hasOwnHandlers(handlers: object): boolean {
+function canBeHandlerTable(handlers: object): boolean {
   if (!handlers) return false;
   if (Object.keys(handlers).length > 0) return true;
 

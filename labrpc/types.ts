@@ -26,11 +26,14 @@ export interface ClientEnd {
    * encoded.
    */
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null>;
-  /** Optional. Returns the server's name and the current connection problem, if one is known, for error messages. */
+  /**
+   * Describes this end for error messages. `name` names the server. `trouble` says why the connection to it is failing,
+   * and is null if no problem is known.
+   */
   about?(): { readonly name: string; readonly trouble: string | null };
 }
 
-/** The authenticated identity of a caller. */
+/** What a handler knows about its caller: the authenticated identity, and hooks for the server's limits on it. */
 export interface Caller {
   /** An operator may run a cluster's commands; a client may only use its stores. */
   readonly role: "node" | "operator" | "client";

@@ -17,7 +17,7 @@ export {
   StorageFailedError,
   TransferError,
   type ApplyMsg,
-  // `Raft` is what a service needs from any engine. `ReplicatedLog`, which `makeRaft` returns, adds membership changes.
+  // `makeRaft` returns a `ReplicatedLog`, which is a `Raft` with additional methods for membership changes.
   type BasicLog as Raft,
   type Entry,
   type FollowerStatus,

@@ -37,9 +37,11 @@ const RAFT: Engine<Request, Reply, RaftState> = {
   wire: WIRE,
   makeCore: (options) => new RaftCore(options),
   senderOf: (message) => (message.type === "requestVote" ? message.candidate : message.leader),
-  // The core leaves snapshot chunks and old entries on disk. Before the driver sends such a message, it reads them
-  // back, and puts them in with these three functions: `filled` for a chunk's bytes, and the other two for entries.
+
+  // The core may ask to send a message whose payload is still on disk. The driver then reads the payload, and completes
+  // the message. This function puts a snapshot chunk's bytes into an InstallSnapshot.
   filled: (message, data) => ({ ...message, data }),
+  // These two take the entries out of an AppendEntries, and put them back with their data.
   entriesIn: (message) =>
     message.type === "appendEntries" && message.entries.length > 0
       ? { firstIndex: message.prevLogIndex + 1, entries: message.entries }
@@ -53,7 +55,7 @@ const RAFT: Engine<Request, Reply, RaftState> = {
  */
 export function makeRaft(options: RaftOptions): ReplicatedLog {
   const usage = "makeRaft({ peers, me, persister, runtime })";
-  // Check the options that every server needs. "peers" names the option that holds the endpoints.
+  // `args` describes the required options, with the endpoints under "peers". `withArguments` reports a wrong one.
   const args = replicaArguments(options, "peers");
   return withArguments(usage, args, () => makeReplicatedLog(RAFT, options));
 }

@@ -44,8 +44,8 @@ export function jointCommittedIndex(
 }
 
 /**
- * Tallies an election. One without voters is won, so that an empty half of a joint configuration does not block the
- * other.
+ * Tallies an election. If `voters` is empty, the result is "won", so that an empty half of a joint configuration does
+ * not block the other half.
  */
 export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>): VoteResult {
   const unique = new Set(voters);

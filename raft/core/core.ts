@@ -27,6 +27,7 @@ import { RaftState } from "./state.js";
 import type { Reply, Request } from "./messages.js";
 
 const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
+  // The receivers of the RPCs.
   requests: {
     requestVote(state, requestId, message) {
       // This only shortens the election timer, if the candidate is too far behind to win. It does not affect the vote.
@@ -37,19 +38,24 @@ const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
     installSnapshot: handleInstallSnapshot,
     timeoutNow: handleTimeoutNow,
   },
+  // The senders' handling of the replies.
   replies: {
     requestVoteReply: handleRequestVoteReply,
     appendEntriesReply: handleAppendEntriesReply,
     installSnapshotReply: handleInstallSnapshotReply,
     timeoutNowReply: (state, _, { term }) => state.observeTerm(term),
   },
+
+  // Elections.
   handleElectionTimeout,
-  requestVote,
+  requestVote, // Sends one RequestVote. Its receiver is `requests.requestVote` above.
   countVotes,
+
+  // The leader's actions.
   append,
   replicate: sendAppends,
-  sendHeartbeat, // One empty AppendEntries to one follower.
-  heartbeat, // The heartbeat timer: a message to every follower.
+  sendHeartbeat, // Sends one follower an empty AppendEntries.
+  heartbeat, // Sends every follower a message when the heartbeat timer fires.
   maybeCommit,
   compactLog: (state, index) => state.log.compactTo(index),
   transferRequest,

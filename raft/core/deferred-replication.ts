@@ -1,3 +1,6 @@
+// The one change that deferred replication needs in Raft's elections. The deferral itself is shared with Paxos, and is
+// in consensus/core/deferred-replication.ts.
+
 import type { RequestVote } from "./messages.js";
 import type { RaftState } from "./state.js";
 
@@ -16,11 +19,13 @@ export function campaignSoonIfAhead(state: RaftState, message: RequestVote): voi
   // Only a current pre-vote counts, and only if this server still follows the old leader.
   if (!message.preVote || message.term < state.term) return;
   if (state.leader === null) return;
-  // The leader must have fallen silent. This is the same test for leader stickiness as in `decideVote`.
+  // The leader must have fallen silent. This is the test for leader stickiness from `decideVote`, although a correct
+  // server never sets `transfer` on a pre-vote.
   if (!message.transfer && state.leaderIsAlive()) return;
 
   const isCandidateUpToDate = state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm);
   if (isCandidateUpToDate) return;
 
+  // Campaign within one batch interval, so that a failover loses about as much time as a batch is delayed.
   state.electionDeadline = Math.min(state.electionDeadline, state.now + state.random.next() * followerBatchMs);
 }

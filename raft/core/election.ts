@@ -5,6 +5,8 @@
 // The precandidate stage is pre-vote (dissertation §9.6): the server checks that it could win before it increments its
 // term. A higher term or a lost round leads back to follower. `ServerCore` calls these functions when a timer fires or
 // a message arrives, and the `become...` methods of the state do the bookkeeping of each transition.
+// No transition sends anything itself. After one that starts a round of votes, `ServerCore` calls `requestVote` for
+// each voter.
 //
 // Example: the leader of term 4 dies, and S1's timer fires first. S2 grants it a pre-vote for term 5, and stores
 // nothing. S1 syncs term 5 and its own vote, and asks again. S2 syncs its vote and replies, so S1 leads with two votes
@@ -21,7 +23,7 @@ export function handleElectionTimeout(state: RaftState): void {
   if (state.config.preVote) {
     state.startElection("precandidate");
   } else {
-    campaign(state, false);
+    campaign(state, /* isTransfer */ false);
   }
 }
 
@@ -31,7 +33,7 @@ export function handleElectionTimeout(state: RaftState): void {
 export function handleTimeoutNow(state: RaftState, requestId: number, message: TimeoutNow): void {
   const isCurrent = state.followLeader(message.term, message.leader);
   state.reply(requestId, { type: "timeoutNowReply", term: state.term });
-  if (isCurrent && state.isVoter) campaign(state, true);
+  if (isCurrent && state.isVoter) campaign(state, /* isTransfer */ true);
 }
 
 /**
@@ -46,7 +48,7 @@ function campaign(state: RaftState, isTransfer: boolean): void {
 }
 
 /**
- * Sends RequestVote to one voter, once the candidate's own term and vote are durable. A pre-vote waits for no write.
+ * Sends RequestVote to one voter.
  */
 export function requestVote(state: RaftState, voter: number): void {
   const preVote = state.role === "precandidate";
@@ -82,9 +84,10 @@ export function handleRequestVote(state: RaftState, requestId: number, message: 
     preVote: message.preVote,
     granted,
   };
-  // A pre-vote promises nothing, so its reply does not wait for the entries that a slow disk is syncing. If it did,
-  // this server's own timer would fire meanwhile, both servers would win their pre-votes, and they would split the
-  // vote.
+
+  // A pre-vote promises nothing, so its reply waits only until the term and the vote (the "hard state") are durable,
+  // and not for log entries. If it waited for entries on a slow disk, this server's own timer would fire meanwhile.
+  // Both servers would then win their pre-votes, and split the vote.
   if (message.preVote) {
     state.replyAfterHardState(requestId, reply);
   } else {
@@ -99,13 +102,14 @@ export function handleRequestVote(state: RaftState, requestId: number, message: 
  */
 function adjustEarlyElection(state: RaftState, message: RequestVote, granted: boolean): void {
   if (granted) {
-    // Both servers may be campaigning, so one of them stops, to avoid a split vote. The candidate's log is at least as
-    // up-to-date as this server's, or it would have been refused. Here it matters whether it is strictly ahead.
+    // To avoid a split vote, this server stops its own pre-votes in favor of the candidate. The exception is a tie: if
+    // both are asking and their logs are equal, the lower id carries on. The candidate's log cannot be behind, because
+    // the pre-vote was granted.
     const isCandidateAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
     state.giveWayTo(message.candidate, isCandidateAhead);
   } else {
-    // The candidate may have a shorter log, and may have refused this server earlier because it had not noticed the
-    // crash yet. Now it has noticed, so it is worth asking again.
+    // This server has refused the candidate, so it tries again to win itself. Its earlier pre-votes may have failed
+    // only because the candidate still trusted the leader, and the candidate's request shows that it no longer does.
     state.earlyElection?.resume(state.now);
   }
 }
@@ -130,7 +134,7 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
 
 /** Records a vote or pre-vote, if it belongs to this server's current campaign. */
 export function handleRequestVoteReply(state: RaftState, from: number, message: RequestVoteReply): void {
-  // A reply to a campaign that this server has already given up shows that its election timeout is too short.
+  // Note how long the vote took. If it comes after this server has given up that campaign, the election timeout grows.
   if (!message.preVote) state.noteVoteTime(message.requestTerm);
 
   if (message.term > state.term) {
@@ -150,7 +154,7 @@ export function countVotes(state: RaftState): void {
   if (result === "lost") {
     state.becomeFollower(state.term, null);
   } else if (state.role === "precandidate") {
-    campaign(state, false);
+    campaign(state, /* isTransfer */ false);
   } else {
     state.becomeLeader();
   }

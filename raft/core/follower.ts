@@ -23,7 +23,7 @@ export function handleAppendEntries(state: RaftState, requestId: number, message
 
   // Step 1: reject a stale term. Otherwise the sender is the leader: become its follower and reset the election timer.
   const isCurrent = state.followLeader(message.term, message.leader);
-  if (!isCurrent) return replyMismatch(state, requestId, message, 0, 0);
+  if (!isCurrent) return replyMismatch(state, requestId, message, /* hintIndex */ 0, /* hintTerm */ 0);
   // Unlike commitIndex, `knownCommit` may be beyond the end of this log. Raft uses it only to report this server's lag.
   state.knownCommit = Math.max(state.knownCommit, message.leaderCommit);
 
@@ -135,15 +135,19 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
  */
 export function handleInstallSnapshot(state: RaftState, requestId: number, message: InstallSnapshot): void {
   const { lastIncludedIndex } = message;
-  if (!state.followLeader(message.term, message.leader)) return replySnapshot(state, requestId, message, 0, false);
+  if (!state.followLeader(message.term, message.leader)) {
+    return replySnapshot(state, requestId, message, /* offset */ 0, /* done */ false);
+  }
+
   state.knownCommit = Math.max(state.knownCommit, lastIncludedIndex);
   if (lastIncludedIndex <= state.commitIndex) {
     state.incomingSnapshot = null;
-    return replySnapshot(state, requestId, message, 0, true);
+    return replySnapshot(state, requestId, message, /* offset */ 0, /* done */ true);
   }
 
   const { lastIncludedTerm, members, memberList, offset, data, size, term } = message;
-  // The term identifies the sender, so chunks from two leaders are never mixed.
+  // Steps 2 to 4: find or create the buffer of this snapshot, store the chunk, and wait for more. Each term has its own
+  // buffer, so chunks from two leaders are never mixed.
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
   state.addChunk(incoming, offset, data);
   // A large snapshot goes to disk chunk by chunk, and is complete only when those writes are durable.
@@ -154,12 +158,12 @@ export function handleInstallSnapshot(state: RaftState, requestId: number, messa
   // `whole` is null if the snapshot's checksum is wrong.
   const whole = state.takeIncoming(message.leader, message.checksum);
   // Offset 0 makes the leader begin again, as it does after a restart of this server.
-  if (whole === null) return replySnapshot(state, requestId, message, 0, false);
+  if (whole === null) return replySnapshot(state, requestId, message, /* offset */ 0, /* done */ false);
 
   // `members` has the voters' ids. `memberList` adds learners and addresses, once the members have changed.
   const memberFields = { members, ...(memberList && { memberList }) };
   install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: whole, ...memberFields });
-  replySnapshot(state, requestId, message, incoming.received, true);
+  replySnapshot(state, requestId, message, incoming.received, /* done */ true);
 }
 
 function install(state: RaftState, snapshot: Snapshot): void {
@@ -173,7 +177,8 @@ function install(state: RaftState, snapshot: Snapshot): void {
     log.reset(snapshot.index, snapshot.term);
   }
 
-  // If the log was discarded, the snapshot is the only copy of its entries, and the stored entries after it must go.
+  // If the log was kept, storage treats the snapshot like one that this server took itself. If it was discarded, the
+  // snapshot is the only copy of its entries (`isInstalled`), and the stored entries after it must go (`truncates`).
   const replacesLog = !extendsSnapshot;
   state.persistSnapshot(snapshot, /* isInstalled */ replacesLog, /* truncates */ replacesLog);
   state.effects.push({ type: "restore", after: state.lastWrite, snapshot });

@@ -44,7 +44,7 @@ export function append(state: RaftState, type: EntryType, data: readonly Uint8Ar
   const firstIndex = log.lastIndex + 1;
   const entries = data.map((each) => makeEntry(term, type, each));
   log.append(entries);
-  state.persistEntries(firstIndex, entries, false);
+  state.persistEntries(firstIndex, entries, /* truncates */ false);
   return firstIndex;
 }
 
@@ -155,7 +155,7 @@ export function handleAppendEntriesReply(state: RaftState, from: number, message
 function onMatch(state: RaftState, progress: FollowerProgress, index: number): void {
   if (index > state.log.lastIndex) return; // No correct follower acknowledges an entry that the leader lacks.
   const hasAdvanced = progress.acknowledge(index);
-  // Note the leader's latest request. If the follower rejects these entries in reply to a later one, it has lost data.
+  // Every request after number `state.seq` finds these entries on the follower. `detectDataLoss` relies on that.
   if (hasAdvanced) progress.matchSeq = state.seq;
   if (progress.state === "probe" && index >= progress.nextIndex - 1) progress.becomeReplicate();
   // An acknowledgement of entries that are already committed cannot advance the commit index.
@@ -210,11 +210,19 @@ export function maybeCommit(state: RaftState): void {
   state.advanceCommit(index);
 }
 
-/** Sends the next InstallSnapshot chunk (Figure 13, but pipelined). Returns false if there is none to send. */
+// ---- sending a snapshot (§7) ----------------------------------------------------------------------------------------
+
+/**
+ * Sends the next InstallSnapshot chunk (Figure 13). Returns false if there is none to send.
+ *
+ * Unlike in the paper, chunks are pipelined. `progress.offset` is the number of bytes that the follower has confirmed,
+ * and `progress.nextOffset` the number sent, as with matchIndex and nextIndex for entries.
+ */
 function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolean {
   const { me, now, term } = state;
-  // A service that finds its own state corrupt forbids sending the snapshots that it has taken up to `withheldIndex`.
-  // The follower then waits for a later snapshot.
+
+  // A corrupt state must not spread. If the service has reported that its snapshots up to `withheldIndex` may be wrong,
+  // the follower waits for a later snapshot.
   if (state.snapshotIndex <= state.withheldIndex) return false;
   assert(progress.snapshot !== null, "a follower in state snapshot has no snapshot to send");
 

@@ -15,6 +15,7 @@ export const ENTRY_OVERHEAD_BYTES = 12;
  * search.
  */
 export class RaftLog {
+  /** The entries by log index. Its `cut` removes a suffix, and its `drop` a prefix. */
   readonly #entries: ChunkedArray<Entry>;
   #lastIncludedTerm: number;
 

@@ -5,6 +5,7 @@
 //
 // `count`, `flag`, `bytes` and `list` are validators: they accept a non-negative integer, a boolean, a byte array and
 // an array, and throw for anything else. `upTo("term")` accepts a count that is at most the message's field `term`.
+// `members` and `memberList` are the validators of the fields with those names.
 
 import {
   bytes,
@@ -44,7 +45,7 @@ export interface AppendEntries {
 }
 
 /** The position of each field in the array that is sent. */
-const AppendEntriesAt = {
+const APPEND_POSITION = {
   term: 0,
   leader: 1,
   seq: 2,
@@ -61,18 +62,18 @@ const appendEntries: MessageKind<AppendEntries> = {
   encode: (m) => [m.term, m.leader, m.seq, m.prevLogIndex, m.prevLogTerm, m.leaderCommit, m.readContext, flatten(m.entries)],
   decode(wire) {
     const w = list(wire, "appendEntries");
-    const term = count(w[AppendEntriesAt.term], "term");
-    const prevLogTerm = countUpTo(w[AppendEntriesAt.prevLogTerm], "prevLogTerm", term);
+    const term = count(w[APPEND_POSITION.term], "term");
+    const prevLogTerm = countUpTo(w[APPEND_POSITION.prevLogTerm], "prevLogTerm", term);
     return {
       type: "appendEntries",
       term,
-      leader: count(w[AppendEntriesAt.leader], "leader"),
-      seq: count(w[AppendEntriesAt.seq], "seq"),
-      prevLogIndex: count(w[AppendEntriesAt.prevLogIndex], "prevLogIndex"),
+      leader: count(w[APPEND_POSITION.leader], "leader"),
+      seq: count(w[APPEND_POSITION.seq], "seq"),
+      prevLogIndex: count(w[APPEND_POSITION.prevLogIndex], "prevLogIndex"),
       prevLogTerm,
-      leaderCommit: count(w[AppendEntriesAt.leaderCommit], "leaderCommit"),
-      readContext: count(w[AppendEntriesAt.readContext], "readContext"),
-      entries: readEntries(list(w[AppendEntriesAt.entries], "entries"), prevLogTerm, term),
+      leaderCommit: count(w[APPEND_POSITION.leaderCommit], "leaderCommit"),
+      readContext: count(w[APPEND_POSITION.readContext], "readContext"),
+      entries: readEntries(list(w[APPEND_POSITION.entries], "entries"), prevLogTerm, term),
     };
   },
 };
@@ -84,7 +85,7 @@ const appendEntries: MessageKind<AppendEntries> = {
 function readEntries(flat: readonly unknown[], prevTerm: number, senderTerm: number): readonly Entry[] {
   const entries: Entry[] = [];
   let minTerm = prevTerm;
-  // Each entry takes three values: its term, type and data.
+  // Each entry takes three values: its term, type and data. `entryAt` decodes and validates the three at position `i`.
   for (let i = 0; i < flat.length; i += 3) {
     const entry = entryAt(flat, i, minTerm, senderTerm);
     entries.push(entry);
@@ -106,7 +107,7 @@ export interface AppendEntriesReply {
   readonly hintTerm: number;
 }
 
-const AppendReplyAt = { term: 0, seq: 1, readContext: 2, index: 3, hintIndex: 4, hintTerm: 5 } as const;
+const REPLY_POSITION = { term: 0, seq: 1, readContext: 2, index: 3, hintIndex: 4, hintTerm: 5 } as const;
 
 const appendEntriesReply: MessageKind<AppendEntriesReply> = {
   type: "appendEntriesReply",
@@ -121,13 +122,13 @@ const appendEntriesReply: MessageKind<AppendEntriesReply> = {
     const success = w.length === 4;
     return {
       type: "appendEntriesReply",
-      term: count(w[AppendReplyAt.term], "term"),
-      seq: count(w[AppendReplyAt.seq], "seq"),
-      readContext: count(w[AppendReplyAt.readContext], "readContext"),
+      term: count(w[REPLY_POSITION.term], "term"),
+      seq: count(w[REPLY_POSITION.seq], "seq"),
+      readContext: count(w[REPLY_POSITION.readContext], "readContext"),
       success,
-      index: count(w[AppendReplyAt.index], "index"),
-      hintIndex: success ? 0 : count(w[AppendReplyAt.hintIndex], "hintIndex"),
-      hintTerm: success ? 0 : count(w[AppendReplyAt.hintTerm], "hintTerm"),
+      index: count(w[REPLY_POSITION.index], "index"),
+      hintIndex: success ? 0 : count(w[REPLY_POSITION.hintIndex], "hintIndex"),
+      hintTerm: success ? 0 : count(w[REPLY_POSITION.hintTerm], "hintTerm"),
     };
   },
 };
@@ -202,10 +203,10 @@ export const WIRE = new Wire<Request, Reply>(
     InstallSnapshot: [installSnapshot, installSnapshotReply],
     TimeoutNow: [timeoutNow, timeoutNowReply],
   },
-  // Heartbeats have their own RPC method, so that they do not queue behind entries. These are the type of a heartbeat,
-  // and the test that recognizes one.
-  "appendEntries",
-  (sent) => sent.type === "appendEntries" && sent.entries.length === 0,
+  // An AppendEntries without entries is a heartbeat. It gets its own RPC method, so that it does not queue behind
+  // entries.
+  /* appends */ "appendEntries",
+  /* isHeartbeat */ (sent) => sent.type === "appendEntries" && sent.entries.length === 0,
 );
 
 /** An action that Raft's core asks its driver to perform, such as writing to storage or sending a message. */

@@ -2,8 +2,8 @@ import { assert } from "../../runtime/index.js";
 import { Progress, type InflightRequest } from "../../consensus/core/index.js";
 import type { Snapshot } from "./messages.js";
 
-/** Resending fewer messages than this is cheap, so their rejection does not shrink the window. */
-const COSTLY_REJECTION = 32;
+/** A rejection lowers the limit on messages in flight only if this many are in flight. Fewer are cheap to resend. */
+const MIN_MESSAGES_TO_SHRINK = 32;
 
 /**
  * The leader's view of one follower: nextIndex and matchIndex of Figure 2. In state "probe" the leader sends one append
@@ -14,15 +14,15 @@ export class FollowerProgress extends Progress {
   /** The snapshot being sent, in state "snapshot". */
   snapshot: Snapshot | null = null;
   /**
-   * A congestion window in messages: additive increase with each acknowledgement, multiplicative decrease in
-   * `onRejected`.
+   * A limit on the messages in flight, as in TCP. It grows by one with each acknowledgement of new entries, and
+   * `onRejected` shrinks it.
    */
-  #window = Infinity;
+  #congestionWindow = Infinity;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
-    // If the quorum does not need this follower, the leader may defer "everything", and send the entries later in one
-    // batch. If it defers only "reads" (the heartbeats of ReadIndex rounds), or nothing, entries go out as usual.
-    return this.deferred !== "everything" && super.canSend(Math.min(maxMessages, this.#window), maxBytes);
+    // If the quorum does not need this follower, the leader may hold back "everything" for a while, to send it in one
+    // batch (consensus/core/deferred-replication.ts).
+    return this.deferred !== "everything" && super.canSend(Math.min(maxMessages, this.#congestionWindow), maxBytes);
   }
 
   override sent(request: InflightRequest): void {
@@ -36,7 +36,7 @@ export class FollowerProgress extends Progress {
     if (this.state !== "snapshot") this.removeUpTo(index);
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;
-    this.#window++;
+    this.#congestionWindow++;
     this.nextIndex = Math.max(this.nextIndex, index + 1);
     return true;
   }
@@ -46,7 +46,7 @@ export class FollowerProgress extends Progress {
    * Otherwise, on a network that reorders messages, most of each large window would be rejected and resent.
    */
   onRejected(): void {
-    if (this.inflightMessages >= COSTLY_REJECTION) this.#window = this.inflightMessages / 2;
+    if (this.inflightMessages >= MIN_MESSAGES_TO_SHRINK) this.#congestionWindow = this.inflightMessages / 2;
   }
 
   becomeReplicate(): void {
@@ -76,7 +76,8 @@ export class FollowerProgress extends Progress {
     if (this.state === "replicate") {
       this.becomeProbe(this.matchIndex + 1);
     } else {
-      // This empties the window. A snapshot resumes at the last acknowledged byte, and a probe keeps its nextIndex.
+      // Forget the requests in flight. A snapshot then resumes at `offset`, its first unacknowledged byte. A probe does
+      // not use the offset, and is sent again with the same nextIndex.
       this.restartAt(this.offset);
     }
   }
