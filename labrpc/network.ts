@@ -51,17 +51,7 @@ export class Network {
   constructor(runtime: Runtime) {
     const makeState = (): NetworkState => new NetworkState(runtime.clock, forkRandom(runtime.random, "network"));
     this.#state = withArguments("new Network(runtime)", { runtime: runtimeArgument(runtime) }, makeState);
-
-    // If a simulation gets stuck, it reports what everything is waiting for. The network contributes the calls whose
-    // handlers have not returned, the longest wait, and the last calls that it could not serve.
-    const { running, refusals } = this.#state;
-    const describe: WaitReporter = () => [...running].map((call) => call.describe());
-    describe[Internal.waitedMs] = () => {
-      const [oldestCall] = running;
-      return Math.max(refusals.outageMs, oldestCall?.waitedMs ?? 0);
-    };
-    describe[Internal.refusals] = () => refusals.describe();
-    runtime.describeWaiting?.(describe);
+    runtime.describeWaiting?.(waitReporterOf(this.#state));
   }
 
   /**
@@ -211,11 +201,30 @@ export class Network {
   }
 }
 
+/**
+ * Returns the network's part of the report that a stuck simulation prints. A `WaitReporter` is a function that lists
+ * what is waiting, here the calls whose handlers have not returned. Its two optional methods add the longest wait, and
+ * the last calls that could not be served.
+ */
+function waitReporterOf({ running, refusals }: NetworkState): WaitReporter {
+  const reporter: WaitReporter = () => [...running].map((call) => call.describe());
+  reporter[Internal.waitedMs] = () => {
+    const [oldestCall] = running;
+    return Math.max(refusals.outageMs, oldestCall?.waitedMs ?? 0);
+  };
+  reporter[Internal.refusals] = () => refusals.describe();
+  return reporter;
+}
+
 /** Returns `on`, the argument of an on/off method, and warns if it is missing or looks like a rate. */
 function checkedOnOff(usage: string, on: boolean): boolean {
   const isRate = typeof on === "number" && on !== 0 && on !== 1;
   const expected = isRate
     ? "true or false, not a number: the network's loss rate and delays are fixed"
     : "true or false";
-  return withArguments(usage, { on: argument(on, expected, on !== undefined && !isRate) }, () => on);
+  const isValid = on !== undefined && !isRate;
+
+  // The body is empty, so all that `withArguments` can do is warn.
+  withArguments(usage, { on: argument(on, expected, isValid) }, () => {});
+  return on;
 }

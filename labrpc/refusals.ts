@@ -30,7 +30,9 @@ export class Refusals {
     // A caller may give the network a minimal clock, with `setTimeout` but no `now`. Outages then have no length.
     const nowMs = this.#clock.now?.() ?? 0;
     const pauseMs = nowMs - this.#lastRefusalMs;
-    this.outageMs = pauseMs > MAX_RETRY_PAUSE_MS ? 0 : this.outageMs + pauseMs;
+    // If no outage is in progress, the pause is Infinity.
+    const beginsOutage = pauseMs > MAX_RETRY_PAUSE_MS;
+    this.outageMs = beginsOutage ? 0 : this.outageMs + pauseMs;
     this.#lastRefusalMs = nowMs;
   }
 
@@ -39,13 +41,17 @@ export class Refusals {
     this.add(end, method, error.message);
     // The error of a handler that threw is worth listing. But the handler was reached, so the outage is over.
     if (error.code === "HANDLER_FAILED") this.onAnswer();
+    if (error.code === "UNKNOWN_SERVICE") this.#warnOfMissingService(method, server, error);
+  }
 
+  #warnOfMissingService(method: string, server: string, error: RemoteError): void {
     const service = method.slice(0, method.lastIndexOf("."));
-    if (error.code !== "UNKNOWN_SERVICE" || this.#missingServices.has(service)) return;
+    if (this.#missingServices.has(service)) return;
     this.#missingServices.add(service);
+
+    // The warning reads `server "s1" has no service "Raft" ...`. `warnOutsideRun` emits it only once the simulator has
+    // paused, so that a listener for warnings cannot change the run.
     const advice = "Register every service, as in new Server(kv.service, kv.raft.service)";
-    // The error's message begins with `no service "Raft"`, so the warning reads `server "s1" has no service "Raft"`.
-    // `warnOutsideRun` holds it back while simulated code is running.
     warnOutsideRun(`server "${server}" has ${error.message}. ${advice}`);
   }
 

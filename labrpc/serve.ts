@@ -6,6 +6,9 @@ import { RemoteError } from "./errors.js";
 import type { Server } from "./server.js";
 import type { Caller, Handler, LongPoll } from "./types.js";
 
+/** An error quotes at most this many characters of a bad method name. */
+const MAX_QUOTED_LENGTH = 100;
+
 /** Looks up the handler of "Service.Method", or returns an error if there is none. `Server` implements it. */
 export type Services = Pick<Server, "accept">;
 
@@ -40,8 +43,6 @@ export function checkHint(hint: unknown): void {
   // not in the given list, and `call` has none.
   checkOptions("call", hint, []);
 }
-
-const MAX_QUOTED_LENGTH = 100;
 
 type Respond = (reply: Uint8Array | RemoteError) => void;
 

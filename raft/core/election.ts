@@ -62,9 +62,13 @@ export function requestVote(state: RaftState, voter: number): void {
     preVote,
     transfer: !preVote && state.campaignIsTransfer,
   };
-  // Disk writes are numbered from 1, and the message leaves once write `afterWrite` is durable.
-  const afterWrite = preVote ? 0 : state.ownVoteWrite;
-  state.send(voter, message, afterWrite);
+
+  if (preVote) {
+    state.send(voter, message);
+  } else {
+    // The request leaves only once the disk write with this candidate's new term and its own vote has completed.
+    state.send(voter, message, /* after */ state.ownVoteWrite);
+  }
 }
 
 /** The RequestVote receiver. A granted vote is durable before the reply is sent, and resets the election timer. */

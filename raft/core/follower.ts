@@ -11,6 +11,7 @@
 // A handler's `requestId` identifies the incoming RPC. The reply goes to `handleAppendEntriesReply` in leader.ts.
 
 import { RefusedMessageError } from "../../consensus/core/index.js";
+import type { RaftLog } from "./log.js";
 import type { RaftState } from "./state.js";
 import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapshot } from "./messages.js";
 
@@ -53,9 +54,11 @@ export function handleAppendEntries(state: RaftState, requestId: number, message
  */
 function replyMatch(state: RaftState, requestId: number, message: AppendEntries, lastNew: number): void {
   const isHeartbeat = message.entries.length === 0;
-  // While an installed snapshot is being written, `lastNew` is the snapshot's end, which is not durable. A heartbeat
-  // then acknowledges only prevLogIndex, which may be.
-  const index = isHeartbeat && lastNew > state.durableIndex ? message.prevLogIndex : lastNew;
+
+  // A heartbeat's `lastNew` is above its prevLogIndex only if the snapshot reaches further. If that snapshot is still
+  // being written, acknowledge just prevLogIndex, so that the reply need not wait for the snapshot.
+  const isLastNewDurable = lastNew <= state.durableIndex;
+  const index = isHeartbeat && !isLastNewDurable ? message.prevLogIndex : lastNew;
   const reply: AppendEntriesReply = {
     type: "appendEntriesReply",
     term: state.term,
@@ -102,10 +105,7 @@ function replyMismatch(
 function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly Entry[]): void {
   const { log } = state;
 
-  // Skip the entries that the snapshot covers, and then those that the log already has.
-  const indexesInSnapshot = Math.max(0, log.lastIncludedIndex - prevLogIndex);
-  let skip = Math.min(entries.length, indexesInSnapshot);
-  while (skip < entries.length && log.termAt(prevLogIndex + 1 + skip) === (entries[skip] as Entry).term) skip++;
+  const skip = countEntriesAlreadyStored(log, prevLogIndex, entries);
   if (skip === entries.length) return;
 
   const firstIndex = prevLogIndex + 1 + skip;
@@ -129,6 +129,18 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
   state.persistEntries(firstIndex, fresh, truncates);
 }
 
+/** Returns how many of the leading `entries` this server already has, in its snapshot or its log. */
+function countEntriesAlreadyStored(log: RaftLog, prevLogIndex: number, entries: readonly Entry[]): number {
+  let count = 0;
+  for (const entry of entries) {
+    const index = prevLogIndex + 1 + count;
+    const isStored = index <= log.lastIncludedIndex || log.termAt(index) === entry.term;
+    if (!isStored) break;
+    count++;
+  }
+  return count;
+}
+
 /**
  * The InstallSnapshot receiver (Figure 13). It acknowledges, but ignores, a snapshot that is not beyond the commit
  * index.
@@ -145,7 +157,7 @@ export function handleInstallSnapshot(state: RaftState, requestId: number, messa
     return replySnapshot(state, requestId, message, /* offset */ 0, /* done */ true);
   }
 
-  const { lastIncludedTerm, members, memberList, offset, data, size, term } = message;
+  const { offset, data, size, term } = message;
   // Steps 2 to 4: find or create the buffer of this snapshot, store the chunk, and wait for more. Each term has its own
   // buffer, so chunks from two leaders are never mixed.
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
@@ -160,10 +172,16 @@ export function handleInstallSnapshot(state: RaftState, requestId: number, messa
   // Offset 0 makes the leader begin again, as it does after a restart of this server.
   if (whole === null) return replySnapshot(state, requestId, message, /* offset */ 0, /* done */ false);
 
-  // `members` has the voters' ids. `memberList` adds learners and addresses, once the members have changed.
-  const memberFields = { members, ...(memberList && { memberList }) };
-  install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: whole, ...memberFields });
+  install(state, snapshotFrom(message, whole));
   replySnapshot(state, requestId, message, incoming.received, /* done */ true);
+}
+
+/** Combines the snapshot's reassembled bytes with its description, which every chunk carries. */
+function snapshotFrom(message: InstallSnapshot, data: Snapshot["data"]): Snapshot {
+  const { lastIncludedIndex, lastIncludedTerm, members, memberList } = message;
+  const snapshot = { index: lastIncludedIndex, term: lastIncludedTerm, data, members };
+  // `members` has only the voters' ids. After a membership change, `memberList` adds the learners and the addresses.
+  return memberList ? { ...snapshot, memberList } : snapshot;
 }
 
 function install(state: RaftState, snapshot: Snapshot): void {

@@ -31,11 +31,7 @@ import {
 const NO_ENTRIES: readonly Entry[] = [];
 /** A message can be held back until a disk write is durable. Writes are numbered from 1, so 0 holds nothing back. */
 const WITHOUT_WAITING_FOR_DISK = 0;
-/**
- * If the network reorders pipelined appends, the follower rejects several in a row, and the leader resends the entries
- * at the first rejection. It resends them at the later rejections too, but only while at most this many bytes are in
- * flight. Such a copy is cheap, and merges appends that the network could otherwise reorder again.
- */
+/** Resending up to this many bytes needlessly does no harm. */
 const CHEAP_COPY_BYTES = 64 << 10;
 
 /** Appends to the leader's own log. Its disk write runs in parallel with replication (dissertation §10.2.1). */
@@ -172,40 +168,61 @@ function onMismatch(state: RaftState, progress: FollowerProgress, message: Appen
   // term, so if it rejects such an index, either messages were reordered or it has lost data.
   if (message.index <= progress.matchIndex) {
     const hasLostData = state.detectDataLoss(progress, message.seq);
-    if (!hasLostData) {
-      // The rejected append overtook an earlier one, which has since arrived. Later appends were rejected too, so
-      // resend them.
-      if (progress.isInflight(message.seq)) progress.retreat();
-      return;
-    }
+    if (!hasLostData) return onReordered(progress, message);
+
     // matchIndex is 0 again. Go on below as if this were the rejection of a probe.
     progress.becomeProbe(message.index + 1);
   }
-
-  // If the rejected append no longer counts as in flight, the leader has given up on it and resent its entries. Another
-  // copy for each late rejection would saturate a slow link.
-  const wasResent = progress.state === "replicate" && !progress.isInflight(message.seq);
-  if (wasResent && progress.inflightBytes > CHEAP_COPY_BYTES) return;
-  // While probing, only the answer to the current probe counts.
-  if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;
+  if (canIgnoreRejection(progress, message)) return;
 
   progress.onRejected();
+  progress.becomeProbe(nextIndexAfterRejection(state, message));
+}
 
-  // Probe next at the leader's last entry that could match the follower's hint. That search stops at the snapshot's
-  // end, so the hint itself may be lower, and `sendAppends` then switches to the snapshot. In any case, go back by at
-  // least one entry.
-  const match = state.log.lastIndexWithTermAtMost(message.hintIndex, message.hintTerm);
-  const prevLogIndex = Math.min(match, message.hintIndex, message.index - 1);
-  progress.becomeProbe(prevLogIndex + 1);
+/**
+ * Handles the rejection of an append that overtook an earlier one, which has since arrived. The appends after it were
+ * rejected too, so the leader resends everything after matchIndex, unless it has done so already.
+ */
+function onReordered(progress: FollowerProgress, message: AppendEntriesReply): void {
+  if (progress.isInflight(message.seq)) progress.retreat();
+}
+
+/** Whether the leader has already reacted to this mismatch, and should not react again. */
+function canIgnoreRejection(progress: FollowerProgress, message: AppendEntriesReply): boolean {
+  // While probing, only the answer to the current probe counts.
+  if (progress.state === "probe") return message.index !== progress.nextIndex - 1;
+
+  // Pipelined appends are rejected several in a row. At the first rejection, the leader gives up on all of them and
+  // resends their entries. So a rejected append that still counts as in flight is news.
+  if (progress.isInflight(message.seq)) return false;
+
+  // Another copy for each later rejection would saturate a slow link. A small copy is worth sending, though: it merges
+  // appends that the network could otherwise reorder again.
+  return progress.inflightBytes > CHEAP_COPY_BYTES;
+}
+
+/** Figure 2 decrements nextIndex by one. With the follower's hint, the leader skips all entries that cannot match. */
+function nextIndexAfterRejection(state: RaftState, message: AppendEntriesReply): number {
+  const { hintIndex, hintTerm, index: rejectedIndex } = message;
+  const lastPossibleMatch = state.log.lastIndexWithTermAtMost(hintIndex, hintTerm);
+
+  // That search stops at the end of the leader's snapshot. If the hint is lower still, use the hint, and `sendAppends`
+  // will switch to the snapshot.
+  const prevLogIndex = Math.min(lastPossibleMatch, hintIndex);
+
+  // Whatever the hint says, go back by at least one entry.
+  return Math.min(prevLogIndex + 1, rejectedIndex);
 }
 
 const matchIndex = (progress: FollowerProgress): number => progress.matchIndex;
 
 /** Commits the highest index that a majority has stored, if that entry is from the current term (§5.4.2, Figure 8). */
 export function maybeCommit(state: RaftState): void {
-  // N of Figure 2: the highest index that a majority has. The leader counts with its durable index, and each of the
-  // other voters with its matchIndex.
-  const index = state.members.majority(state.durableIndex, state.voters, matchIndex);
+  // N of Figure 2: the highest index that a majority has stored.
+  const ownMatchIndex = state.durableIndex;
+  const otherVoters = state.voters;
+  const index = state.members.majority(ownMatchIndex, otherVoters, matchIndex);
+
   if (index <= state.commitIndex || state.log.termAt(index) !== state.term) return;
   state.advanceCommit(index);
 }
@@ -228,7 +245,8 @@ function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolea
 
   // Switch to the newest snapshot if the follower has received nothing yet, or if the old one is withheld or deleted.
   const canSwitchForFree = progress.offset === 0 && progress.snapshot !== state.snapshot;
-  if (canSwitchForFree || !state.canSend(progress.snapshot)) progress.becomeSnapshot(state.snapshot as Snapshot);
+  const isStillAvailable = state.canSend(progress.snapshot);
+  if (canSwitchForFree || !isStillAvailable) progress.becomeSnapshot(state.snapshot as Snapshot);
 
   // After the last byte, wait for the replies. If they all arrive and the follower is not done, it was still writing
   // the chunks to disk. The code below then sends an empty chunk, which makes it install the snapshot.

@@ -2,7 +2,7 @@ import { assert } from "../../runtime/index.js";
 import { entryOf, ServerState, type CoreOptions } from "../../consensus/core/index.js";
 import { RaftLog } from "./log.js";
 import { FollowerProgress } from "./progress.js";
-import type { Reply, Request } from "./messages.js";
+import type { Reply, Request, Snapshot } from "./messages.js";
 
 /** The state of a Raft server: the fields of `ServerState` with a Raft log. raft/README.md maps them to Figure 2. */
 export class RaftState extends ServerState<Request, Reply, FollowerProgress, RaftLog> {
@@ -10,9 +10,12 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
   campaignIsTransfer = false;
 
   constructor(options: CoreOptions) {
-    // Storage returns the log's entries as plain "rows", which `entryOf` decodes.
     const { rows } = options.stored;
-    super(options, (snapshot) => new RaftLog(snapshot?.index, snapshot?.term, rows.map(entryOf)));
+    // The base class decodes the stored snapshot, and then asks for the log that follows it. Storage returns the log's
+    // entries as plain "rows", which `entryOf` decodes.
+    const makeLog = (snapshot: Snapshot | null): RaftLog =>
+      new RaftLog(snapshot?.index, snapshot?.term, rows.map(entryOf));
+    super(options, makeLog);
     assert(this.log.lastTerm <= this.term, () => `stored term ${this.term} is behind the log's ${this.log.lastTerm}`);
   }
 
