@@ -404,7 +404,7 @@ export abstract class ServerState<
     this.#voteTiming.onLeader();
     this.leaseForfeited = false;
 
-    // `seqBeforeLeading` is an inherited, deprecated field (deprecated.ts). Only users' `RaftObserver`s may read it.
+    // `seqBeforeLeading` is an inherited, deprecated field (deprecated.ts). It is kept up to date for users' observers.
     this.seqBeforeLeading = this.seq;
     this.resetProgress();
   }

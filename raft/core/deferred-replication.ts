@@ -26,6 +26,6 @@ export function campaignSoonIfAhead(state: RaftState, message: RequestVote): voi
   const isCandidateUpToDate = state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm);
   if (isCandidateUpToDate) return;
 
-  // Campaign within one batch interval, so that a failover loses about as much time as a batch is delayed.
+  // Campaign within one batch interval, unless the election timer fires sooner anyway.
   state.electionDeadline = Math.min(state.electionDeadline, state.now + state.random.next() * followerBatchMs);
 }
