@@ -3,8 +3,8 @@
 // The job's time is derived in four steps:
 //
 //   wall clock      What the machine says. It may jump, which the process detects with the monotonic clock.
-//   filtered clock  (`steady`) The wall clock without its recent jumps. A jump is on *probation*, and is ignored,
-//                   for as long as its size, but for a day at most.
+//   filtered clock  The wall clock without its recent jumps. A new jump is on *probation*, and is ignored until that
+//                   ends: for a minute if the clock jumped by a minute, for an hour if by an hour, and a day at most.
 //   verdict         The filtered clock, unless a poll has *overruled* it. The process that runs the job polls the
 //                   others (poll.ts), and follows the majority. A time that a majority has is *confirmed*.
 //   job's time      The verdict plus a *shift*, which is usually 0. If the job's last run is recorded for a future
@@ -31,10 +31,7 @@ export const TOLERANCE_MS = 5000;
  * If the wall clock moves more than this against the monotonic clock between two checks, that is a jump and not drift.
  */
 const MAX_DRIFT_MS = 2000;
-/**
- * An unconfirmed jump of the wall clock is accepted after a wait equal to its size (an hour for an hour), capped at
- * this time.
- */
+/** The longest time for which a jump of the wall clock is ignored. */
 const MAX_PROBATION_MS = 24 * 3_600_000;
 /** The process that runs the job polls the clocks of the others at least this often. */
 export const POLL_INTERVAL_MS = 600_000;
@@ -48,12 +45,10 @@ export interface Reading {
   readonly wall: number;
 }
 
-/**
- * The time that a poll of the processes' clocks chose. `isConfirmed`: a majority of at least two processes has this
- * time.
- */
+/** The time that a poll of the processes' clocks chose. */
 export interface Verdict {
   readonly offset: number;
+  /** Whether a majority of at least two processes has this time. */
   readonly isConfirmed: boolean;
 }
 
@@ -98,7 +93,7 @@ export class JobClock {
   readonly #runtime: Runtime;
   readonly #report: (what: string) => void;
   #wall: number;
-  #steady: number;
+  #filtered: number;
   /** The monotonic time at which the wall clock was last seen to match the filtered one. */
   #matchedAt: number;
   /** The time that the last clock poll chose, if it disagreed with this process's filtered clock. */
@@ -112,7 +107,7 @@ export class JobClock {
     this.#runtime = runtime;
     this.#report = report;
     this.suspendedMs = this.#readSuspended();
-    this.#wall = this.#steady = this.#readWall();
+    this.#wall = this.#filtered = this.#readWall();
     this.#matchedAt = runtime.clock.now();
   }
 
@@ -122,11 +117,11 @@ export class JobClock {
   }
 
   get reading(): Reading {
-    return { steady: this.#steady, wall: this.#wall };
+    return { steady: this.#filtered, wall: this.#wall };
   }
 
   get verdict(): Verdict {
-    return { offset: this.#overruled?.offset ?? this.#steady, isConfirmed: this.isConfirmed };
+    return { offset: this.#overruled?.offset ?? this.#filtered, isConfirmed: this.isConfirmed };
   }
 
   /** The difference between `now` and the monotonic clock. */
@@ -150,7 +145,7 @@ export class JobClock {
     const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
 
-    const gapMs = Math.abs(wall - this.#steady);
+    const gapMs = Math.abs(wall - this.#filtered);
     const isDrift = gapMs <= MAX_DRIFT_MS;
     const isProbationOver = now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
     // A filtered clock that needs a shift is behind the job's last run. It is then no more credible than the wall
@@ -173,7 +168,7 @@ export class JobClock {
     if (others.length === 0) return;
 
     // The filtered clocks vote first. If they have no majority, the raw wall clocks may have one.
-    const votes = [this.#steady, ...others.map(({ steady }) => steady)];
+    const votes = [this.#filtered, ...others.map(({ steady }) => steady)];
     const majority = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
 
     const current = this.verdict.offset;
@@ -208,13 +203,13 @@ export class JobClock {
     // If the poll agrees with the wall clock, a jump that is on probation was a correction.
     if (agree(offset, this.#wall)) this.#followWall();
 
-    const isOwnTime = agree(offset, this.#steady);
+    const isOwnTime = agree(offset, this.#filtered);
     this.#overruled = isOwnTime ? undefined : { offset, at: this.#runtime.clock.now() };
     this.isConfirmed = isConfirmed;
     this.isEstablished = true;
     this.#hasPolled = true;
 
-    const wrongOffset = isOwnTime ? otherVotes.find((vote) => !agree(vote, offset)) : this.#steady;
+    const wrongOffset = isOwnTime ? otherVotes.find((vote) => !agree(vote, offset)) : this.#filtered;
     if (wrongOffset === undefined) {
       this.#reportedMs = 0;
     } else {
@@ -280,7 +275,7 @@ export class JobClock {
    * still in doubt.
    */
   get creationByJumpedClockMs(): number | undefined {
-    if (this.origin === undefined || this.#wall - this.#steady <= TOLERANCE_MS) return undefined;
+    if (this.origin === undefined || this.#wall - this.#filtered <= TOLERANCE_MS) return undefined;
     return Math.round(this.origin.at + this.#wall);
   }
 
@@ -309,7 +304,7 @@ export class JobClock {
 
     this.suspendedMs += sleptMs;
     this.#wall += sleptMs;
-    this.#steady += sleptMs;
+    this.#filtered += sleptMs;
     this.#overruled &&= { offset: this.#overruled.offset + sleptMs, at: this.#overruled.at - sleptMs };
     // Otherwise the job would seem to have begun after the periods that it has missed.
     this.origin &&= { ...this.origin, at: this.origin.at - sleptMs };
@@ -323,13 +318,13 @@ export class JobClock {
 
   /** Sets the filtered clock to the wall clock. */
   #followWall(): void {
-    if (Math.abs(this.#wall - this.#steady) > MAX_DRIFT_MS) {
+    if (Math.abs(this.#wall - this.#filtered) > MAX_DRIFT_MS) {
       this.disruptions++;
       this.#shiftMs = 0;
       // The job's time jumps too, and so is no longer confirmed, unless it comes from a poll that overruled this clock.
       this.isConfirmed &&= this.#overruled !== undefined;
     }
-    this.#steady = this.#wall;
+    this.#filtered = this.#wall;
     this.#matchedAt = this.#runtime.clock.now();
   }
 

@@ -152,8 +152,9 @@ export class JobRunner implements Job {
 
   async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
     const options = closeOptionsOf(passed, surplus) ?? {};
-    const refused = refusal("close", options);
-    if (refused) throw refused;
+    // Do not begin to close if the options are invalid, the timeout is 0, or the signal has already aborted.
+    const optionsError = refusal("close", options);
+    if (optionsError) throw optionsError;
 
     const { clock } = this.#store.runtime;
     this.#closing.abort();
@@ -204,7 +205,7 @@ export class JobRunner implements Job {
         if (isLasting(error)) return;
 
         const backoffMs = backoff.next();
-        // If a test runs fake timers, the alarm makes them stop at the end of this sleep, instead of skipping it.
+        // The alarm matters only in tests. It stops fake timers from jumping past the time of the retry.
         const removeAlarm = alarmIn(runtime.clock, backoffMs);
         await runtime.clock.sleep(backoffMs, signal).catch(() => {});
         removeAlarm?.();
@@ -247,7 +248,7 @@ export class JobRunner implements Job {
     this.#planner.onLockAcquired();
     try {
       const work = this.#runDue(tenure, onRunRecorded);
-      // This wait has no timeout. It ends early only if the run is abandoned.
+      // Wait for the work, but stop waiting if it is abandoned. `withDeadline` gets only that signal, and no timeout.
       await withDeadline(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
     } catch (error) {
       if (!isAborted(error, stop.signal)) throw error;
@@ -256,6 +257,7 @@ export class JobRunner implements Job {
     }
   }
 
+  /** The lock holder's loop, whose steps the top of this file lists. Each `continue` goes back to step 1. */
   async #runDue({ lock, stop, runSignal, abandoned }: Tenure, onRunRecorded: () => void): Promise<void> {
     const { periodMs } = this.#schedule;
     const outage = new OutageWait(this.#store, this.#clock, this.#poll);
@@ -264,7 +266,9 @@ export class JobRunner implements Job {
       await this.#poll.update(progress.lastMs, stop);
 
       const plan = await this.#planner.plan(progress, stop);
+      // Another process has changed the progress since it was read, so read it again.
       if (plan === null) continue;
+
       const { nextMs, version, createdMs } = plan;
       const isDue = await this.#sleepUntil(nextMs, progress, stop);
       if (!isDue) continue;
@@ -292,6 +296,7 @@ export class JobRunner implements Job {
       // TTL anew, on purpose: a function that blocked the event loop beyond the TTL, and never read its signal, has
       // done all its work, and must not run again.
       if (wasAborted(runSignal)) return this.#onAbortedRun(nextMs);
+
       const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
       // If another process has written the progress meanwhile, this write has no effect, and the next round reads that.
       await writeProgress(this.#store, version, done, abandoned);
@@ -303,6 +308,9 @@ export class JobRunner implements Job {
   /**
    * Handles a run that has lost the lock. One repeat of a period is an ordinary failover. If a run of the same period
    * has lost the lock before, this throws `RunLostAgain`, so that the job backs off.
+   *
+   * `pendingMs` is the first period that is not done. Unlike the run's `dueMs`, it stays the same from one attempt to
+   * the next, even with `skipMissed`.
    */
   #onAbortedRun(pendingMs: number): void {
     if (this.#closing.signal.aborted) return;
@@ -323,7 +331,7 @@ export class JobRunner implements Job {
 
       // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
       const leftMs = Math.ceil(timeMs - clock.now());
-      // If a test runs fake timers, the alarm makes them stop when the period starts.
+      // The alarm matters only in tests. It stops fake timers from jumping past the start of the period.
       const removeAlarm = alarmIn(this.#store.runtime.clock, leftMs);
       try {
         await this.#store.runtime.clock.sleep(Math.min(leftMs, CHECK_INTERVAL_MS), signal);

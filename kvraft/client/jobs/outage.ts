@@ -36,7 +36,10 @@ const LONG_OUTAGE_POLLS = 10;
 const POLL_PAUSE_MS = 2000;
 const COUNT_TTL_MS = 600_000;
 
-/** A gap in a job's runs is a long outage if it exceeds an hour and two periods, or a minute and a hundred periods. */
+/**
+ * Returns the delay beyond which an outage counts as long. That is normally an hour. But it is at least two periods,
+ * which matters for a slow job. For a fast job it is only a hundred periods, but no less than a minute.
+ */
 function longOutageMs(periodMs: number): number {
   const forLongPeriods = Math.max(HOUR_MS, 2 * periodMs);
   const forShortPeriods = Math.max(MINUTE_MS, 100 * periodMs);
@@ -91,6 +94,7 @@ export class OutageWait {
     return true;
   }
 
+  /** Returns how many polls must precede the run of the period at `nextMs`. */
   #neededPolls(nextMs: number, periodMs: number): number {
     const clock = this.#clock;
     if (clock.isFake) return 0;

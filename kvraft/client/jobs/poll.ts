@@ -45,7 +45,7 @@ export class ClockPoll {
   #listedAt = -Infinity;
   #polledAt = -Infinity;
   #seenDisruptions = 0;
-  #polls = 0;
+  #pollsStarted = 0;
   /**
    * The last poll that this process has replied to, the monotonic time of that reply, and the total of the machine's
    * suspends at that time.
@@ -80,15 +80,17 @@ export class ClockPoll {
     const now = runtime.clock.now();
     if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
 
-    // Each process of the job has a key PREFIX + ID in the wait queue of the job's lock. The job's other keys, such as
-    // PREFIX + ".last", begin with a dot. A dot sorts before "/" and an id after it, so `after` skips just those keys.
+    // List the keys in the wait queue of the job's lock, of which each process has one. The listing must skip the job's
+    // other keys, which begin with a dot. In ASCII, "/" is the next character after the dot, so the order is:
+    //
+    //   PREFIX.last  <  PREFIX.poll  <  PREFIX/  <  PREFIX + a process's random id
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
     if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
       // The page may be filled with the keys of nested jobs ("a/b" under "a"). If it is cut off, assume another
       // process.
       const others = Math.max(members.length - 1, more ? 1 : 0);
-      if (others > 0) await this.#poll(others, lastMs, signal).catch(ignoreStoreFull);
+      if (others > 0) await this.#runPoll(others, lastMs, signal).catch(ignoreStoreFull);
       this.#polledAt = now;
     }
 
@@ -97,11 +99,12 @@ export class ClockPoll {
     this.#seenDisruptions = disruptions;
   }
 
-  async #poll(expected: number, lastMs: number | undefined, signal: AbortSignal): Promise<void> {
+  /** Asks the other processes for their clocks, waits for `expected` replies, and publishes the time that wins. */
+  async #runPoll(expected: number, lastMs: number | undefined, signal: AbortSignal): Promise<void> {
     const { clerk, id, runtime } = this.#store;
     const options = { ttlMs: KEY_TTL_MS, signal };
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const poll = `${id}.${this.#polls++}`;
+      const poll = `${id}.${this.#pollsStarted++}`;
       const beganAt = runtime.clock.now();
       const { suspendedMs } = this.#clock;
       await clerk.put(this.#key, JSON.stringify({ poll }), options);
@@ -143,6 +146,7 @@ export class ClockPoll {
         const { poll: repliedTo, steady, wall } = fieldsOf(entry);
         if (repliedTo !== poll || !isTime(steady) || !isTime(wall)) continue;
         replies.set(entry.key.slice(folder.length), { steady, wall });
+        // The middle of the poll is not known yet, so the job's age is taken to date from the poll's beginning.
         this.#learnOrigin(entry, beganAt);
       }
     }
@@ -160,10 +164,10 @@ export class ClockPoll {
           from = revision + 1;
         };
         const current = await clerk.entry(this.#key, { signal, onRevision });
-        await this.#onPoll(current, signal);
+        await this.#onPollEntry(current, signal);
 
         for await (const { changes } of clerk.watch(this.#key, { from, signal })) {
-          for (const change of changes) if (change.type === "put") await this.#onPoll(change.entry, signal);
+          for (const change of changes) if (change.type === "put") await this.#onPollEntry(change.entry, signal);
         }
       } catch (error) {
         // Retry the watch for clock polls without reporting the error. If it persists, the calls that run the job fail
@@ -173,7 +177,7 @@ export class ClockPoll {
     }
   }
 
-  async #onPoll(entry: Entry | null, signal: AbortSignal): Promise<void> {
+  async #onPollEntry(entry: Entry | null, signal: AbortSignal): Promise<void> {
     const { clerk, id, prefix, runtime } = this.#store;
     const { poll, timeMs, isConfirmed, voters } = fieldsOf(entry);
     // Ignore a missing or malformed entry, and this process's own polls.

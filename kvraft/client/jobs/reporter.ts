@@ -10,7 +10,7 @@ const LONG_RUN_MS = 60_000;
 const SLOW_CLOSE_MS = 5000;
 
 /** The codes of errors that no retry cures. An operator can cure most others, such as a missing permission. */
-const LASTING = [
+const FATAL_CODES = [
   "CORRUPT_LOG",
   "DATA_LOST",
   "ENCODE",
@@ -37,10 +37,10 @@ export const codeOf = (error: unknown): string => (error instanceof KvraftError 
 
 /** Whether no retry can cure an error of the store, so that the job should end in this process. */
 export function isLasting(error: unknown): boolean {
-  if (codeOf(error) !== "STOPPED") return LASTING.includes(codeOf(error));
+  if (codeOf(error) !== "STOPPED") return FATAL_CODES.includes(codeOf(error));
 
-  // STOPPED has a `cause` only if the store has stopped after a failure. Without one, the job keeps retrying. A store
-  // that has failed resumes only in one case: its files had disappeared, and they come back.
+  // A store that was stopped on purpose gives no `cause`, and the job keeps retrying. A store that has failed stays
+  // down, with one exception: if its files had disappeared (FILES_GONE), it resumes when they come back.
   const { cause } = error as Error;
   return cause !== undefined && codeOf(cause) !== "FILES_GONE";
 }
@@ -77,8 +77,8 @@ export class JobReporter {
     if (onError !== undefined) return onError(error);
     if (caught instanceof JobFailure || codeOf(error) === "UNAVAILABLE") throw error;
 
-    // The other warnings are dropped if the runtime has no `warn`. This one is the only trace of an error, so it is
-    // not.
+    // This warning is the only trace of the error. So unlike the others, it is emitted even if the runtime has no
+    // `warn`.
     const { warn = emitWarning } = this.#store.runtime;
     if (isLasting(error)) {
       warn(this.#named(`it has ended in this process after ${String(error)}`));

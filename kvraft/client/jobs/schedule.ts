@@ -7,9 +7,12 @@
 // write only that key. `.schedule` adds the period and the offset, and repeats that number. If the two numbers differ,
 // such a client has written `.last` since.
 //
-// A program may start a job with another schedule than the stored one. After a change of `offsetMs`, the next run is
-// the one nearest to its old time. A shorter period starts at its next boundary, after one catch-up run if any was
-// missed.
+// A program may start a job with another schedule than the stored one:
+//
+// - After a change of `offsetMs`, the next run is the one nearest to its old time. If an hourly job last ran at 9:00,
+//   an offset of 10 minutes moves the next run to 10:10, and an offset of 50 minutes moves it to 9:50.
+// - A shorter period does not apply to the past. If a daily job becomes hourly at 9:30, it next runs at 10:00. If it
+//   had missed its daily run, it first catches up with a single run, for 9:00.
 
 import type { TxnOp } from "../transactions/compare.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
@@ -39,6 +42,13 @@ export interface Progress {
   readonly createdMs?: number | undefined;
 }
 
+/** What `writeProgress` stores in `.schedule`. The fields mean the same as in `Progress`. */
+interface NewProgress extends Schedule {
+  readonly lastMs: number;
+  readonly nextMs: number;
+  readonly createdMs?: number | undefined;
+}
+
 /** Returns the start of the period that contains `timeMs`. */
 export function periodStart({ periodMs, offsetMs }: Schedule, timeMs: number): number {
   return Math.floor((timeMs - offsetMs) / periodMs) * periodMs + offsetMs;
@@ -48,15 +58,18 @@ export function isSameSchedule(one: Schedule, other: Schedule | undefined): bool
   return one.periodMs === other?.periodMs && (one.offsetMs - other.offsetMs) % one.periodMs === 0;
 }
 
-/** Returns the start of the first period to run under `schedule`, which may differ from the stored one. */
+/**
+ * Returns the start of the first period to run under `schedule`, which may differ from the stored one. It is not for a
+ * new job, so the caller passes `stored.lastMs` again, as a number that cannot be undefined.
+ */
 export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress, nowMs: number): number {
   const { periodMs } = schedule;
   const old = stored.schedule;
   const after = (timeMs: number): number => periodStart(schedule, timeMs) + periodMs;
   if (isSameSchedule(schedule, old)) return stored.nextMs ?? after(lastMs);
 
-  // The schedule has changed or is unknown. A start within half a period of the last run would be that same period
-  // under another offset, so the first period to run starts later than that.
+  // The schedule has changed or is unknown. The next run must be over half a period after the last one. Otherwise an
+  // hourly job that ran at 9:00, and now has an offset of 10 minutes, would run again at 9:10.
   const shorterPeriodMs = Math.min(periodMs, old?.periodMs ?? periodMs);
   const first = after(lastMs + shorterPeriodMs / 2);
 
@@ -99,7 +112,7 @@ export async function readProgress({ clerk, prefix }: JobStore, signal: AbortSig
 export async function writeProgress(
   { clerk, prefix }: JobStore,
   version: number,
-  progress: Schedule & Pick<Progress, "createdMs"> & { readonly lastMs: number; readonly nextMs: number },
+  progress: NewProgress,
   signal: AbortSignal,
 ): Promise<number | undefined> {
   const write = async (...ops: TxnOp[]): Promise<number | undefined> => {

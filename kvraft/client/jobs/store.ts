@@ -26,6 +26,7 @@ export interface JobClerk {
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
 }
 
+/** One job's way to the store: the clerk, the job's lock, and the names under which the job keeps its keys. */
 export interface JobStore {
   readonly runtime: Runtime;
   readonly clerk: JobClerk;

@@ -60,8 +60,8 @@ export interface KeepAliveStore {
   /** Returns the id for a new lease. */
   newLease(): number;
   /**
-   * Returns the last reply of each server that holds `key`, for the error of a call that has timed out. The list is
-   * empty if those servers answer normally.
+   * Explains why a request for a lease or a lock has timed out. Returns what each server that holds `key` last replied,
+   * which goes into the timeout's error. The list is empty if those servers answer normally.
    */
   describeStall(key: string | undefined, timeoutMs: number): readonly LastReply[];
   /**
@@ -162,8 +162,8 @@ export class LeaseKeepAlive implements Lease {
   isClosed = false;
   readonly #store: KeepAliveStore;
   readonly #options: KeepAliveOptions;
-  /** Aborts `signal`. Node is slow to create a controller's signal, so only the getter `signal` touches that. */
   readonly #abortController = new AbortController();
+  /** The controller's signal. Node is slow to create one, so it stays undefined until somebody reads `signal`. */
   #signal: AbortSignal | undefined;
   #state: LeaseState = "unconfirmed";
   /** The lease is valid at least until this time, as `RenewedLeases.now` measures it. */
@@ -290,7 +290,10 @@ export class LeaseKeepAlive implements Lease {
     this.#scheduleRenewal(this.#store.leases.now());
   }
 
-  /** Called when a test's fake timers skip ahead. Renews the lease before the store's timers can expire it. */
+  /**
+   * Called when a test moves its fake timers forward. The store's TTLs follow those timers, but keep-alives follow the
+   * real clock. So the lease is renewed at once, before the store can expire it.
+   */
   onSkip(): void {
     if (this.#renewTimer !== undefined) void this.#renew();
   }

@@ -71,7 +71,7 @@ export class RenewedLeases {
       for (const each of this.#live) each.onSkip();
     });
 
-    if (this.#suspendTimer === undefined && this.#runtime.suspendedMs !== undefined) this.#checkForSuspend();
+    if (this.#suspendTimer === undefined && this.#runtime.suspendedMs !== undefined) this.#pollForSuspends();
   }
 
   delete(lease: RenewedLease): void {
@@ -89,8 +89,9 @@ export class RenewedLeases {
   }
 
   /**
-   * Releases all leases. Those under which a function runs are kept until it has stopped, but at most for half of the
-   * timeout, which leaves the other half for the release. If there are any, it returns a promise for that wait.
+   * Releases all leases. A lease under which a function still runs is kept until that function has stopped, and this
+   * method then returns a promise for the wait. The wait lasts at most `MAX_DRAIN_MS`, and at most half of the caller's
+   * timeout, which leaves the other half for the release.
    */
   close(options: CallOptions): Promise<void> | undefined {
     for (const lease of this.#leases) lease.close();
@@ -137,8 +138,9 @@ export class RenewedLeases {
     this.#hasWarnedOfArgument = true;
   }
 
-  #checkForSuspend(): void {
-    this.#suspendTimer = this.clock.setTimeout(() => this.#checkForSuspend(), SUSPEND_POLL_MS);
+  /** Tells the leases if the machine has been suspended since the last check, and schedules the next check. */
+  #pollForSuspends(): void {
+    this.#suspendTimer = this.clock.setTimeout(() => this.#pollForSuspends(), SUSPEND_POLL_MS);
     const suspendedMs = this.#runtime.suspendedMs?.() ?? 0;
     if (suspendedMs === this.#suspendedMs) return;
     this.#suspendedMs = suspendedMs;
