@@ -36,12 +36,9 @@ const MAX_PROBATION_MS = 24 * 3_600_000;
 /** The process that runs the job polls the clocks of the others at least this often. */
 export const POLL_INTERVAL_MS = 600_000;
 
-/**
- * One process's wall clock, with its jumps filtered out (`steady`) and raw (`wall`), as offsets from the monotonic
- * clock.
- */
+/** One process's filtered clock and wall clock, as offsets from the monotonic clock. */
 export interface Reading {
-  readonly steady: number;
+  readonly filtered: number;
   readonly wall: number;
 }
 
@@ -52,13 +49,12 @@ export interface Verdict {
   readonly isConfirmed: boolean;
 }
 
-/**
- * The moment at which a job was first scheduled: `at` on this process's monotonic clock, and `timeMs` as the time of
- * day that the scheduling process believed it to be.
- */
-export interface Origin {
-  readonly at: number;
-  readonly timeMs: number;
+/** What a `JobClock` tells its owner. */
+interface ClockListener {
+  /** Called with the description of a jump, or of a clock that is wrong. */
+  onSkew(what: string): void;
+  /** Called after the monotonic clock has stood still for this time. */
+  onSuspend(sleptMs: number): void;
 }
 
 const agree = (one: number, other: number): boolean => Math.abs(one - other) <= TOLERANCE_MS;
@@ -75,23 +71,14 @@ export class JobClock {
   disruptions = 0;
   /** Whether a majority has confirmed the time that `now` returns. */
   isConfirmed = false;
-  /**
-   * Whether the job already goes by this clock, in which case a poll without a majority leaves its time as it is. The
-   * first poll sets this. So does the job, when it sleeps until a period (every.ts) or decides to run one (outage.ts).
-   */
-  isEstablished = false;
-  /**
-   * When the job was first scheduled, if this process knows it. The processes exchange this in clock polls. The stored
-   * progress is no substitute: a last run at 9:00 yesterday may mean that the job has been down for a day, or that it
-   * was created a minute ago by a machine whose clock was a day behind.
-   */
-  origin: Origin | undefined;
+  /** Whether this process has adopted the result of any poll. */
+  hasPolled = false;
   /** The total of the suspends that the offsets include. */
   suspendedMs: number;
 
-  #hasPolled = false;
+  #isEstablished = false;
   readonly #runtime: Runtime;
-  readonly #report: (what: string) => void;
+  readonly #listener: ClockListener;
   #wall: number;
   #filtered: number;
   /** The monotonic time at which the wall clock was last seen to match the filtered one. */
@@ -103,9 +90,9 @@ export class JobClock {
   /** The skew that was last reported, so that the same skew is not reported again. */
   #reportedMs = 0;
 
-  constructor(runtime: Runtime, report: (what: string) => void) {
+  constructor(runtime: Runtime, listener: ClockListener) {
     this.#runtime = runtime;
-    this.#report = report;
+    this.#listener = listener;
     this.suspendedMs = this.#readSuspended();
     this.#wall = this.#filtered = this.#readWall();
     this.#matchedAt = runtime.clock.now();
@@ -116,8 +103,20 @@ export class JobClock {
     return this.#runtime.clock[Internal.fake]?.isInUse === true;
   }
 
+  /** Whether a poll or `establish` has settled the job's time. */
+  get isEstablished(): boolean {
+    return this.#isEstablished;
+  }
+
+  /**
+   * Notes that the job has begun to go by this clock. From now on, a poll without a majority leaves the time as it is.
+   */
+  establish(): void {
+    this.#isEstablished = true;
+  }
+
   get reading(): Reading {
-    return { steady: this.#filtered, wall: this.#wall };
+    return { filtered: this.#filtered, wall: this.#wall };
   }
 
   get verdict(): Verdict {
@@ -147,7 +146,9 @@ export class JobClock {
 
     const gapMs = Math.abs(wall - this.#filtered);
     const isDrift = gapMs <= MAX_DRIFT_MS;
-    const isProbationOver = now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
+    // The probation lasts as long as the gap is wide, and began when the two clocks last matched.
+    const probationMs = Math.min(gapMs, MAX_PROBATION_MS);
+    const isProbationOver = now - this.#matchedAt >= probationMs;
     // A filtered clock that needs a shift is behind the job's last run. It is then no more credible than the wall
     // clock, so a jump is accepted at once.
     const isShifted = this.#shiftMs > 0;
@@ -157,7 +158,9 @@ export class JobClock {
 
     if (!hasJumped) return;
     this.disruptions++;
-    this.#report(`the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`);
+    this.#listener.onSkew(
+      `the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`,
+    );
   }
 
   /**
@@ -168,7 +171,7 @@ export class JobClock {
     if (others.length === 0) return;
 
     // The filtered clocks vote first. If they have no majority, the raw wall clocks may have one.
-    const votes = [this.#filtered, ...others.map(({ steady }) => steady)];
+    const votes = [this.#filtered, ...others.map(({ filtered }) => filtered)];
     const majority = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
 
     const current = this.verdict.offset;
@@ -183,8 +186,9 @@ export class JobClock {
    * safer than running early.
    */
   #chooseWithoutMajority(votes: readonly number[], lastMs: number | undefined): number {
-    const now = this.#runtime.clock.now();
-    const isPlausible = (offset: number): boolean => lastMs === undefined || offset >= lastMs - TOLERANCE_MS - now;
+    const earliestTimeMs = lastMs === undefined ? -Infinity : lastMs - TOLERANCE_MS;
+    const lowestOffset = earliestTimeMs - this.#runtime.clock.now();
+    const isPlausible = (offset: number): boolean => offset >= lowestOffset;
 
     const current = this.verdict.offset;
     if (this.isEstablished && isPlausible(current)) return current;
@@ -206,15 +210,15 @@ export class JobClock {
     const isOwnTime = agree(offset, this.#filtered);
     this.#overruled = isOwnTime ? undefined : { offset, at: this.#runtime.clock.now() };
     this.isConfirmed = isConfirmed;
-    this.isEstablished = true;
-    this.#hasPolled = true;
+    this.hasPolled = true;
+    this.establish();
 
-    const wrongOffset = isOwnTime ? otherVotes.find((vote) => !agree(vote, offset)) : this.#filtered;
-    if (wrongOffset === undefined) {
-      this.#reportedMs = 0;
-    } else {
-      this.#reportSkew(isOwnTime ? "another process" : "this machine", wrongOffset - offset);
-    }
+    if (!isOwnTime) return this.#reportSkew("this machine", this.#filtered - offset);
+    const dissenting = otherVotes.find((vote) => !agree(vote, offset));
+    if (dissenting !== undefined) return this.#reportSkew("another process", dissenting - offset);
+
+    // All clocks agree, so the next skew is news again.
+    this.#reportedMs = 0;
   }
 
   /** Reports how far a clock is from the verdict, unless about the same skew was reported last time. */
@@ -224,7 +228,7 @@ export class JobClock {
 
     const skew = `${describeMs(skewMs)} ${skewMs > 0 ? "ahead of" : "behind"}`;
     const reference = this.isConfirmed ? "that of most processes" : "the time by which the job runs";
-    this.#report(`the clock of ${owner} is ${skew} ${reference}`);
+    this.#listener.onSkew(`the clock of ${owner} is ${skew} ${reference}`);
   }
 
   /**
@@ -237,46 +241,6 @@ export class JobClock {
       this.#overruled = undefined;
     }
     this.#shiftMs += Math.max(0, Math.ceil((timeMs - this.now()) / periodMs)) * periodMs;
-  }
-
-  /** Records the current time as the moment at which the job chose its first period. */
-  markOrigin(): void {
-    this.origin = { at: this.#runtime.clock.now(), timeMs: Math.round(this.now()) };
-  }
-
-  /**
-   * Merges another process's record of when the job began. Records with the same `timeMs` describe the same start, and
-   * the known one is kept. Otherwise the later start wins, because a job starts again if its progress is deleted. That
-   * is decided by `at`, since `timeMs` may come from a wrong clock.
-   */
-  learnOrigin(origin: Origin): void {
-    if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
-  }
-
-  /**
-   * Returns the job's true creation time if the process that created the job had a clock that was behind, and otherwise
-   * undefined. The job skips the periods before that time. `storedMs` is the estimate of it in the job's progress.
-   */
-  correctedCreation(storedMs: number | undefined): number | undefined {
-    // Without a record of the origin, use the stored estimate, if a confirmed clock shows that it is plausible.
-    if (this.origin === undefined) {
-      return this.isConfirmed && storedMs !== undefined && storedMs <= this.now() ? storedMs : undefined;
-    }
-
-    // Date the origin by the present clock, and compare that with the time that the creator believed it to be. A
-    // suspend that the runtime does not report causes the same difference. So a process that has never compared clocks
-    // with another one draws no conclusion, and runs the missed periods.
-    const createdMs = this.origin.at + this.offset;
-    return this.#hasPolled && createdMs > this.origin.timeMs + TOLERANCE_MS ? createdMs : undefined;
-  }
-
-  /**
-   * The job's creation time, recalculated from a wall clock that has jumped forward. Undefined unless such a jump is
-   * still in doubt.
-   */
-  get creationByJumpedClockMs(): number | undefined {
-    if (this.origin === undefined || this.#wall - this.#filtered <= TOLERANCE_MS) return undefined;
-    return Math.round(this.origin.at + this.#wall);
   }
 
   dropShift(): void {
@@ -306,8 +270,7 @@ export class JobClock {
     this.#wall += sleptMs;
     this.#filtered += sleptMs;
     this.#overruled &&= { offset: this.#overruled.offset + sleptMs, at: this.#overruled.at - sleptMs };
-    // Otherwise the job would seem to have begun after the periods that it has missed.
-    this.origin &&= { ...this.origin, at: this.origin.at - sleptMs };
+    this.#listener.onSuspend(sleptMs);
     this.disruptions++;
   }
 
@@ -321,8 +284,8 @@ export class JobClock {
     if (Math.abs(this.#wall - this.#filtered) > MAX_DRIFT_MS) {
       this.disruptions++;
       this.#shiftMs = 0;
-      // The job's time jumps too, and so is no longer confirmed, unless it comes from a poll that overruled this clock.
-      this.isConfirmed &&= this.#overruled !== undefined;
+      // If the job goes by the filtered clock, its time jumps too, and no majority has confirmed the new time.
+      if (this.#overruled === undefined) this.isConfirmed = false;
     }
     this.#filtered = this.#wall;
     this.#matchedAt = this.#runtime.clock.now();

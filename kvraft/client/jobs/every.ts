@@ -17,10 +17,11 @@ import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../leases/lease.js";
 import { checkOnRead, wasAborted } from "../leases/checked-signal.js";
 import type { Waiter } from "../locks/lock.js";
 import { JobClock, TOLERANCE_MS } from "./clock.js";
+import { JobCreation } from "./creation.js";
 import { OutageWait } from "./outage.js";
 import { JobPlanner } from "./planner.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
-import { codeOf, isLasting, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
+import { codeOf, isFatal, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
 import { periodStart, readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
 import { registerJob, type JobStore } from "./store.js";
@@ -108,6 +109,7 @@ export class JobRunner implements Job {
   readonly #job: (run: JobRun) => unknown;
   readonly #options: EveryOptions;
   readonly #clock: JobClock;
+  readonly #creation: JobCreation;
   readonly #poll: ClockPoll;
   readonly #reporter: JobReporter;
   readonly #planner: JobPlanner;
@@ -132,9 +134,21 @@ export class JobRunner implements Job {
     this.#job = job;
     this.#options = options;
     this.#reporter = new JobReporter(store, options.onError);
-    this.#clock = new JobClock(store.runtime, (what) => this.#reporter.skew(`${what}; check the time synchronization`));
-    this.#poll = new ClockPoll(store, this.#clock);
-    this.#planner = new JobPlanner(store, this.#schedule, this.#clock, this.#poll, this.#reporter);
+    this.#clock = new JobClock(store.runtime, {
+      onSkew: (what) => this.#reporter.reportSkew(`${what}; check the time synchronization`),
+      onSuspend: (sleptMs) => this.#creation.onSuspend(sleptMs),
+    });
+    this.#creation = new JobCreation(store.runtime, this.#clock);
+    this.#poll = new ClockPoll(store, this.#clock, this.#creation);
+    this.#planner = new JobPlanner({
+      store,
+      schedule: this.#schedule,
+      clock: this.#clock,
+      creation: this.#creation,
+      poll: this.#poll,
+      reporter: this.#reporter,
+    });
+
     registerJob(store, this.#closing.signal);
     // A job keeps the process alive until it has ended.
     store.runtime[Internal.processRef]?.ref();
@@ -201,8 +215,8 @@ export class JobRunner implements Job {
         }
       } catch (error) {
         if (this.#isFromClosing(error)) return;
-        this.#reporter.failure(error);
-        if (isLasting(error)) return;
+        this.#reporter.reportFailure(error);
+        if (isFatal(error)) return;
 
         const backoffMs = backoff.next();
         // The alarm matters only in tests. It stops fake timers from jumping past the time of the retry.
@@ -260,7 +274,7 @@ export class JobRunner implements Job {
   /** The lock holder's loop, whose steps the top of this file lists. Each `continue` goes back to step 1. */
   async #runDue({ lock, stop, runSignal, abandoned }: Tenure, onRunRecorded: () => void): Promise<void> {
     const { periodMs } = this.#schedule;
-    const outage = new OutageWait(this.#store, this.#clock, this.#poll);
+    const outage = new OutageWait(this.#store, this.#clock, this.#creation, this.#poll);
     while (!stop.aborted) {
       const progress = await readProgress(this.#store, stop);
       await this.#poll.update(progress.lastMs, stop);
@@ -319,15 +333,15 @@ export class JobRunner implements Job {
   }
 
   /**
-   * Sleeps until the job's clock reaches `timeMs`. Returns false if a clock changes first, so the next run must be
-   * rescheduled.
+   * Sleeps until the job's clock reaches `timeMs`, and keeps the clocks compared meanwhile. Returns false if a clock
+   * changes first, so the next run must be rescheduled.
    */
   async #sleepUntil(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
     const { offset, isConfirmed, disruptions } = clock;
     while (clock.now() < timeMs) {
-      // The job now goes by this clock, so from here on a single process that disagrees must not change its time.
-      clock.isEstablished = true;
+      // Waiting commits the job to this clock. A single process that disagrees later must not change the job's time.
+      clock.establish();
 
       // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
       const leftMs = Math.ceil(timeMs - clock.now());

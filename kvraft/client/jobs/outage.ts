@@ -11,20 +11,10 @@
 //
 // A process that takes over within ten minutes continues the wait. If no other process appears, the job catches up.
 // Under a wrong clock those periods run early, and may run again.
-//
-// If the process that created the job had a clock that was behind, periods from before the job's creation look missed.
-// Once other processes reveal the wrong clock, the job skips those periods (planner.ts). An unreported suspend looks
-// the same, and then the periods were really missed. So a CLOCK_SKEW error lists them, and an operator can run them by
-// hand.
-//
-// The wrong clock stays undetected, and those periods do run, in two cases:
-//
-// - The creator stays the job's only process.
-// - The creator exits before it has compared clocks with another process, and before it has noticed that its own clock
-//   was corrected. It checks its clock every ten seconds.
 
 import { isCount } from "../../../runtime/index.js";
 import { TOLERANCE_MS, type JobClock } from "./clock.js";
+import type { JobCreation } from "./creation.js";
 import type { ClockPoll } from "./poll.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
@@ -50,6 +40,7 @@ function longOutageMs(periodMs: number): number {
 export class OutageWait {
   readonly #store: JobStore;
   readonly #clock: JobClock;
+  readonly #creation: JobCreation;
   readonly #poll: ClockPoll;
   readonly #key: string;
   /**
@@ -58,9 +49,10 @@ export class OutageWait {
    */
   #polls: number | undefined;
 
-  constructor(store: JobStore, clock: JobClock, poll: ClockPoll) {
+  constructor(store: JobStore, clock: JobClock, creation: JobCreation, poll: ClockPoll) {
     this.#store = store;
     this.#clock = clock;
+    this.#creation = creation;
     this.#poll = poll;
     this.#key = `${store.prefix}.outage`;
   }
@@ -72,10 +64,13 @@ export class OutageWait {
   async pollIfOverdue(nextMs: number, periodMs: number, signal: AbortSignal): Promise<boolean> {
     const { clerk, runtime } = this.#store;
     const needed = this.#neededPolls(nextMs, periodMs);
-    this.#polls ??= needed > 0 ? await this.#earlierPolls(nextMs, signal) : 0;
+    if (this.#polls === undefined && needed > 0) this.#polls = await this.#earlierPolls(nextMs, signal);
+    this.#polls ??= 0;
+
     if (this.#polls >= needed) {
       this.#polls = Infinity;
-      this.#clock.isEstablished = true;
+      // The period now runs by this clock, so a single process that disagrees later must not change the job's time.
+      this.#clock.establish();
       return false;
     }
 
@@ -86,7 +81,8 @@ export class OutageWait {
     await clerk.put(this.#key, count, { ttlMs: COUNT_TTL_MS, signal }).catch(ignoreStoreFull);
     await runtime.clock.sleep(POLL_PAUSE_MS, signal);
     this.#poll.reset();
-    await this.#poll.update(nextMs - periodMs, signal);
+    const lastDoneMs = nextMs - periodMs;
+    await this.#poll.update(lastDoneMs, signal);
 
     // On a slow disk one poll lasts as long as many pauses. Count each of those as a poll, because other processes had
     // that time to appear.
@@ -99,12 +95,15 @@ export class OutageWait {
     const clock = this.#clock;
     if (clock.isFake) return 0;
 
-    // A confirmed clock is not ahead. And if the job's origin is known too, the planner has already skipped the periods
-    // from before the job's creation. Only an outage is left as an explanation.
-    const isCertain = clock.isConfirmed && clock.origin !== undefined;
+    // A confirmed clock is not ahead. If this process also knows when the job began (creation.ts), the planner has
+    // already skipped the periods from before that. Only an outage is left as an explanation.
+    const isCertain = clock.isConfirmed && this.#creation.origin !== undefined;
     const overdueMs = clock.now() - nextMs;
     if (overdueMs > longOutageMs(periodMs) && !isCertain) return LONG_OUTAGE_POLLS;
-    return overdueMs > TOLERANCE_MS && !clock.isEstablished ? SHORT_OUTAGE_POLLS : 0;
+
+    // A shorter delay is no reason to doubt a clock that has been through a poll, or by which the job already goes.
+    if (clock.isEstablished) return 0;
+    return overdueMs > TOLERANCE_MS ? SHORT_OUTAGE_POLLS : 0;
   }
 
   /** An earlier holder's polls count if this period was already due for it, and its clock was close to this one. */

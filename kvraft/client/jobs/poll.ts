@@ -3,8 +3,8 @@
 //
 // The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`.
 // The poll's result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and
-// results also carry the job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not
-// reply, and have no vote.
+// results also carry the job's age (creation.ts), if their sender knows it. All these keys expire. Clients of earlier
+// releases do not reply, and have no vote.
 //
 // A poll that lasts over three seconds, for example on slow disks, is too inexact and is repeated. After three such
 // attempts the job goes on without a result.
@@ -12,6 +12,7 @@
 import { isInQueue } from "../../commands.js";
 import type { Entry } from "../../entry.js";
 import { POLL_INTERVAL_MS, type JobClock } from "./clock.js";
+import type { JobCreation } from "./creation.js";
 import { codeOf } from "./reporter.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
 
@@ -29,9 +30,12 @@ const REPLY_WAIT_MS = 1500;
 const MAX_POLL_MS = 3000;
 const MAX_ATTEMPTS = 3;
 const KEY_TTL_MS = 10_000;
+/** A watch for polls that has only fallen behind compaction starts again after this short pause. */
+const REWATCH_MS = 100;
 
-/** A process's filtered and raw wall clock (clock.ts), as times of day in milliseconds since the Unix epoch. */
+/** A process's clocks (clock.ts), as times of day in milliseconds since the Unix epoch. */
 interface Reply {
+  /** The filtered clock, which is the wall clock without its recent jumps. */
   readonly steady: number;
   readonly wall: number;
 }
@@ -39,6 +43,7 @@ interface Reply {
 export class ClockPoll {
   readonly #store: JobStore;
   readonly #clock: JobClock;
+  readonly #creation: JobCreation;
   readonly #key: string;
   /** The job's processes at the last look, as their keys in the wait queue of the job's lock. */
   #members = new Set<string>();
@@ -50,11 +55,12 @@ export class ClockPoll {
    * The last poll that this process has replied to, the monotonic time of that reply, and the total of the machine's
    * suspends at that time.
    */
-  #replied: { readonly poll: string; readonly at: number; readonly suspendedMs: number } | undefined;
+  #replied: { readonly pollId: string; readonly at: number; readonly suspendedMs: number } | undefined;
 
-  constructor(store: JobStore, clock: JobClock) {
+  constructor(store: JobStore, clock: JobClock, creation: JobCreation) {
     this.#store = store;
     this.#clock = clock;
+    this.#creation = creation;
     this.#key = `${store.prefix}.poll`;
   }
 
@@ -86,7 +92,10 @@ export class ClockPoll {
     //   PREFIX.last  <  PREFIX.poll  <  PREFIX/  <  PREFIX + a process's random id
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
-    if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
+
+    const isPollDue = now - this.#polledAt >= POLL_INTERVAL_MS;
+    const hasNewMember = members.some((key) => !this.#members.has(key));
+    if (isPollDue || hasNewMember) {
       // The page may be filled with the keys of nested jobs ("a/b" under "a"). If it is cut off, assume another
       // process.
       const others = Math.max(members.length - 1, more ? 1 : 0);
@@ -104,11 +113,13 @@ export class ClockPoll {
     const { clerk, id, runtime } = this.#store;
     const options = { ttlMs: KEY_TTL_MS, signal };
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const poll = `${id}.${this.#pollsStarted++}`;
+      const pollId = `${id}.${this.#pollsStarted}`;
+      this.#pollsStarted++;
+
       const beganAt = runtime.clock.now();
       const { suspendedMs } = this.#clock;
-      await clerk.put(this.#key, JSON.stringify({ poll }), options);
-      const replies = await this.#collect(poll, beganAt, expected, signal);
+      await clerk.put(this.#key, JSON.stringify({ poll: pollId }), options);
+      const replies = await this.#collect(pollId, beganAt, expected, signal);
       this.#clock.check();
 
       // After a slow poll or a suspend it is unknown from when the replies date.
@@ -117,13 +128,13 @@ export class ClockPoll {
       // The replies are taken to date from the middle of the poll, which turns their times of day into offsets.
       const at = (beganAt + runtime.clock.now()) / 2;
       this.#clock.decide(
-        [...replies.values()].map(({ steady, wall }) => ({ steady: steady - at, wall: wall - at })),
+        [...replies.values()].map(({ steady, wall }) => ({ filtered: steady - at, wall: wall - at })),
         lastMs,
       );
 
       const { offset, isConfirmed } = this.#clock.verdict;
       const result = {
-        poll,
+        poll: pollId,
         timeMs: Math.round(at + offset),
         isConfirmed,
         voters: [...replies.keys()],
@@ -135,7 +146,7 @@ export class ClockPoll {
   }
 
   /** Returns the times of day that the other processes have sent, by their ids. */
-  async #collect(poll: string, beganAt: number, expected: number, signal: AbortSignal): Promise<Map<string, Reply>> {
+  async #collect(pollId: string, beganAt: number, expected: number, signal: AbortSignal): Promise<Map<string, Reply>> {
     const { clerk, prefix, runtime } = this.#store;
     const folder = `${prefix}.clock.`;
     const replies = new Map<string, Reply>();
@@ -144,7 +155,7 @@ export class ClockPoll {
       await runtime.clock.sleep(Math.min(backoffMs, until - runtime.clock.now()), signal);
       for (const entry of (await clerk.list(folder, { limit: 2 * MAX_VOTERS, signal })).entries) {
         const { poll: repliedTo, steady, wall } = fieldsOf(entry);
-        if (repliedTo !== poll || !isTime(steady) || !isTime(wall)) continue;
+        if (repliedTo !== pollId || !isTime(steady) || !isTime(wall)) continue;
         replies.set(entry.key.slice(folder.length), { steady, wall });
         // The middle of the poll is not known yet, so the job's age is taken to date from the poll's beginning.
         this.#learnOrigin(entry, beganAt);
@@ -172,41 +183,51 @@ export class ClockPoll {
       } catch (error) {
         // Retry the watch for clock polls without reporting the error. If it persists, the calls that run the job fail
         // and report it.
-        await runtime.clock.sleep(codeOf(error) === "COMPACTED" ? 100 : CHECK_INTERVAL_MS, signal).catch(() => {});
+        const pauseMs = codeOf(error) === "COMPACTED" ? REWATCH_MS : CHECK_INTERVAL_MS;
+        await runtime.clock.sleep(pauseMs, signal).catch(() => {});
       }
     }
   }
 
+  /** Handles a value of the key `.poll`. It is the result of a poll if it has a time, and otherwise a request. */
   async #onPollEntry(entry: Entry | null, signal: AbortSignal): Promise<void> {
-    const { clerk, id, prefix, runtime } = this.#store;
-    const { poll, timeMs, isConfirmed, voters } = fieldsOf(entry);
+    const { clerk, id, prefix } = this.#store;
+    const { poll: pollId, timeMs } = fieldsOf(entry);
     // Ignore a missing or malformed entry, and this process's own polls.
-    if (typeof poll !== "string" || poll.startsWith(`${id}.`)) return;
+    if (typeof pollId !== "string" || pollId.startsWith(`${id}.`)) return;
 
     this.#clock.check();
     // A suspend since the reply has made its monotonic time meaningless.
     if (this.#replied?.suspendedMs !== this.#clock.suspendedMs) this.#replied = undefined;
 
-    // An entry with a time is the result of a poll.
-    if (isTime(timeMs)) {
-      // Only a process whose reply was counted can adopt a poll's result, because only it knows when the poll took
-      // place.
-      if (this.#replied?.poll !== poll || !Array.isArray(voters) || !voters.includes(id)) return;
-      this.#learnOrigin(entry, this.#replied.at);
-      return this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
-    }
+    if (isTime(timeMs)) return this.#adoptResult(entry, pollId, timeMs);
 
-    // Any other entry asks for this process's clocks.
-    const at = runtime.clock.now();
-    const { steady, wall } = this.#clock.reading;
-    this.#replied = { poll, at, suspendedMs: this.#clock.suspendedMs };
-    const reply = JSON.stringify({
-      poll,
-      steady: Math.round(at + steady),
+    const at = this.#store.runtime.clock.now();
+    this.#replied = { pollId, at, suspendedMs: this.#clock.suspendedMs };
+    await clerk.put(`${prefix}.clock.${id}`, this.#encodeReply(pollId, at), { ttlMs: KEY_TTL_MS, signal });
+  }
+
+  /**
+   * Adopts the time that a poll chose, if this process's reply was counted. Only then does it know when the poll was.
+   */
+  #adoptResult(entry: Entry | null, pollId: string, timeMs: number): void {
+    const { isConfirmed, voters } = fieldsOf(entry);
+    const hasVoted = Array.isArray(voters) && voters.includes(this.#store.id);
+    if (this.#replied?.pollId !== pollId || !hasVoted) return;
+
+    this.#learnOrigin(entry, this.#replied.at);
+    this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
+  }
+
+  /** Returns the reply to a poll, with this process's clocks at the monotonic time `at`. */
+  #encodeReply(pollId: string, at: number): string {
+    const { filtered, wall } = this.#clock.reading;
+    return JSON.stringify({
+      poll: pollId,
+      steady: Math.round(at + filtered),
       wall: Math.round(at + wall),
       ...this.#originFields(at),
     });
-    await clerk.put(`${prefix}.clock.${id}`, reply, { ttlMs: KEY_TTL_MS, signal });
   }
 
   /**
@@ -214,12 +235,12 @@ export class ClockPoll {
    * whatever its wall clock says.
    */
   #originFields(at: number): { ageMs?: number; originMs?: number } {
-    const { origin } = this.#clock;
+    const { origin } = this.#creation;
     return origin === undefined ? {} : { ageMs: Math.round(at - origin.at), originMs: origin.timeMs };
   }
 
   #learnOrigin(entry: Entry | null, at: number): void {
     const { ageMs, originMs } = fieldsOf(entry);
-    if (isTime(ageMs) && isTime(originMs)) this.#clock.learnOrigin({ at: at - ageMs, timeMs: originMs });
+    if (isTime(ageMs) && isTime(originMs)) this.#creation.learnOrigin({ at: at - ageMs, timeMs: originMs });
   }
 }

@@ -36,7 +36,7 @@ const LOST_AGAIN =
 export const codeOf = (error: unknown): string => (error instanceof KvraftError ? error.code : "");
 
 /** Whether no retry can cure an error of the store, so that the job should end in this process. */
-export function isLasting(error: unknown): boolean {
+export function isFatal(error: unknown): boolean {
   if (codeOf(error) !== "STOPPED") return FATAL_CODES.includes(codeOf(error));
 
   // A store that was stopped on purpose gives no `cause`, and the job keeps retrying. A store that has failed stays
@@ -58,7 +58,8 @@ export class JobReporter {
     this.#onError = onError;
   }
 
-  skew(what: string): void {
+  /** Reports a wrong clock. */
+  reportSkew(what: string): void {
     const message = this.#named(what);
     if (this.#onError === undefined) {
       this.#store.runtime.warn?.(message);
@@ -70,7 +71,7 @@ export class JobReporter {
   }
 
   /** Without `onError`, this rethrows the errors of the job's function and UNAVAILABLE, and warns of the others. */
-  failure(caught: unknown): void {
+  reportFailure(caught: unknown): void {
     if (caught instanceof RunLostAgain) return this.#warnOnce("repeat", LOST_AGAIN);
     const onError = this.#onError;
     const error = caught instanceof JobFailure ? caught.cause : caught;
@@ -80,7 +81,7 @@ export class JobReporter {
     // This warning is the only trace of the error. So unlike the others, it is emitted even if the runtime has no
     // `warn`.
     const { warn = emitWarning } = this.#store.runtime;
-    if (isLasting(error)) {
+    if (isFatal(error)) {
       warn(this.#named(`it has ended in this process after ${String(error)}`));
     } else if (!this.#warned.has("retry")) {
       warn(this.#named(`it keeps retrying after ${String(error)}`));
