@@ -9,22 +9,24 @@
 //   4. If that period is overdue, wait for other processes that could reveal a wrong clock (outage.ts).
 //   5. Run the job's function, and record the period as done.
 
-import { AbortError, Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
+import { Backoff, Internal, isCount, mustBe, onAbort } from "../../../runtime/index.js";
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
 import { bindMethods } from "../leases/bind-methods.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../leases/lease.js";
-import { checkOnRead, wasAborted } from "../leases/checked-signal.js";
+import { wasAborted } from "../leases/checked-signal.js";
 import type { Waiter } from "../locks/lock.js";
 import { JobClock, TOLERANCE_MS } from "./clock.js";
 import { JobCreation } from "./creation.js";
 import { OutageWait } from "./outage.js";
 import { JobPlanner } from "./planner.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
+import { registerJob } from "./registry.js";
 import { codeOf, isFatal, JobFailure, JobReporter, RunLostAgain } from "./reporter.js";
 import { periodStart, readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
-import { registerJob, type JobStore } from "./store.js";
+import type { JobStore } from "./store.js";
+import { beginTenure, type Tenure } from "./tenure.js";
 
 /** The argument of a job's function, which describes one run. */
 export interface JobRun {
@@ -79,25 +81,6 @@ const INITIAL_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 60_000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
-
-/**
- * The time during which this process holds the job's lock. Its three signals abort on these events:
- *
- *   event                                    stop   runSignal   abandoned
- *   the job is closed                        yes
- *   the lock is lost                         yes    yes
- *   both of those                            yes    yes         yes
- *   `close` has waited for `CLOSE_GRACE_MS`  yes    yes         yes
- */
-interface Tenure {
-  readonly lock: Waiter;
-  /** No further run may begin. */
-  readonly stop: AbortSignal;
-  /** The current run should stop. The job's function gets this as `signal`. */
-  readonly runSignal: AbortSignal;
-  /** This process no longer waits for the current run to end, or for its progress to be stored. */
-  readonly abandoned: AbortSignal;
-}
 
 /**
  * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records
@@ -235,39 +218,19 @@ export class JobRunner implements Job {
 
   /** Runs the job as long as this process holds the lock. Calls `onRunRecorded` after each completed run. */
   async #lead(lock: Waiter, onRunRecorded: () => void): Promise<void> {
-    const stop = new AbortController();
-    const run = new AbortController();
-    const abandon = new AbortController();
-    const closing = this.#closing.signal;
-    const graceOver = this.#graceOver.signal;
-    // Implements the table at `Tenure`. It runs when the lock is lost, the job is closed, or the grace period is over.
-    const abortTenureSignals = (): void => {
-      stop.abort();
-      if (lock.signal.aborted) {
-        run.abort(lock.signal.reason);
-      } else if (graceOver.aborted) {
-        run.abort(new AbortError("the job was closed", false, undefined));
-      }
-      if (closing.aborted && run.signal.aborted) abandon.abort();
-    };
-
-    if (lock.signal.aborted || closing.aborted) return;
-    const listeners = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, abortTenureSignals));
-    // Reading `lock.signal.aborted` aborts that signal if the lock's TTL has run out, and the listener then aborts
-    // `run`. So the job's function sees the loss even while it blocks the event loop.
-    checkOnRead(run.signal, () => lock.signal.aborted);
-    const tenure = { lock, stop: stop.signal, runSignal: run.signal, abandoned: abandon.signal };
+    if (lock.signal.aborted || this.#closing.signal.aborted) return;
+    const tenure = beginTenure(lock, this.#closing.signal, this.#graceOver.signal);
 
     this.#poll.reset();
     this.#planner.onLockAcquired();
     try {
       const work = this.#runDue(tenure, onRunRecorded);
       // Wait for the work, but stop waiting if it is abandoned. `withDeadline` gets only that signal, and no timeout.
-      await withDeadline(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
+      await withDeadline(this.#store.runtime.clock, "the job", { signal: tenure.abandoned }, work);
     } catch (error) {
-      if (!isAborted(error, stop.signal)) throw error;
+      if (!isAborted(error, tenure.stop)) throw error;
     } finally {
-      for (const remove of listeners) remove();
+      tenure.end();
     }
   }
 

@@ -15,7 +15,7 @@
 //   had missed its daily run, it first catches up with a single run, for 9:00.
 
 import type { TxnOp } from "../transactions/compare.js";
-import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
+import { fieldsOf, isStoreFull, isTime, type JobStore } from "./store.js";
 
 export interface Schedule {
   readonly periodMs: number;
@@ -83,7 +83,8 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
 
   // The job's period was shortened. The shorter periods are not run retroactively: one run covers all that the old
   // schedule missed.
-  const hasMissed = (stored.nextMs ?? lastMs + old.periodMs) <= nowMs;
+  const oldNextMs = stored.nextMs ?? lastMs + old.periodMs;
+  const hasMissed = oldNextMs <= nowMs;
   return Math.max(first, hasMissed ? periodStart(schedule, nowMs) : after(nowMs));
 }
 
@@ -125,9 +126,8 @@ export async function writeProgress(
   try {
     return await write(last, ["put", `${prefix}.schedule`, JSON.stringify(progress)]);
   } catch (error) {
-    // If the store has no room for `.schedule`, write `.last` alone, which the job cannot do without. Any other error
-    // is thrown again here.
-    ignoreStoreFull(error);
+    if (!isStoreFull(error)) throw error;
+    // The store has no room for `.schedule`. Write `.last` alone, which the job cannot do without.
     return write(last);
   }
 }

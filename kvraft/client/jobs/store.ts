@@ -1,6 +1,6 @@
 // The shared code of a periodic job (`Clerk.every`): its access to the store, and helpers for the job's keys.
 
-import { Internal, KvraftError, visibleJson, type CallOptions, type Runtime } from "../../../runtime/index.js";
+import { KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
 import type { Comparison, TxnResult, TxnOp } from "../transactions/compare.js";
 import type { LockQueue } from "../locks/lock.js";
@@ -42,44 +42,23 @@ export interface JobStore {
 
 /** Returns the JSON object in an entry, or an empty one: any client may have written anything to the key. */
 export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>> {
+  if (entry === null) return {};
   try {
-    // A missing entry becomes "undefined", which does not parse. `Object` makes null and other primitives safe to read.
-    return Object(JSON.parse(String(entry?.value))) as Record<string, unknown>;
+    // `Object` makes null and other primitives safe to read.
+    return Object(JSON.parse(String(entry.value))) as Record<string, unknown>;
   } catch {
     return {};
   }
 }
 
-/**
- * Ignores STORE_FULL and VALUE_TOO_LARGE, and rethrows other errors. A job must write its progress key, but can do
- * without its other keys.
- */
+/** Whether a write has failed because the store has no room for it. */
+export function isStoreFull(error: unknown): boolean {
+  return error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE");
+}
+
+/** Rethrows any other error. A job must write its progress key, but can do without its other keys. */
 export function ignoreStoreFull(error: unknown): void {
-  if (!(error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE"))) throw error;
+  if (!isStoreFull(error)) throw error;
 }
 
 export const isTime = (value: unknown): value is number => Number.isSafeInteger(value);
-
-/**
- * Registers a job as running in this process until `closing` aborts, and warns if another job of the same name is
- * running. That is legal, but usually a mistake.
- */
-export function registerJob({ runtime, name }: JobStore, closing: AbortSignal): void {
-  const jobs = runtime[Internal.runningJobs];
-  if (jobs === undefined) return;
-  const others = jobs.get(name) ?? 0;
-  jobs.set(name, others + 1);
-  closing.addEventListener("abort", () => {
-    const left = (jobs.get(name) as number) - 1;
-    if (left > 0) {
-      jobs.set(name, left);
-    } else {
-      jobs.delete(name);
-    }
-  });
-  if (others === 0) return;
-  runtime.warn?.(
-    `job ${visibleJson(name)} is already started in this process, and the new function runs only after the earlier job ` +
-      "has closed; if hot reloading runs your module again, close the earlier job first",
-  );
-}

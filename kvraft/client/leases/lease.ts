@@ -117,16 +117,19 @@ export async function openLease(
         ttlMs,
         route: folder,
         end: (endOptions) => store.revoke(lease.id, endOptions, folder),
-        lostError: () => new LeaseEndedError("lease", /* key */ undefined, lease.isClosed),
+        lostError: () => new LeaseEndedError("lease", /* key */ undefined, lease.isClerkClosed),
       });
       await lease.begin((id) => store.grant(id, ttlMs, callOptions, folder));
-      if (lease.isClosed) throw new ClosedError();
+      if (lease.isClerkClosed) throw new ClosedError();
       if (await lease.confirm(callOptions)) return lease;
       // The reply came so late that the lease may have expired. Try again with a new lease.
       void lease.release();
     }
   };
-  return within(store.clock, "lease", options, grantAndConfirm, (timeoutMs) => store.describeStall(folder, timeoutMs));
+
+  // `within` applies the caller's timeout and signal to all attempts together.
+  const explainTimeout = (timeoutMs: number): readonly LastReply[] => store.describeStall(folder, timeoutMs);
+  return within(store.clock, "lease", options, grantAndConfirm, explainTimeout);
 }
 
 export interface KeepAliveOptions {
@@ -159,7 +162,7 @@ type LeaseState = "unconfirmed" | "held" | "lost";
 export class LeaseKeepAlive implements Lease {
   readonly id: number;
   /** Whether the clerk was closed, in which case the caller must not retry with a new lease. */
-  isClosed = false;
+  isClerkClosed = false;
   readonly #store: KeepAliveStore;
   readonly #options: KeepAliveOptions;
   readonly #abortController = new AbortController();
@@ -232,6 +235,11 @@ export class LeaseKeepAlive implements Lease {
     return !this.#mayHaveExpired && this.#state !== "lost";
   }
 
+  /** False until the reply to the grant has scheduled the first keep-alive. */
+  get #hasBegunRenewing(): boolean {
+    return this.#renewTimer !== undefined;
+  }
+
   get #mayHaveExpired(): boolean {
     return this.#store.leases.now() >= this.#expiresAt;
   }
@@ -244,8 +252,8 @@ export class LeaseKeepAlive implements Lease {
     this.#expiresAt = sentAt + ttlMs * (1 - SAFETY_MARGIN_FRACTION);
     if (this.#state === "held") this.#armExpiryTimer();
 
-    const isFirst = this.#renewTimer === undefined;
-    this.#scheduleRenewal(sentAt + (isFirst ? ttlMs * FIRST_RENEWAL_FRACTION : ttlMs / RENEWALS_PER_TTL));
+    const delayMs = this.#hasBegunRenewing ? ttlMs / RENEWALS_PER_TTL : ttlMs * FIRST_RENEWAL_FRACTION;
+    this.#scheduleRenewal(sentAt + delayMs);
   }
 
   #scheduleRenewal(at: number): void {
@@ -283,8 +291,8 @@ export class LeaseKeepAlive implements Lease {
 
   /** Called after a system suspend. The timers have stood still, but the lease has aged, so it is renewed at once. */
   onResume(): void {
-    // Without a renewal timer the grant is still in flight, and its reply sets the timers.
-    if (this.#state === "lost" || this.#renewTimer === undefined) return;
+    // If the grant is still in flight, its reply sets the timers.
+    if (this.#state === "lost" || !this.#hasBegunRenewing) return;
     if (this.#state === "held" && this.#mayHaveExpired) return this.#giveUp();
     if (this.#state === "held") this.#armExpiryTimer();
     this.#scheduleRenewal(this.#store.leases.now());
@@ -295,7 +303,7 @@ export class LeaseKeepAlive implements Lease {
    * real clock. So the lease is renewed at once, before the store can expire it.
    */
   onSkip(): void {
-    if (this.#renewTimer !== undefined) void this.#renew();
+    if (this.#hasBegunRenewing) void this.#renew();
   }
 
   /** Called when the store has been restored from a backup, which may lack this lease. */
@@ -317,7 +325,7 @@ export class LeaseKeepAlive implements Lease {
    */
   #abortSignal(): void {
     const reason = this.#options.lostError();
-    if (this.isClosed) reason.cause = new ClosedError();
+    if (this.isClerkClosed) reason.cause = new ClosedError();
     this.#abortController.abort(reason);
   }
 
@@ -331,7 +339,7 @@ export class LeaseKeepAlive implements Lease {
    * is kept while the function winds down, and is released afterwards.
    */
   async protect<T>(work: () => T | Promise<T>): Promise<T> {
-    if (this.isClosed) throw new ClosedError();
+    if (this.isClerkClosed) throw new ClosedError();
     this.#isRunningWork = true;
     try {
       return await work();
@@ -343,12 +351,12 @@ export class LeaseKeepAlive implements Lease {
 
   /** Whether the clerk is closed, but the function of `protect` still runs. */
   get isDraining(): boolean {
-    return this.isClosed && this.#isRunningWork;
+    return this.isClerkClosed && this.#isRunningWork;
   }
 
   /** Called when the clerk closes. Revokes the lease, and tells the owner through `signal`. */
   close(): void {
-    this.isClosed = true;
+    this.isClerkClosed = true;
     // A function still runs under the lease. Only ask it to stop, because `protect` releases the lease afterwards.
     if (this.isDraining) return this.#abortSignal();
 

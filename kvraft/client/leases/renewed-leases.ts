@@ -9,6 +9,11 @@ const SUSPEND_POLL_MS = 100;
 /** Closing waits at most this long for the functions that run under locks. */
 const MAX_DRAIN_MS = 1000;
 
+/** False if the timeout is 0, the signal has aborted, or one of the two is invalid. */
+function allowsWait(options: CallOptions): boolean {
+  return refusal("close", options) === undefined;
+}
+
 export interface RenewedLease {
   /** The lease's folder, or any key in it. A sharded store finds the lease by this. */
   readonly route?: string | undefined;
@@ -64,14 +69,16 @@ export class RenewedLeases {
   add(lease: RenewedLease): void {
     this.#leases.add(lease);
     this.#live.add(lease);
+    this.#followFakeTimers();
+    if (this.#suspendTimer === undefined && this.#runtime.suspendedMs !== undefined) this.#pollForSuspends();
+  }
 
-    // The clock has `Internal.fake` only if it follows a test's fake timers. One listener serves all leases.
+  /** If a test controls the clock, tells the leases whenever it skips ahead. One listener serves all leases. */
+  #followFakeTimers(): void {
     const fakeTimers = this.#runtime.clock[Internal.fake];
     this.#removeSkipListener ??= fakeTimers?.onSkip(() => {
-      for (const each of this.#live) each.onSkip();
+      for (const lease of this.#live) lease.onSkip();
     });
-
-    if (this.#suspendTimer === undefined && this.#runtime.suspendedMs !== undefined) this.#pollForSuspends();
   }
 
   delete(lease: RenewedLease): void {
@@ -97,9 +104,7 @@ export class RenewedLeases {
     for (const lease of this.#leases) lease.close();
     this.#closed.abort();
 
-    // `refusal` returns an error if the options allow no wait: the timeout is 0, the signal has aborted, or one is
-    // invalid.
-    if (this.#leases.size === 0 || refusal("close", options) !== undefined) {
+    if (this.#leases.size === 0 || !allowsWait(options)) {
       this.#releaseAll();
       return undefined;
     }

@@ -152,7 +152,7 @@ export class LockQueue {
           }
         } catch (error) {
           void waiter.release();
-          if (waiter.isClosed) throw new ClosedError();
+          if (waiter.isClerkClosed) throw new ClosedError();
           // Only the loss of the lease is a reason to join again. Any other error is the caller's.
           const isOnlyLeaseLost = !callOptions.signal?.aborted && waiter.signal.aborted;
           if (!isOnlyLeaseLost) throw error;
