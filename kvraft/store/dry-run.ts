@@ -20,12 +20,13 @@ export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<
     op[0] === OpKind.deleteRange &&
     keys.items.countIn(...boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]])) >
       MAX_EAGER_DELETES;
-  // A lease that is dedicated to one key ends when that key is deleted, which a dry run misses if the key is not named.
-  const usesOwnLease = (op: TransactionOp): boolean => keys.leaseOf(leaseOfPut(op) ?? 0)?.isOwn === true;
+  // A lease that is dedicated to one key (`isOwn`) ends when that key is deleted, which a dry run misses if the key is
+  // not named. No lease has the id 0.
+  const usesDedicatedLease = (op: TransactionOp): boolean => keys.leaseOf(leaseOfPut(op) ?? 0)?.isOwn === true;
 
   const needsDryRun = yield* someInSteps(ops, isLarge);
   if (!needsDryRun) return null;
-  const wouldBeInexact = yield* someInSteps(ops, usesOwnLease);
+  const wouldBeInexact = yield* someInSteps(ops, usesDedicatedLease);
   return wouldBeInexact ? null : dryOpsOf(ops);
 }
 
@@ -42,8 +43,8 @@ export function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionO
   const positionOf = (key: string): number => firstNamedAt.get(key) as number;
 
   // The named keys that may exist at this point, sorted. At first that is all of them. A key leaves the list when a
-  // range deletes it, and returns when an operation names it. If each range deleted it again, that would take quadratic
-  // time.
+  // range deletes it, and returns when an operation names it. So overlapping ranges do not delete the same keys over
+  // and over, which would take quadratic time.
   const mayExist = [...firstNamedAt.keys()].sort();
   const countBelow = (bound: string): number => bisect(0, mayExist.length, (at) => (mayExist[at] as string) >= bound);
 

@@ -25,6 +25,7 @@ export class IdMap<T> {
   }
 }
 
+/** An id is a bigint only if it is too large for a number, so the same id never occurs in both types. */
 function shardOf(id: Int64): number {
   return typeof id === "number" ? Math.abs(id % SHARDS) : Number(BigInt.asUintN(32, id)) % SHARDS;
 }

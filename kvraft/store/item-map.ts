@@ -29,11 +29,20 @@ type Hidden<List = SortedItems<AttachedKey>> = Map<Int64, List[]>;
 
 /** The items that a bulk delete has removed. `countIn` and `from` cover exactly those items. */
 export interface RemovedItems extends Pick<VisibleItems, "countIn" | "from"> {
-  /** All that must be freed. For a deleted range, that includes the items in it that were hidden already. */
-  readonly all: Pick<SortedItems<AttachedKey>, "from" | "last" | "maxVersion" | "size">;
+  /** As in `VisibleItems`, these include hidden items: those in a deleted range that were hidden before its delete. */
+  readonly all: RemovedKeys;
 }
 
-/** A view of sorted items that skips the hidden (tombstoned) ones. */
+type RemovedKeys = Pick<SortedItems<AttachedKey>, "from" | "last" | "maxVersion" | "size">;
+
+/**
+ * A view of sorted items that skips the hidden (tombstoned) ones. Its three ascending iterators differ only in what
+ * they yield for hidden items. A null gives the reader a chance to pause.
+ *
+ *   from       nothing
+ *   scanFrom   a null for each, except in long runs, which it jumps over
+ *   scan       a null for each
+ */
 export class VisibleItems {
   /** All items, including the hidden (tombstoned) ones. */
   readonly all: SortedItems<Item>;
@@ -98,6 +107,7 @@ export class VisibleItems {
 
       // After a long run of hidden items, jump over the rest of it, and continue with a new iterator.
       const next = this.#skipHiddenBlocksBelow(item.key);
+      // The search returns "" if no visible item is left.
       if (next === "") return;
       items = this.all.below(next);
       hiddenInARow = 0;
@@ -105,9 +115,8 @@ export class VisibleItems {
   }
 
   /**
-   * Like `from`, but also yields null for each hidden item that it visits, so that a reader can pause. It jumps over
-   * long runs of hidden items. Replicas purge at different times and so see different nulls, so no command may use
-   * this.
+   * Like `from`, with nulls for hidden items. Replicas purge at different times and so see different nulls. That is why
+   * no command may use this method.
    */
   scanFrom(key: string): Generator<Item | null, void, undefined> {
     return this.#hidden.size === 0 ? this.all.fromWith(key, this.#read) : this.#visibleFrom(key, true);
@@ -191,11 +200,13 @@ export class VisibleItems {
   }
 }
 
+/** The store's present items, which can be changed. It inherits its reads from `VisibleItems`. */
 export class ItemMap extends VisibleItems {
   readonly keyRefs: KeyRefs;
   #replacedBytes = 0;
-  readonly #map: SortedList<Item>;
-  readonly #lists: Hidden<SortedList<AttachedKey>>;
+  // These two are the same objects as `all` and `#hidden` in the base class, but with types that allow changes.
+  readonly #tree: SortedList<Item>;
+  readonly #hiddenLists: Hidden<SortedList<AttachedKey>>;
   #hiddenCount = 0;
   readonly #onPurged: (item: Item) => void;
 
@@ -207,8 +218,8 @@ export class ItemMap extends VisibleItems {
     const lists = new Map<Int64, SortedList<AttachedKey>[]>();
     super(map, lists);
     this.keyRefs = keyRefs;
-    this.#map = map;
-    this.#lists = lists;
+    this.#tree = map;
+    this.#hiddenLists = lists;
     this.#onPurged = (item) => {
       this.#replacedBytes += costOf(item);
       onPurged(item);
@@ -216,7 +227,7 @@ export class ItemMap extends VisibleItems {
   }
 
   get size(): number {
-    return this.#map.size - this.#hiddenCount;
+    return this.#tree.size - this.#hiddenCount;
   }
 
   get hasHidden(): boolean {
@@ -228,34 +239,34 @@ export class ItemMap extends VisibleItems {
    * bounds the memory that the snapshot keeps alive.
    */
   get replacedBytes(): number {
-    return this.#replacedBytes + this.#map.copiedBytes;
+    return this.#replacedBytes + this.#tree.copiedBytes;
   }
 
   /** Inserts an item whose key is absent or hidden. */
   add(item: Item): void {
-    const old = this.hasHidden ? this.#map.find(item.key) : undefined;
+    const old = this.hasHidden ? this.#tree.find(item.key) : undefined;
     if (old !== undefined) {
-      for (const list of this.#lists.get(old.lease) ?? []) list.delete(old);
+      for (const list of this.#hiddenLists.get(old.lease) ?? []) list.delete(old);
       this.#deleteHidden(old.lease, [old]);
     }
-    this.#map.add(item);
+    this.#tree.add(item);
   }
 
   /** Adds a page of a snapshot; see `SortedList.append`. */
   append(page: Page<Item>): void {
-    this.#map.append(page);
+    this.#tree.append(page);
   }
 
   replace(item: Item, next: Item): void {
     // This counts even if the record is overwritten in place. The history keeps a copy of the old item, and a snapshot
     // may keep that copy alive.
     this.#replacedBytes += costOf(item);
-    this.#map.add(next);
+    this.#tree.add(next);
   }
 
   delete(item: Item): void {
     this.#replacedBytes += costOf(item);
-    this.#map.delete(item);
+    this.#tree.delete(item);
   }
 
   /**
@@ -263,10 +274,10 @@ export class ItemMap extends VisibleItems {
    * `list`.
    */
   hide(lease: Int64, list: SortedList<AttachedKey>): RemovedItems {
-    this.#lists.set(lease, [...(this.#lists.get(lease) ?? []), list]);
+    this.#hiddenLists.set(lease, [...(this.#hiddenLists.get(lease) ?? []), list]);
     this.#hiddenCount += list.size;
     const keys = list.freeze();
-    const items = this.#map.freeze();
+    const items = this.#tree.freeze();
     return {
       all: keys,
       countIn: (from, to) => keys.countIn(from, to),
@@ -279,9 +290,10 @@ export class ItemMap extends VisibleItems {
   /** Frees one block of tombstoned items, and returns how many it held. The map must have at least one tombstone. */
   purgeHidden(): number {
     // Any list will do, so take the first list of the first lease.
-    const lease = this.#lists.keys().next().value as Int64;
-    const list = this.#lists.get(lease)?.[0] as SortedList<AttachedKey>;
-    const items = list.pop().map(({ key }) => this.#map.find(key) as Item);
+    const lease = this.#hiddenLists.keys().next().value as Int64;
+    const list = this.#hiddenLists.get(lease)?.[0] as SortedList<AttachedKey>;
+    // `SortedList.pop` removes and returns a whole leaf of the list's tree.
+    const items = list.pop().map(({ key }) => this.#tree.find(key) as Item);
     this.#deleteHidden(lease, items);
     return items.length;
   }
@@ -292,13 +304,13 @@ export class ItemMap extends VisibleItems {
    */
   cut(from: string, to: string): VisibleItems {
     const hidden: Hidden = new Map();
-    for (const [lease, lists] of this.#lists) {
+    for (const [lease, lists] of this.#hiddenLists) {
       const removed = lists.filter((list) => list.countIn(from, to) > 0).map((list) => list.cut(from, to));
       if (removed.length > 0) hidden.set(lease, removed);
       for (const { size } of removed) this.#hiddenCount -= size;
       this.#dropEmptyLists(lease);
     }
-    return new VisibleItems(this.#map.cut(from, to), hidden);
+    return new VisibleItems(this.#tree.cut(from, to), hidden);
   }
 
   /** Accounts for the freeing of an item that `cut` has already taken out of the tree. */
@@ -309,19 +321,19 @@ export class ItemMap extends VisibleItems {
   /** Returns a copy-on-write snapshot. */
   copy(): VisibleItems {
     const hidden: Hidden = new Map();
-    for (const [lease, lists] of this.#lists) {
+    for (const [lease, lists] of this.#hiddenLists) {
       hidden.set(
         lease,
         lists.map((list) => list.freeze()),
       );
     }
-    return new VisibleItems(this.#map.freeze(), hidden);
+    return new VisibleItems(this.#tree.freeze(), hidden);
   }
 
   /** Deletes hidden items from the tree. The caller has already taken them out of the lease's list. */
   #deleteHidden(lease: Int64, items: readonly Item[]): void {
     for (const item of items) {
-      this.#map.delete(item);
+      this.#tree.delete(item);
       this.#onPurged(item);
     }
     this.#hiddenCount -= items.length;
@@ -329,11 +341,11 @@ export class ItemMap extends VisibleItems {
   }
 
   #dropEmptyLists(lease: Int64): void {
-    const lists = this.#lists.get(lease)?.filter(({ size }) => size > 0) ?? [];
+    const lists = this.#hiddenLists.get(lease)?.filter(({ size }) => size > 0) ?? [];
     if (lists.length === 0) {
-      this.#lists.delete(lease);
+      this.#hiddenLists.delete(lease);
     } else {
-      this.#lists.set(lease, lists);
+      this.#hiddenLists.set(lease, lists);
     }
   }
 }

@@ -40,7 +40,7 @@ class PageItem implements Item {
   /** The size of the value. */
   readonly bytes: number;
   readonly version: number;
-  /** The key's version before its creation; etcd's version is `version - base`. */
+  /** etcd's clients see `version - base` as the key's version. */
   readonly base: number;
   readonly created: number;
   readonly modified: number;
@@ -82,8 +82,10 @@ class PageItem implements Item {
 }
 
 /**
- * A lazy item that is a key's state before the change at `index`. If that change is an append, the item's text is a
- * prefix of the text of `whole`, a later state of the key.
+ * A lazy item that is a key's state before the change at `index` of the history.
+ *
+ * The history usually has the old value. But for an append it has only the old length: if "ab" became "abc", it has 2.
+ * The value is then cut from `later`, an item of the same key from after the append.
  */
 class PastItem implements Item {
   readonly key: string;
@@ -95,6 +97,7 @@ class PastItem implements Item {
   readonly lease: Int64;
   readonly changes: PastChanges;
   readonly index: number;
+  /** Undefined unless the change is an append. */
   readonly whole: Item | undefined;
 
   constructor(before: Item, changes: PastChanges, index: number, whole?: Item) {
@@ -195,6 +198,7 @@ export class ItemRefs {
     if (item instanceof PageItem) {
       this.#add(item.page, item.offset);
     } else if (item instanceof PastItem && item.whole === undefined) {
+      // Its place in the history is enough to rebuild the item. After an append, that would also take the later item.
       this.#add(item.changes, item.index);
     } else {
       this.#add(item, 0);

@@ -1,9 +1,7 @@
 // Saves memory for long keys that are attached to a lease. A lease must know its keys. In place of a copy of a long
 // key, it holds a pointer to the key's record in the store's B+tree (tree/leaf.ts).
 //
-// The store holds a lease in one of two forms. The lease behind a key's TTL is usually a record in a buffer, and
-// key-refs.ts keeps the pointer for it. Any other lease is a JavaScript object (leases/granted.ts), which holds the
-// `KeyPointer`s of this file.
+// This file serves the leases that are JavaScript objects (leases/granted.ts), which hold their pointers themselves.
 //
 // A record keeps its key until the tree rebuilds its leaf and reuses the buffer. So each buffer knows the pointers into
 // it. At a rebuild they follow their records, and one whose record is gone takes a copy of its key. A pointer is
@@ -16,6 +14,7 @@ import { keyAt, type PageBytes } from "./tree/records.js";
 
 /** The key of one version of an item. */
 export class KeyPointer {
+  // A lease keeps its keys in a B+tree of its own, which needs these two fields of each key's item.
   readonly version: number;
   readonly modified: number;
   /** The buffer with the record at `offset`, or the key itself. */

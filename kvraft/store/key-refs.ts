@@ -1,10 +1,15 @@
-// Finds the key that belongs to a TTL, if that key is too long to copy. Each TTL is a lease that is dedicated to one
-// key (leases/ttl-leases.ts), and the key is a record in a leaf of the store's B+tree.
+// Lets a lease refer to a long key instead of copying it. An expiry names only leases, so each lease must know its
+// keys. But the store's memory estimate allows only 200 bytes per key for that.
 //
-// An expiry names only leases, so each TTL must know its key. The store's memory estimate allows at most 200 bytes per
-// key for that, which the copy of a long key would exceed. In place of a long key, a TTL therefore has a pointer to the
-// item's own record. The tree reuses a buffer only when it rebuilds a leaf, and the pointers follow their records then.
-// The buffer of a deleted range is never reused, so its keys stay readable until they are collected.
+// A reference is the place of the key's record in a leaf of the store's B+tree: a buffer and an offset. When the tree
+// rebuilds a leaf, its records move, so the tree calls `follow` to update the references. The buffer of a deleted range
+// is never reused, so its keys stay readable until they are collected.
+//
+// There are two kinds of reference, because a lease has two forms:
+//
+//   the lease is                              its reference   is held by
+//   a packed record (leases/ttl-leases.ts)    `KeyRef`        this file, under the lease's id
+//   an object (leases/granted.ts)             `KeyPointer`    the lease itself (key-pointers.ts)
 
 import type { Int64 } from "../etcd-commands.js";
 import { IdMap } from "./id-map.js";
@@ -21,9 +26,8 @@ import type { SortedItems } from "./tree/sorted-items.js";
 const MAX_COPIED_KEY = 160;
 
 /**
- * Whether a lease refers to a key of this length instead of copying it. This file calls such a key *long*. An even
- * longer key, which does not fit into a page, needs no reference: its item is an object, and shares its string with the
- * lease.
+ * Whether a lease refers to a key of this length instead of copying it. A key that is too long for a page needs no
+ * reference, because its item is an object, whose string the lease can share.
  */
 export const needsKeyRef = (length: number): boolean => length > MAX_COPIED_KEY && length <= MAX_PACKED_KEY;
 
@@ -41,18 +45,14 @@ function pointAt(ref: KeyRef, { slots, bytes }: Page<Item>, index: number): void
   ref.offset = typeof slot === "number" ? slot : 0;
 }
 
-/** Returns the lease of an item with a long key, and 0 for any other item. */
-function leaseOfLongKey(page: Page<Item>, index: number): Int64 {
+/** Returns an item's lease if its key needs a reference, and otherwise 0. */
+function leaseIfKeyNeedsRef(page: Page<Item>, index: number): Int64 {
   const slot = page.slots[index] as number | Item;
   const length = typeof slot === "number" ? keyLengthAt(page.bytes, slot) : slot.key.length;
   return needsKeyRef(length) ? lazyItemAt(page, index).lease : 0;
 }
 
-/**
- * Keeps the leases' references to long keys valid while the tree moves its records. There are two kinds of reference. A
- * lease that is a packed record cannot hold an object, so its `KeyRef` is kept here, under the lease's id. A lease that
- * is an object holds its own `KeyPointer`s (key-pointers.ts).
- */
+/** Creates both kinds of reference, and keeps them valid while the tree moves its records. */
 export class KeyRefs {
   readonly #pointersOfObjectLeases = new KeyPointers();
   readonly #refsByLease = new IdMap<KeyRef>();
@@ -72,8 +72,8 @@ export class KeyRefs {
   }
 
   /**
-   * Points a lease at its key, if that is long and its item has the lease. Returns whether it did. The caller must
-   * delete the pointer before it deletes that item or changes its lease.
+   * Creates the `KeyRef` of a packed lease, if the key needs one and its item has this lease. Returns whether it did.
+   * The caller must `delete` the reference before it deletes that item or changes the item's lease.
    */
   add(lease: Int64, key: string): boolean {
     if (!needsKeyRef(key.length)) return false;
@@ -99,6 +99,7 @@ export class KeyRefs {
   pointerTo(item: Item): KeyPointer | undefined {
     if (!needsKeyRef(item.key.length)) return undefined;
     const pointer = new KeyPointer(item);
+    // Only the callback of `findWith` sees the item's leaf. Its result is used just to learn that the key was found.
     const found = this.#items().findWith(item.key, (leaf, index) => {
       this.#pointersOfObjectLeases.point(pointer, leaf, index);
       return item;
@@ -138,7 +139,7 @@ export class KeyRefs {
    * client may put a second key with the same lease, and that key enters the tree before the lease learns of it.
    */
   #refTo(leaf: Leaf<Item>, index: number): KeyRef | undefined {
-    const ref = this.#refsByLease.get(leaseOfLongKey(leaf, index));
+    const ref = this.#refsByLease.get(leaseIfKeyNeedsRef(leaf, index));
     if (ref === undefined) return undefined;
     const isSameRecord = ref.holder === leaf.bytes && ref.offset === leaf.slots[index];
     return isSameRecord || keyOf(ref) === leaf.keyAt(index) ? ref : undefined;
@@ -146,11 +147,11 @@ export class KeyRefs {
 }
 
 /**
- * Returns a page in which each leased item with a long key is an object. A snapshot then saves such an item as a
- * separate row, outside the page. The saved record of its TTL does not name the key, so the restore must attach the
- * item to its lease, and every release of kvraft does that for the items in rows.
+ * Prepares a page for a snapshot, which cannot save a `KeyRef`. A restore must therefore attach these keys to their
+ * leases again. Every release does that for the items that are saved one by one, outside their page. So this turns each
+ * leased item whose key needs a reference from a record into an object, which is saved that way.
  */
 export function withLongKeysUnpacked(page: Page<Item>): Page<Item> {
-  const slots = page.slots.map((slot, i) => (leaseOfLongKey(page, i) === 0 ? slot : page.itemAt(i, ITEM_RECORD)));
+  const slots = page.slots.map((slot, i) => (leaseIfKeyNeedsRef(page, i) === 0 ? slot : page.itemAt(i, ITEM_RECORD)));
   return new Page(slots, page.bytes);
 }

@@ -9,6 +9,9 @@
 //
 // A wait queue is the set of keys under a lock's prefix. A *dedicated* lease (`isOwn`) belongs to one key, and ends
 // with it. A method that returns `Steps` is a generator, which yields where the server may pause it.
+//
+// The *cluster version* selects the behaviour on which all replicas have agreed. Each feature that this file checks
+// with `supports` came with version 2, so each check tells version 1 from all later ones.
 
 import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { supports, type ApplyContext } from "../../service/internal.js";
@@ -46,7 +49,7 @@ export class Keyspace {
    */
   floor = 0;
   /**
-   * The revision of the last compaction through etcd's API, or -1. It frees nothing, and the Clerk's reads ignore it.
+   * The revision of the last compaction through etcd's API, or -1. Reads through kvraft's own API ignore it.
    */
   compacted = -1;
   readonly #footprint = new Footprint();
@@ -69,14 +72,16 @@ export class Keyspace {
     return this.#version1Keys === null;
   }
 
-  /** The function that converts the Clerk's text to a stored key. */
+  /** The function that converts a key from the text that a client has sent to its stored form. */
   get encodeKey(): KeyEncoder {
     return this.leases.encodeKey;
   }
 
   /**
-   * Changes to the byte order of cluster version 2. It visits only the keys whose form changes. Garbage keeps its old
-   * form. That is safe, because in cluster version 1 no lease still lists a deleted key.
+   * Changes to the byte order of cluster version 2. It visits only the keys whose form changes.
+   *
+   * Garbage keeps its old form. That form would matter only for detaching a deleted key from its lease, and cluster
+   * version 1 has done that at the time of the delete.
    */
   *upgradeInSteps(): Steps {
     const keys = this.#version1Keys?.values() ?? [];
@@ -91,8 +96,8 @@ export class Keyspace {
       // Adding the new key first keeps a lease that is dedicated to the old one from ending.
       const moved = { ...item, key: upgradedKey(key) };
       this.#insert(moved);
-      // Attach the new key only if the lease lists the old key. A rollback may have lost the key's real lease (see
-      // `rollBack`), and the key must not join a later lease that has the same id.
+      // A key's lease id can be stale, because a rollback in cluster version 1 may drop a lease but keep its key. A
+      // later lease may have that id by now, and must not gain the key.
       if (this.leases.get(item.lease)?.keyFrom(key) === key) this.attach(moved);
       this.delete(item);
     }
@@ -158,7 +163,10 @@ export class Keyspace {
     return undefined;
   }
 
-  /** Whether a lease has a key that is not deleted. A large lease holds no deleted keys. */
+  /**
+   * Whether a lease has a key that is not deleted. A large lease needs no search, because `cut` detaches deleted keys
+   * from large leases at once.
+   */
   hasKeys(id: Int64): boolean {
     const lease = this.leases.get(id);
     if (lease === undefined) return false;
@@ -183,8 +191,8 @@ export class Keyspace {
     const { page, samples } = readItems(records, mustAttach);
     this.items.append(page);
 
-    // To save time, `readItems` decodes only one sample for `count` items of the same size. An item that must be
-    // attached or is in a wait queue is always a sample of its own.
+    // Most items only need to be counted, so `readItems` groups those of equal size: each `item` here stands for
+    // `count` items. An item that must be attached, or is in a wait queue, is never grouped with others.
     for (const { item, count } of samples) {
       this.queues.add(item.key);
       this.#footprint.count(item, count);
@@ -283,9 +291,8 @@ export class Keyspace {
     if (undoLog.some(isRemoval)) yield* this.collectAll();
 
     // Undoing a write deletes the key and restores its old item. The delete ends a lease that is dedicated to the key,
-    // so the restore revives that lease. Cluster version 1 has a flaw here, which all its replicas must reproduce: it
-    // revives only the leases that had ended before the rollback, and so loses this lease. Null means that all are
-    // revived.
+    // so the restore must revive that lease. Cluster version 1 has a flaw here, which all its replicas must reproduce:
+    // it revives only the leases that had ended before the rollback, and so loses this lease.
     const revivable = supports(clusterVersion, "leaseClock") ? null : this.leases.ended();
     const restore = (item: Item): void => {
       if (revivable === null || revivable.has(item.lease)) this.leases.revive(item.lease);

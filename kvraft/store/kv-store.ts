@@ -10,10 +10,14 @@
 // confirmed that this server still leads, and the server has applied all that was committed before the Get. So a plain
 // lookup is linearizable. The reply carries the value and version, or null, and resolves the Clerk's promise.
 //
-// Replicas must agree even during a rolling upgrade, so new behaviour depends on the *cluster version*, which the
-// `StateMachine` interface calls `rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are
-// converted as they enter, and their results as they leave. A method that returns `Steps` is a generator, which yields
-// where the server may pause it.
+// Replicas must agree even during a rolling upgrade, so new behaviour depends on the *cluster version*. The
+// `StateMachine` interface calls that number `rules`, and `supports(version, feature)` says whether it has a feature.
+//
+// Keys are stored as bytes (keys.ts). The commands and queries of the Clerk, which is kvraft's client, are converted as
+// they enter, and their results as they leave.
+//
+// A method that returns `Steps` is a generator, which yields where the server may pause it. Users may subclass
+// `KvStore`, so the members that only kvraft's server uses have symbols as names (`Internal`), which cannot collide.
 
 import { allowShadowing, Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";
@@ -70,8 +74,8 @@ interface StoreHooks {
   /** Gets the changes of each revision. */
   listener?: StoreListener | undefined;
   /**
-   * The last *recall*. If a replica's state turns out to differ from that of the others, it may have served wrong data.
-   * The recall is its notice of that, and ends the watches and scans that it has served.
+   * The last notice that a replica's state has differed from that of the others, so that the data it served is
+   * recalled. The store only holds the notice. The server reads it, to end the watches and scans that are affected.
    */
   recall?: {
     /** Orders the recalls: a later recall has a higher index. */
@@ -109,7 +113,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   readonly #fanout: Fanout;
   readonly #watchers: Watchers;
   #evictedRevisions = 0;
-  /** Keep at least this much history: etcd's Compact must not drop revisions that a Clerk can still read. */
+  /**
+   * etcd's Compact frees the history only down to this size, which the Clerk's reads may rely on. The first Compact
+   * sets it. Until then it is Infinity, so that nothing is freed.
+   */
   #minHistoryBytes = Infinity;
   #keys = new Keyspace();
   #history = new History();
@@ -211,8 +218,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     for (const item of this.#keys.items.from()) {
       const key = fromByteString(item.key);
       const value = fromStored(item.value);
-      const isSame = key === item.key && value === item.value && typeof item.lease === "number";
-      yield isSame ? (item as PublicItem) : { ...item, key, value, lease: Number(item.lease) };
+      // The item needs no copy if its key and value are already in the client's form, and its lease id is no bigint.
+      const isPublic = key === item.key && value === item.value && typeof item.lease === "number";
+      yield isPublic ? (item as PublicItem) : { ...item, key, value, lease: Number(item.lease) };
     }
   }
 
@@ -224,15 +232,18 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return hasWatchWork || hasHistoryWork || hasGarbage;
   }
 
-  /** Builds deferred records, and frees the revisions that etcd's Compact has dropped. Returns whether more is left. */
+  /**
+   * Does one slice of the history's work, and returns whether more is left. `fill` records the keys of a bulk delete,
+   * which the command has left for later. `release` frees the revisions that etcd's Compact has dropped.
+   */
   #workOnHistory(): boolean {
     const history = this.#history;
     const { oldest } = history;
-    const isFilling = history.fill(SLICE_KEYS);
-    if (!this.#keepsHistoryUntilCompact) return isFilling;
+    const hasMoreToFill = history.fill(SLICE_KEYS);
+    if (!this.#keepsHistoryUntilCompact) return hasMoreToFill;
 
     this.#countEvictions(oldest);
-    return history.release(this.#keys.compacted, this.#minHistoryBytes, SLICE_KEYS) || isFilling;
+    return history.release(this.#keys.compacted, this.#minHistoryBytes, SLICE_KEYS) || hasMoreToFill;
   }
 
   /** Whether the history is kept until etcd's Compact. Below cluster version 2 there is no Compact. */
@@ -305,7 +316,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
         // deadlines of leases, or the user who asks.
         return null;
       case QueryKind.renewLease:
-        // The result is the lease's TTL, or 0 if the lease has ended.
+        // A keep-alive is a query because it changes no replicated state, only the leader's deadline for the lease. The
+        // result is the lease's TTL, or 0 if the lease has ended.
         return this.#keys.leaseOf(query[RenewLeaseQueryAt.lease]) === undefined
           ? 0
           : this.leases.keep(query[RenewLeaseQueryAt.lease]);
@@ -397,6 +409,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   #newWriterAt(revision: number): Writer {
     return new Writer(this.#keys, revision, {
+      // The writer calls this whenever a condition compares an item's value with an operand.
       onValue: (item, operand) => {
         const { onDamagedCopy } = this.#hooks;
         if (onDamagedCopy !== undefined && isDamagedCopy(operand, item)) onDamagedCopy(fromByteString(item.key));
@@ -411,6 +424,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
    * returns a generator that does the work, and that yields where the server may pause it.
    */
   #commit(undoLog: UndoEntry[], { limits }: WriteContext): Steps | undefined {
+    // A history that is kept until etcd's Compact may exceed its limit, by the memory that the keys do not use.
     const retention = this.#keepsHistoryUntilCompact ? this.#hooks.retention : undefined;
     const spare = retention ? spareBytes(retention, this.#keys, this.#clusterVersion, this.#history) : 0;
     const historyBytes = (limits.historyBytes ?? 0) + spare;
@@ -471,15 +485,16 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     // Saving the tree's pages is faster than saving rows. But a page cannot leave out deleted keys that await garbage
     // collection, or their leases.
     const hasPages = supports(this.#clusterVersion, "packedPages") && !this.#keys.hasGarbage;
-    return this.#snapshotWith(typeof saved === "number" ? saved : saved(), hasPages);
+    return this.#takeSnapshot(typeof saved === "number" ? saved : saved(), hasPages);
   }
 
   /** @internal Like `snapshot`, with at most this many bytes of history, and in rows that earlier releases read. */
   snapshotWith(historyBytes: number): Iterable<Uint8Array> {
-    return this.#snapshotWith(historyBytes, false);
+    return this.#takeSnapshot(historyBytes, false);
   }
 
-  #snapshotWith(historyBytes: number, hasPages: boolean): Iterable<Uint8Array> {
+  /** With `hasPages`, the snapshot has the B+tree's pages as they are. Otherwise it has one row for each item. */
+  #takeSnapshot(historyBytes: number, hasPages: boolean): Iterable<Uint8Array> {
     const { items, leases } = this.#keys;
     const { oldest, changes } = this.#history.newest(historyBytes);
     const header = headerOf(this.#keys, this.#revision, oldest, this.#clusterVersion);

@@ -6,7 +6,7 @@ export const QUEUE_ROOTS = [JOBS, LOCKS] as const;
 
 /** Most queues are short, and an array takes much less heap than a set. */
 type Members = readonly string[] | KeySet;
-/** A set becomes an array again at half of this. */
+/** A queue with more keys than this becomes a set. It becomes an array again at half of this. */
 const MAX_ARRAY_KEYS = 16;
 
 const sizeOf = (members: Members): number => (members instanceof KeySet ? members.size : members.length);

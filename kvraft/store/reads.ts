@@ -117,9 +117,11 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
 }
 
 /**
- * A page must have a row, or the client could not continue behind it. But a list at an earlier revision may first have
- * to skip any number of keys that were created later. This skips them for one time slice, and returns the query for the
- * rest of the list. It returns null if there is nothing more to skip.
+ * Prepares a query for `list`. The client asks for the next page by the last key of this one, so a page must have at
+ * least one row. But a list at an earlier revision may first have to skip any number of keys that were created later.
+ *
+ * This skips such keys for one time slice, and returns the query for the rest of the list. It returns null if there is
+ * nothing more to skip.
  */
 export function skipNewerKeys(view: StoreView, query: ListQuery): ListQuery | null {
   const at = query[ListQueryAt.at];
@@ -176,7 +178,7 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
 
   const [from, to] = bounds;
   const isReverse = hasFlag(query, ListFlag.reverse);
-  // Most lists are of the present keys, and merging those with no changes would take a tenth of their time.
+  // Most lists are of the present keys. They need no history, and bypassing `itemsAt` saves a tenth of their time.
   const isPresentAscending = revision === view.revision && !isReverse;
   for (const item of isPresentAscending ? view.items.from(from) : itemsAt(view, revision, from, to, isReverse)) {
     // Skipping deleted and newer keys takes time without filling the page, so a page also ends when its budget of work
@@ -282,6 +284,7 @@ export function storedChangesFrom(
     count++;
 
     // If the page is full, it ends before the current revision, with which the next page begins.
+    // Each row also counts `ITEM_BYTES`, which keeps a page of tiny changes from having too many rows.
     if (page.length > 1 && bytes + count * ITEM_BYTES > pageBytes) return [revision, page.slice(0, -1)];
     // If one revision alone is too large for a reply, report it as compacted.
     if (bytes > maxReplyBytes || count > MAX_REVISION_CHANGES) return [revision + 1];
