@@ -14,12 +14,17 @@ import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
 
+type DeleteRange = Extract<TransactionOp, { readonly 0: typeof OpKind.deleteRange }>;
+
+/** Returns the keys of a deleteRange as [from, to). An empty `to` means unbounded. */
+function rangeOf(op: DeleteRange): [from: string, to: string] {
+  return boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]]);
+}
+
 /** Returns the operations of the dry run, or null if the transaction needs no dry run or cannot have one. */
 export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<Iterable<TransactionOp | null> | null> {
   const isLarge = (op: TransactionOp): boolean =>
-    op[0] === OpKind.deleteRange &&
-    keys.items.countIn(...boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]])) >
-      MAX_EAGER_DELETES;
+    op[0] === OpKind.deleteRange && keys.items.countIn(...rangeOf(op)) > MAX_EAGER_DELETES;
   // A lease that is dedicated to one key (`isOwn`) ends when that key is deleted, which a dry run misses if the key is
   // not named. No lease has the id 0.
   const usesDedicatedLease = (op: TransactionOp): boolean => keys.leaseOf(leaseOfPut(op) ?? 0)?.isOwn === true;
@@ -56,9 +61,10 @@ export function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionO
       continue;
     }
 
-    const [from, to] = boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]]);
+    const [from, to] = rangeOf(op);
     const start = countBelow(from);
-    const deleted = mayExist.splice(start, (to === "" ? mayExist.length : countBelow(to)) - start);
+    const end = to === "" ? mayExist.length : countBelow(to);
+    const deleted = mayExist.splice(start, end - start);
     // Report the CPU work: one unit for the search, one for each 256 bytes of the bound, and one for each deleted key.
     charge(1 + (from.length >>> 8) + deleted.length);
     for (const key of deleted.sort((a, b) => positionOf(a) - positionOf(b))) yield [OpKind.delete, key];

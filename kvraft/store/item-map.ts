@@ -107,8 +107,7 @@ export class VisibleItems {
 
       // After a long run of hidden items, jump over the rest of it, and continue with a new iterator.
       const next = this.#skipHiddenBlocksBelow(item.key);
-      // The search returns "" if no visible item is left.
-      if (next === "") return;
+      if (next === null) return;
       items = this.all.below(next);
       hiddenInARow = 0;
     }
@@ -132,7 +131,9 @@ export class VisibleItems {
   }
 
   protected isHidden(item: Item): boolean {
-    return item.lease !== 0 && this.#hidden.get(item.lease)?.some((list) => list.find(item.key) !== undefined) === true;
+    if (item.lease === 0) return false;
+    const lists = this.#hidden.get(item.lease);
+    return lists !== undefined && lists.some((list) => list.find(item.key) !== undefined);
   }
 
   *#visibleFrom(key: string, yieldsNulls: boolean): Generator<Item | null, void, undefined> {
@@ -180,23 +181,24 @@ export class VisibleItems {
   }
 
   /**
-   * The same search downwards: returns a bound that has a visible item within two blocks below it, or "" if there is
-   * none.
+   * The same search downwards. Returns the upper bound at which a descending scan should continue, or null if no
+   * visible item lies below `start`.
    */
-  #skipHiddenBlocksBelow(start: string): string {
+  #skipHiddenBlocksBelow(start: string): string | null {
     let to = start;
-    for (let blocks = 1; to !== "";) {
+    let blocks = 1;
+    // No key lies below the empty key.
+    while (to !== "") {
       const from = this.all.boundBefore(to, blocks);
-      if (this.countIn(from, to) === 0) {
+      if (this.countIn(from, to) > 0) {
+        if (blocks === 1) return to;
+        blocks = 1;
+      } else {
         to = from;
         blocks = 2 * blocks;
-      } else if (blocks === 1) {
-        break;
-      } else {
-        blocks = 1;
       }
     }
-    return to;
+    return null;
   }
 }
 

@@ -9,7 +9,7 @@
 // (copy-on-write) view of the tree. And a lazy item must not be copied with `{ ...item }`, which omits its getters.
 
 import type { Int64 } from "../etcd-commands.js";
-import { itemBeforeAppend, PastChanges } from "./history/change-log.js";
+import { itemBeforeAppend, PastChanges, WHOLE_VALUE } from "./history/change-log.js";
 import { isShort, ITEM_RECORD } from "./items/item-record.js";
 import type { Item } from "./items/items.js";
 import { NumberList } from "./number-list.js";
@@ -85,7 +85,7 @@ class PageItem implements Item {
  * A lazy item that is a key's state before the change at `index` of the history.
  *
  * The history usually has the old value. But for an append it has only the old length: if "ab" became "abc", it has 2.
- * The value is then cut from `later`, an item of the same key from after the append.
+ * The value is then a prefix of that of `cutFrom`, an item of the same key from after the append.
  */
 class PastItem implements Item {
   readonly key: string;
@@ -98,10 +98,10 @@ class PastItem implements Item {
   readonly changes: PastChanges;
   readonly index: number;
   /** Undefined unless the change is an append. */
-  readonly whole: Item | undefined;
+  readonly cutFrom: Item | undefined;
 
-  constructor(before: Item, changes: PastChanges, index: number, whole?: Item) {
-    this.key = whole?.key ?? before.key;
+  constructor(before: Item, changes: PastChanges, index: number, cutFrom?: Item) {
+    this.key = cutFrom?.key ?? before.key;
     this.bytes = before.bytes;
     this.version = before.version;
     this.base = before.base;
@@ -110,12 +110,12 @@ class PastItem implements Item {
     this.lease = before.lease;
     this.changes = changes;
     this.index = index;
-    this.whole = whole;
+    this.cutFrom = cutFrom;
   }
 
   get value(): StoredValue {
     const { before, appendedAt } = this.changes.at(this.index);
-    return this.whole === undefined ? (before as Item).value : beforeAppend(this.whole.value, appendedAt);
+    return this.cutFrom === undefined ? (before as Item).value : beforeAppend(this.cutFrom.value, appendedAt);
   }
 }
 
@@ -127,25 +127,25 @@ export function lazyItemAt({ slots, bytes }: Page<Item>, index: number, key?: st
 
 /**
  * Returns a key's state before the change at `index`, or null if the key was absent. An append records only the old
- * length. So if the change is an append, `laterItem` must return the key's item after it, or after further appends.
+ * length. So if the change is an append, `getLaterItem` must return the key's item after it, or after further appends.
  *
  * Only a short item becomes lazy, because reading it from a packed record makes a copy. A long item is never packed, so
  * it can be shared as it is.
  */
-export function lazyItemBefore(changes: PastChanges, index: number, laterItem?: () => Item): Item | null {
+export function lazyItemBefore(changes: PastChanges, index: number, getLaterItem?: () => Item): Item | null {
   const { before, appendedAt } = changes.at(index);
   if (before === null) return null;
-  const isAppend = appendedAt >= 0;
+  const isAppend = appendedAt > WHOLE_VALUE;
   if (!isAppend) return isShort(before.key, before.bytes) ? new PastItem(before, changes, index) : before;
 
-  const later = laterItem?.() as Item;
+  // The caller must pass `getLaterItem` if the change can be an append.
+  const later = getLaterItem?.() as Item;
   const item = itemBeforeAppend(before, appendedAt, later.value);
   if (!isShort(later.key, later.bytes)) return item;
 
-  // The later item may itself be only a prefix of a still later text. Refer to that text directly, so that no chain
-  // forms.
-  const laterWhole = later instanceof PastItem ? later.whole : undefined;
-  return new PastItem(item, changes, index, laterWhole ?? later);
+  // The later item may itself be cut from a still later one. Refer to that one directly, so that no chain forms.
+  const stillLater = later instanceof PastItem ? later.cutFrom : undefined;
+  return new PastItem(item, changes, index, stillLater ?? later);
 }
 
 /**
@@ -197,7 +197,7 @@ export class ItemRefs {
   push(item: Item): number {
     if (item instanceof PageItem) {
       this.#add(item.page, item.offset);
-    } else if (item instanceof PastItem && item.whole === undefined) {
+    } else if (item instanceof PastItem && item.cutFrom === undefined) {
       // Its place in the history is enough to rebuild the item. After an append, that would also take the later item.
       this.#add(item.changes, item.index);
     } else {

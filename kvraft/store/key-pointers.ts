@@ -52,8 +52,12 @@ export class KeyPointers {
       return;
     }
 
-    const pointers = this.#byBuffer.get(bytes) ?? [];
-    if (pointers.length === 0) this.#byBuffer.set(bytes, pointers);
+    let pointers = this.#byBuffer.get(bytes);
+    if (pointers === undefined) {
+      pointers = [];
+      this.#byBuffer.set(bytes, pointers);
+    }
+
     const previous = pointers.findIndex(({ offset }) => offset === slot);
     if (previous < 0) {
       pointers.push(pointer);

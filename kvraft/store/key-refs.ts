@@ -89,6 +89,7 @@ export class KeyRefs {
   }
 
   delete(lease: Int64): void {
+    // Most stores have no references, and `IdMap.get` then returns without hashing the id.
     if (this.#refsByLease.get(lease) !== undefined) this.#refsByLease.delete(lease);
   }
 

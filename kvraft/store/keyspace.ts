@@ -3,9 +3,9 @@
 //
 // A large range is deleted lazily. Its pages leave the tree at once, and its items become garbage that `collect` cleans
 // up in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been
-// collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would
-// change their result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same
-// way.
+// collected, because replicas collect at different times. So `collectUntilWithin` and `leaseOf` first collect what
+// would change their result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in
+// the same way.
 //
 // A wait queue is the set of keys under a lock's prefix. A *dedicated* lease (`isOwn`) belongs to one key, and ends
 // with it. A method that returns `Steps` is a generator, which yields where the server may pause it.
@@ -98,7 +98,8 @@ export class Keyspace {
       this.#insert(moved);
       // A key's lease id can be stale, because a rollback in cluster version 1 may drop a lease but keep its key. A
       // later lease may have that id by now, and must not gain the key.
-      if (this.leases.get(item.lease)?.keyFrom(key) === key) this.attach(moved);
+      const isListedByLease = this.leases.get(item.lease)?.keyFrom(key) === key;
+      if (isListedByLease) this.attach(moved);
       this.delete(item);
     }
   }
@@ -122,10 +123,10 @@ export class Keyspace {
   }
 
   /**
-   * Whether a size stays within `limit` once all garbage is gone. `bytes` measures that size, which shrinks as garbage
-   * is collected. This collects no more than it takes to find out.
+   * Collects garbage until a size is within `limit`, and returns false if all garbage is not enough for that. `bytes`
+   * measures the size, which shrinks as garbage is collected.
    */
-  hasCapacity(bytes: () => number, limit: number): boolean {
+  collectUntilWithin(bytes: () => number, limit: number): boolean {
     while (bytes() > limit) {
       const hasMoreGarbage = this.collect(1);
       if (!hasMoreGarbage) return bytes() <= limit;
@@ -134,8 +135,8 @@ export class Keyspace {
   }
 
   /**
-   * Collects garbage until the store can grow by `bytes`, or none is left. `hasCapacity` then has nothing to collect.
-   * `rules` is the cluster version.
+   * Collects garbage until the store can grow by `bytes`, or none is left. `collectUntilWithin` then has nothing to
+   * collect. `rules` is the cluster version.
    */
   *makeRoom(
     bytes: number,
@@ -260,6 +261,7 @@ export class Keyspace {
     for (const { lease } of removed.all.from()) {
       if (!this.hasGarbage) break;
       if (lease !== 0) {
+        // This leaves no garbage, so the check above ends the loop.
         yield* this.collectAll();
       } else if (mustPause()) {
         yield;
@@ -293,9 +295,10 @@ export class Keyspace {
     // Undoing a write deletes the key and restores its old item. The delete ends a lease that is dedicated to the key,
     // so the restore must revive that lease. Cluster version 1 has a flaw here, which all its replicas must reproduce:
     // it revives only the leases that had ended before the rollback, and so loses this lease.
-    const revivable = supports(clusterVersion, "leaseClock") ? null : this.leases.ended();
+    const revivesAll = supports(clusterVersion, "leaseClock");
+    const endedBefore = revivesAll ? undefined : this.leases.ended();
     const restore = (item: Item): void => {
-      if (revivable === null || revivable.has(item.lease)) this.leases.revive(item.lease);
+      if (revivesAll || endedBefore?.has(item.lease)) this.leases.revive(item.lease);
       this.add(item);
     };
 
@@ -358,15 +361,18 @@ export class Keyspace {
 
     for (let i = 0; i < count; i++) {
       const item = range.items.next().value as Item;
-      // Detach the key from its lease, unless a new, empty lease reuses the id, or the key was put again with that
-      // lease. If the lease no longer exists, `detachStored` does nothing.
-      const mayBeAttached = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
-      if (mayBeAttached && this.items.get(item.key)?.lease !== item.lease) {
-        this.leases.detachStored(item.lease, item.key);
-      }
+      if (item.lease !== 0) this.#detachGarbage(item);
       this.items.noteFreed(item);
       this.#untrackVersion1Key(item.key);
     }
     return count;
+  }
+
+  /** Detaches a deleted item's key from its lease. If the lease no longer exists, `detachStored` does nothing. */
+  #detachGarbage({ key, lease }: Item): void {
+    // A lease without keys is a new one that reuses the id.
+    if (this.leases.get(lease)?.keyCount === 0) return;
+    const wasPutAgainWithLease = this.items.get(key)?.lease === lease;
+    if (!wasPutAgainWithLease) this.leases.detachStored(lease, key);
   }
 }

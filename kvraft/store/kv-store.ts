@@ -47,7 +47,7 @@ import { changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type StoreView } f
 import type { WriteContext } from "./refusals.js";
 import { RestoredState } from "./snapshots/restored-state.js";
 import { spareBytes, type Retention } from "./history/retention.js";
-import { record, rowsOf } from "./revisions.js";
+import { addToHistory, rowsForWatches } from "./revisions.js";
 import { encodeChunks, encodePages, headerOf } from "./snapshots/store-snapshot.js";
 import { fromStored } from "./items/stored-value.js";
 import { Watchers } from "./watches/watchers.js";
@@ -126,6 +126,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   readonly #savedHistoryBytes: number | (() => number);
   readonly #maxReplyBytes: number;
   #clusterVersion = 0;
+  /**
+   * @internal The number of keys in the last restored snapshot if it had no pages, and so was slow to load. Otherwise
+   * 0.
+   */
+  [Internal.unpagedKeys] = 0;
 
   /**
    * A snapshot keeps at most `savedHistoryBytes` of the history. No write depends on the history, so servers may differ
@@ -456,10 +461,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     // The records of a bulk delete can be deferred only if a server calls `work`. Cluster version 1 never defers them,
     // because that would delay the history's compaction, and so change what its snapshots hold.
     const mayDefer = supports(this.#clusterVersion, "boundedWork") && this.#hooks.onWork !== undefined;
-    yield* record(changes, view, historyBytes, mayDefer);
+    yield* addToHistory(changes, view, historyBytes, mayDefer);
     this.#countEvictions(oldest);
 
-    const rows = fanout.size === 0 ? undefined : yield* rowsOf(changes, fanout, view);
+    const rows = fanout.size === 0 ? undefined : yield* rowsForWatches(changes, fanout, view);
     if (this.#hooks.listener !== undefined) yield* this.#hooks.listener.onChanges(changes);
 
     // No pause may come between ending the revision and publishing it, or a long poll that times out would skip the
@@ -542,12 +547,6 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   protected [Internal.beginRestore](): RestoredState {
     return new RestoredState();
   }
-
-  /**
-   * @internal The number of keys in the last restored snapshot if it had no pages, and so was slow to load. Otherwise
-   * 0.
-   */
-  [Internal.unpagedKeys] = 0;
 
   /** @internal Replaces the state with one that has been read completely. */
   [Internal.adopt](restored: RestoredState): void {

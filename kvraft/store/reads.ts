@@ -57,8 +57,12 @@ export function bytesOfRow([key, value]: StoredRow): number {
 
 /** Converts a span to a half-open range [from, to). An empty `to` means unbounded. */
 export function boundsOf([prefix, from, to]: Span): [from: string, to: string] {
+  const start = from > prefix ? from : prefix;
+  // `prefixEnd` is empty, and so unbounded too, if no key follows those with the prefix.
   const end = prefixEnd(prefix);
-  return [from > prefix ? from : prefix, to !== "" && (end === "" || to < end) ? to : end];
+  if (to === "") return [start, end];
+  if (end === "") return [start, to];
+  return [start, to < end ? to : end];
 }
 
 /**
@@ -105,9 +109,17 @@ function termsOf({ id, isOwn, ttlMs }: Granted): [ttlMs: number, lease?: number]
  */
 function withTtl({ items, leases }: StoreView, item: Item, row: KeyValue): TimedKeyValue {
   if (item.lease === 0) return row;
-  const lease = leases.get(item.lease) ?? leases.get(items.get(item.key)?.lease ?? 0);
+
+  let lease = leases.get(item.lease);
+  if (lease === undefined) {
+    const presentLeaseId = items.get(item.key)?.lease ?? 0;
+    lease = leases.get(presentLeaseId);
+  }
   if (lease === undefined) return [...row, 0];
-  return [...row, leases.listener?.timeLeft?.(lease) ?? lease.ttlMs, ...termsOf(lease)];
+
+  // A server that does not know the lease's deadline reports the full TTL.
+  const remainingMs = leases.listener?.timeLeft?.(lease) ?? lease.ttlMs;
+  return [...row, remainingMs, ...termsOf(lease)];
 }
 
 /** Returns a key as it was at `revision`, or null if it was absent. `now` is its present item. */
@@ -170,10 +182,8 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
   let bytes = 0;
   const bounds = storedBounds(view, query);
 
-  // A read at an earlier revision may need the history's index by key. A server builds that index before it calls this
-  // function. For any other caller it is built here, before the page's budget of work starts, so that it does not
-  // shorten the page.
-  if (revision < view.revision && view.history.unindexedFor(revision + 1) > 0) view.history.index();
+  // This comes before the page's budget of work starts, so that it does not shorten the page.
+  indexHistoryFor(view, revision);
   const maxWork = workDone() + SLICE_WORK;
 
   const [from, to] = bounds;
@@ -193,24 +203,57 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
     if (to !== "" && item.key >= to) break;
 
     const row = rowOf(item, view.unknown, keysOnly);
-    // Only an ASCII key is the same string as text and as bytes.
-    const keyBytes = row[KeyValueAt.key] === item.key ? item.key.length : utf8Length(row[KeyValueAt.key]);
-    const rowBytes = ITEM_BYTES + keyBytes + (keysOnly ? 0 : item.bytes);
-    const isFull = isOutOfTime || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
+    const rowBytes = ITEM_BYTES + keyBytesOf(row, item) + (keysOnly ? 0 : item.bytes);
+    // The last row may take a page beyond its usual size, but only a first row may exceed the limit of a reply.
+    const wouldExceedReply = rows.length > 0 && bytes + rowBytes > view.maxReplyBytes;
+    const isFull = isOutOfTime || bytes >= pageBytes || wouldExceedReply;
+    if (isFull) return pageWithTotal(view, revision, rows, bounds);
 
-    // A page that ends early also reports the total number of keys. So does the list with which `Clerk.countKeys`
-    // counts: it asks for one key without its value, because older nodes accept that query too.
-    const isCountQuery = keysOnly && limit === 1;
-    const hasTotal = isFull || (isCountQuery && rows.length === 1);
-    if (hasTotal && revision === view.revision && supports(view.clusterVersion, "streams")) {
-      return [revision, rows, true, view.items.countIn(...bounds)];
-    }
-    if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
+    const hasReachedLimit = limit > 0 && rows.length === limit;
+    if (hasReachedLimit)
+      return isCountQuery(query) ? pageWithTotal(view, revision, rows, bounds) : [revision, rows, true];
 
     rows.push(hasTtl ? withTtl(view, item, row) : row);
     bytes += rowBytes;
   }
   return [revision, rows, false];
+}
+
+/**
+ * Builds the history's index by key, if a read at `revision` needs it. A server has done so already, with pauses,
+ * before it calls `list`.
+ */
+function indexHistoryFor({ history, revision: latest }: StoreView, revision: number): void {
+  if (revision >= latest) return;
+  // The read undoes the changes from the next revision on.
+  const unindexedChanges = history.unindexedFor(revision + 1);
+  if (unindexedChanges > 0) history.index();
+}
+
+/** Returns the size of a row's key in UTF-8. */
+function keyBytesOf(row: KeyValue, item: Item): number {
+  // Only an ASCII key is the same string as text and in its stored form.
+  const text = row[KeyValueAt.key];
+  return text === item.key ? item.key.length : utf8Length(text);
+}
+
+/** `Clerk.countKeys` counts with a list of one key without its value, because older nodes accept that query too. */
+function isCountQuery(query: ListQuery): boolean {
+  return query[ListQueryAt.keysOnly] && query[ListQueryAt.limit] === 1;
+}
+
+/**
+ * Returns a page after which more keys follow. It adds the total number of keys within `bounds`, unless the page is of
+ * an earlier revision, or the cluster version is 1.
+ */
+function pageWithTotal(
+  view: StoreView,
+  revision: number,
+  rows: TimedKeyValue[],
+  bounds: readonly [from: string, to: string],
+): QueryResult {
+  const hasTotal = revision === view.revision && supports(view.clusterVersion, "streams");
+  return hasTotal ? [revision, rows, true, view.items.countIn(...bounds)] : [revision, rows, true];
 }
 
 /**
@@ -270,11 +313,12 @@ export function storedChangesFrom(
   const pageBytes = pageBytesOf(maxReplyBytes);
   const now: Lookup = (key) => items.get(key);
   const page: StoredRevision[] = [];
-  let last: [revision: number, ...StoredRow[]] = [0];
+  // The last element of `page`, which grows by a row for each change of its revision.
+  let last: [revision: number, ...StoredRow[]] | undefined;
   let bytes = 0;
   let count = 0;
   for (const [{ key, revision }, after] of history.changesFrom(from, view.encodeKey(prefix), now)) {
-    if (revision !== last[0]) {
+    if (last === undefined || revision !== last[0]) {
       last = [revision];
       page.push(last);
     }

@@ -32,12 +32,12 @@ export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, c
   if (next.bytes > maxBytes && next.bytes > (item?.bytes ?? 0)) return [Refused.valueBytes, next.bytes, maxBytes];
   if (item === undefined && keys.items.size >= limits.keys) return [Refused.keys, keys.items.size + 1, limits.keys];
 
-  // The store's size includes deleted items that are not freed yet. So if the write seems too large, `hasCapacity`
-  // frees such items, and measures the size again after each block of them.
+  // The store's size includes deleted items that are not freed yet. So if the write seems too large,
+  // `collectUntilWithin` frees such items, and measures the size again after each block of them.
   const growth = bytesOf(next, context.rules) - bytesOf(item, context.rules);
   if (growth > 0 && keys.bytesIn(context.rules) + growth > limits.stateBytes) {
     const sizeAfterWrite = (): number => keys.bytesIn(context.rules) + growth;
-    if (!keys.hasCapacity(sizeAfterWrite, limits.stateBytes)) {
+    if (!keys.collectUntilWithin(sizeAfterWrite, limits.stateBytes)) {
       return [Refused.stateBytes, sizeAfterWrite(), limits.stateBytes];
     }
   }
@@ -53,7 +53,7 @@ export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }:
   const { heapBytes = Infinity } = limits;
   if (growth <= 0 || keys.heapBytesIn(rules) + growth <= heapBytes) return null;
   const sizeAfterWrite = (): number => keys.heapBytesIn(rules) + growth;
-  return keys.hasCapacity(sizeAfterWrite, heapBytes) ? null : [Refused.stateBytes, sizeAfterWrite(), heapBytes];
+  return keys.collectUntilWithin(sizeAfterWrite, heapBytes) ? null : [Refused.stateBytes, sizeAfterWrite(), heapBytes];
 }
 
 /**

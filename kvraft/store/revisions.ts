@@ -27,7 +27,12 @@ const FILLED_AT_ONCE = 128;
  * Adds a revision to the history. If the revision is too large for the history or for a watch, all history is
  * compacted. If `mayDefer` is true, the caller must later call `History.fill`.
  */
-export function* record(changes: Changeset, { history, items }: StoreView, maxBytes: number, mayDefer: boolean): Steps {
+export function* addToHistory(
+  changes: Changeset,
+  { history, items }: StoreView,
+  maxBytes: number,
+  mayDefer: boolean,
+): Steps {
   const { undoRecords, revision, size, span } = changes;
   // `size` is the number of changed keys, and `span` the number of items that a scan of the bulk deletes visits.
   const isTooLargeForWatch = Math.max(size, span) > MAX_REVISION_CHANGES;
@@ -61,7 +66,7 @@ export function* record(changes: Changeset, { history, items }: StoreView, maxBy
 }
 
 /** Returns the rows that a revision's watches receive. A row that has only a key means that the key was deleted. */
-export function* rowsOf(
+export function* rowsForWatches(
   changes: Changeset,
   fanout: Fanout,
   { items, unknown: unknownRevision }: StoreView,

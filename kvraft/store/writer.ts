@@ -405,7 +405,7 @@ export class Writer {
     // A lease without keys takes memory too, so it counts against the limits.
     yield* keys.makeRoom(this.#growthByGrant(rules), context);
     const sizeAfterGrant = (): number => keys.bytesIn(rules) + this.#growthByGrant(rules);
-    if (!keys.hasCapacity(sizeAfterGrant, limits.stateBytes)) {
+    if (!keys.collectUntilWithin(sizeAfterGrant, limits.stateBytes)) {
       return [Refused.stateBytes, sizeAfterGrant(), limits.stateBytes];
     }
     const refusal = heapRefusalOf(keys, Surcharge.lease, context);
