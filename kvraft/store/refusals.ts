@@ -21,8 +21,8 @@ export const MAX_VALUE_BYTES = 256 << 20;
 export type WriteContext = Pick<ApplyContext, "rules" | "limits">;
 
 /**
- * Checks a write against the limits, and returns null if it is allowed. A write that grows nothing is allowed even
- * above them.
+ * Checks a write against the limits, and returns null if it is allowed. `item` is the key's present item, if the key
+ * exists, and `next` is what the write would store. A write that grows nothing is allowed even above the limits.
  */
 export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, context: WriteContext): Refusal | null {
   if (item !== undefined && countsTheSame(item, next)) return null;
@@ -57,8 +57,9 @@ export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }:
 }
 
 /**
- * Checks that the heap has room when an existing key gets a lease of its own that is stored as a JavaScript object, as
- * the lease of a lock is. `refusalOf` would miss that growth, because the item itself may keep its size.
+ * Checks that the heap has room for a new lease that is dedicated to an existing key. The caller uses this if the lease
+ * will be a JavaScript object, as a lock's is, and not a packed record. `refusalOf` would miss that growth, because the
+ * item itself may keep its size.
  */
 export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, context: WriteContext): Refusal | null {
   // Lease objects count separately only from cluster version 4 ("packedPages") on; see items/footprint.ts.

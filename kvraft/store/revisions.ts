@@ -41,9 +41,9 @@ export function* addToHistory(
 
   // `undoRecords` has the keys that were changed one by one. The others were removed by bulk deletes.
   const removed = size - undoRecords.size;
-  // To reserve positions, the history needs the exact number of records. Counting them takes a lookup of each key of
-  // `undoRecords` in each bulk delete. So deferring pays only if there are fewer lookups than records. That also
-  // ensures that the count is above 0.
+  // Deferring has a cost of its own: `countRemoved` must look for each of those single keys in each bulk delete. It
+  // pays only if that takes fewer lookups than there are records to defer. At most one record drops out for each
+  // lookup, so the reservation is then never empty.
   const lookups = undoRecords.size * changes.removals.length;
   const isDeferred = mayDefer && removed > MAX_EAGER_RECORDS && lookups < removed;
   if (isDeferred) {
@@ -82,7 +82,8 @@ export function* rowsForWatches(
     }
   }
 
-  // A bulk delete may have very many rows. They are built only if a watch covers its keys, and only when they are read.
+  // A bulk delete may have very many rows. They are built only if some watch covers its keys, which `fanout.watches`
+  // tells, and only when they are read.
   const removals = changes.removals.filter(({ prefix }) => fanout.watches(prefix));
   function* all(): Generator<StoredRow> {
     for (const { key } of changes.removed(removals)) yield [fromByteString(key)];

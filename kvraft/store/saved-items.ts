@@ -34,6 +34,7 @@ export function readItems(
     const { bytes: valueSize, lease, value } = metadataAt(pageBytes, offset);
     const keyLength = keyLengthAt(pageBytes, offset);
     const end = offset + sizeAt(pageBytes, offset);
+    // `metadataAt` returns an empty value, which still has the type of the real one.
     const isText = typeof value === "string";
     const isUnique =
       needsOwnSample(keyLength, lease) ||
@@ -56,8 +57,8 @@ export function readItems(
 }
 
 /**
- * Decodes an item, and throws if it is damaged. Invalid UTF-8 decodes without an error, so it is recognized by the
- * replacement character U+FFFD together with a size that differs from the record's.
+ * Decodes an item, and throws if it is damaged. Invalid UTF-8 decodes without an error: the bad bytes become U+FFFD.
+ * That character takes three bytes, so the text then usually has another size than its record states.
  */
 function checkedItem(bytes: PageBytes, offset: number): Item {
   const item = checkedRecord(ITEM_RECORD, bytes, offset);

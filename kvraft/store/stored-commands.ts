@@ -1,4 +1,5 @@
-// Converts the keys, prefixes and bounds of the Clerk's commands from text to the form in which the store keeps them.
+// Converts the keys, prefixes and bounds of the Clerk's commands from text to the form in which the store keeps them:
+// a string with one character for each byte (keys.ts). For an ASCII key the two forms are the same.
 
 import { factsOf } from "../command-table.js";
 import { ConditionAt, isRange, OpKind, RangeConditionAt } from "../commands.js";

@@ -46,19 +46,21 @@ export function* applyTransaction(
   context: WriteContext,
   store: TransactionTarget,
 ): Steps<TransactionResult | Refusal> {
-  const isTrue = yield* areMet(conditions, store);
-  const ops = isTrue ? then : otherwise;
+  const conditionsHeld = yield* areMet(conditions, store);
+  const ops = conditionsHeld ? then : otherwise;
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
 
+  // The dry run finds any refusal other than for the store's total size, such as a missing lease or a value that is too
+  // large. Cluster version 1 has no dry runs.
   const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
   if (dryOps !== null) {
-    const dryResult = yield* runBranch(store, ops, withoutStoreLimits(context), isTrue, dryOps);
+    const dryResult = yield* runBranch(store, ops, withoutStoreLimits(context), conditionsHeld, dryOps);
     // A refusal begins with a number, and a transaction's result with a boolean.
     const isRefused = typeof dryResult[0] === "number";
     if (isRefused) return dryResult;
   }
 
-  return yield* runBranch(store, ops, context, isTrue);
+  return yield* runBranch(store, ops, context, conditionsHeld);
 }
 
 function* areMet(
@@ -86,9 +88,10 @@ function* isUnchanged(condition: RangeCondition, { floor, items }: Keyspace): St
 }
 
 /**
- * Each put with a TTL creates a lease. Returns whether such a lease has the id of an existing lease or of another new
- * lease. A rollback revives leases by id, so an id
- * must mean one lease throughout the transaction, even if an earlier step ends that lease.
+ * Whether the branch would create a lease whose id is taken. Each put with a TTL creates a lease.
+ *
+ * An id counts as taken even if an earlier step would end its lease. That is because a rollback revives leases by id,
+ * and so could not tell the old lease from the new one.
  */
 function* reusesLease(ops: readonly TransactionStep[], keys: Keyspace): Steps<boolean> {
   const ids = ops.filter((op) => ttlOfPut(op) !== undefined).map((op) => leaseOfPut(op) as number);
@@ -97,14 +100,14 @@ function* reusesLease(ops: readonly TransactionStep[], keys: Keyspace): Steps<bo
 }
 
 /**
- * Runs a branch, and rolls it back if the store refuses a step. `isTrue` says whether the conditions held. In a dry
- * run, `dryOps` run in place of the branch, and are always rolled back. A null among them is only a chance to pause.
+ * Runs a branch, and rolls it back if the store refuses a step. In a dry run, `dryOps` run in place of the branch, and
+ * are always rolled back. A null among them is only a chance to pause.
  */
 function* runBranch(
   store: TransactionTarget,
   branch: readonly TransactionStep[],
   context: WriteContext,
-  isTrue: boolean,
+  conditionsHeld: boolean,
   dryOps?: Iterable<TransactionStep | null>,
 ): Steps<TransactionResult | Refusal> {
   const isDry = dryOps !== undefined;
@@ -114,9 +117,9 @@ function* runBranch(
   const results: (number | KeyValue | null)[] = [];
   let readBytes = 0;
   let refusal: Refusal | undefined;
-  // A refused increment reports its position in `branch`. The loop cannot simply count, because a dry run replaces each
-  // deleteRange with any number of deletes. So it searches `branch`, starting behind the previous increment.
-  let position = -1;
+  // The index in `branch` of the latest increment, which its refusal reports. It is searched for and not counted,
+  // because `dryOps` has the same increments as `branch`, but at other indexes.
+  let incrementIndex = -1;
   for (const op of dryOps ?? branch) {
     if (mustPause()) yield;
     if (op === null) continue;
@@ -131,8 +134,8 @@ function* runBranch(
     } else {
       let result: number | Refusal;
       if (op[0] === INCREMENT_STEP) {
-        position = branch.indexOf(op, position + 1);
-        result = yield* store.increment(op, position, context);
+        incrementIndex = branch.indexOf(op, incrementIndex + 1);
+        result = yield* store.increment(op, incrementIndex, context);
       } else {
         result = yield* store.write(op, context);
       }
@@ -147,5 +150,5 @@ function* runBranch(
 
   if (refusal !== undefined || isDry) yield* store.rollBack();
   yield* leases.endTransactionInSteps();
-  return refusal ?? [isTrue, store.revision(), results];
+  return refusal ?? [conditionsHeld, store.revision(), results];
 }

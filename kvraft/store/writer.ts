@@ -13,7 +13,11 @@
 // hands the result to the waiting RPC handler, whose reply resolves the Clerk's promise.
 //
 // Every replica must get the same result. So a result depends only on the keyspace and the `WriteContext`, and never on
-// the history, in which replicas may differ. `context.rules` is the cluster version, or 0 for a write of release 0.1.
+// the history, in which replicas may differ.
+//
+// `context.rules` is the *cluster version* under which a command was logged, and `supports` says whether that version
+// has a feature. A command must keep the effect that it had in its version, so each such check preserves an older
+// behaviour. The commands of kvraft's release 0.1, which had no cluster versions, have the number 0.
 //
 // A large delete is *lazy*: its keys vanish at once, but remain in memory as *garbage* until they are collected
 // (keyspace.ts). A key with a TTL has a *dedicated* lease, which belongs to that key alone (leases/leases.ts).
@@ -104,7 +108,7 @@ export interface WriterListener {
 
 /**
  * Returns the result of a simple write for the client, given the store's revision after it. A negated revision tells
- * the client that a delete has found no key.
+ * the client that a delete has found no key. This file negates with `0 - n`, because `-n` would turn 0 into -0.
  */
 function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): ResultOf<SimpleOp> {
   if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [revision, effect];
@@ -155,6 +159,7 @@ export class Writer {
   /** Applies a write for which `isQuick` is true, without a pause. */
   applyQuickly(op: QuickWrite, context: WriteContext): WriteResult {
     this.#advanceTtlClock(op, context);
+    // All writes of etcd's API are logged as an `etcdTxn`. One that is quick consists of a single put.
     const result =
       op[0] === OpKind.etcdTxn
         ? applyEtcdPut(op, context, this.#beginEtcdCommand())
@@ -228,8 +233,8 @@ export class Writer {
     const { leases } = this.#keys;
     yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
 
-    // The TTL clock accepts only stamps from the term of the last checkpoint. If this is a new leader's first
-    // checkpoint, the clock has therefore ignored its stamp in `apply`, and accepts it only now.
+    // `apply` has already offered this command's timestamp to the TTL clock. But that clock ignores a timestamp from a
+    // term that it does not know, and a new leader's term became known only in the line above. So offer it again.
     this.#advanceTtlClock(op, context);
     leases.ttlClock.checkpoint(stampOf(op));
     return this.#revision;
@@ -240,8 +245,8 @@ export class Writer {
    * prefix of the lock's wait queue, and the result also says how many other keys are in that queue.
    */
   *#putFor([, key, value, lease, ttlMs, queue]: PutFor, context: WriteContext): Steps<WriteResult> {
-    // Only the keys of locks get keep-alives. Snapshots of cluster version 1 cannot mark those keys, so in that version
-    // every key with a TTL counts as renewed.
+    // Only the leases of locks get keep-alives. But a snapshot of cluster version 1 cannot say which leases those are,
+    // so that version treats every lease as one that may get them.
     const isRenewed = queue !== undefined || !supports(context.rules, "leaseClock");
     yield* this.#keys.makeRoom(maxGrowthOf(key, value), context);
     const result = this.#putWithTtl(key, value, { lease, ttlMs, isRenewed }, context);
@@ -402,7 +407,7 @@ export class Writer {
     const keys = this.#keys;
     const { rules, limits } = context;
 
-    // A lease without keys takes memory too, so it counts against the limits.
+    // A lease without keys takes memory too. First free garbage, with pauses. Then check the total size, and the heap.
     yield* keys.makeRoom(this.#growthByGrant(rules), context);
     const sizeAfterGrant = (): number => keys.bytesIn(rules) + this.#growthByGrant(rules);
     if (!keys.collectUntilWithin(sizeAfterGrant, limits.stateBytes)) {
@@ -416,7 +421,10 @@ export class Writer {
     return isGranted ? 1 : 0;
   }
 
-  /** In cluster version 1 the store's size leaves out the leases, so a grant must find room for all of them. */
+  /**
+   * Returns what a grant must find room for, on top of the store's size. In cluster version 1 that size includes no
+   * leases, so the existing ones are added here too.
+   */
   #growthByGrant(clusterVersion: number): number {
     return supports(clusterVersion, "surcharges") ? Surcharge.lease : (this.leases.size + 1) * ITEM_BYTES;
   }
@@ -425,6 +433,7 @@ export class Writer {
   *#deleteRange(span: Span, context: WriteContext): Steps<number> {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
+    // The undo log has a limit only from cluster version 4 ("packedPages") on.
     const isUndoLogFull = this.#undoLog.length > MAX_UNDO_ENTRIES && supports(context.rules, "packedPages");
     // A single key takes one entry of the undo log either way, so it is never deleted lazily.
     const isLazy = size > MAX_EAGER_DELETES || (isUndoLogFull && size > 1);
@@ -508,9 +517,8 @@ export class Writer {
     if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
     const item = keys.items.get(key);
 
-    // A lease that counts by the TTL clock is stored as a compact record. Any other lease is a JavaScript object, which
-    // needs room on the heap. `ttlClock.epoch` is undefined if the command has no valid stamp, so that its TTL cannot
-    // count by that clock.
+    // The lease can be a packed record only if it gets no keep-alives, and if the TTL clock has accepted this command's
+    // timestamp, which sets `epoch`. Otherwise it is a JavaScript object, which needs room on the heap.
     const isObject = isRenewed || leases.ttlClock.epoch === undefined;
     const refusal = isObject ? leaseObjectRefusalOf(keys, item, context) : null;
     if (refusal !== null) return refusal;
@@ -523,8 +531,8 @@ export class Writer {
       return result;
     }
 
-    // A put attaches the key to its lease only if the key's lease id changes. But the key may have this id already:
-    // under cluster version 1, a rollback could drop a lease and leave its id on the key (`Keyspace.rollBack`).
+    // A put attaches the key only if its lease id changes. In one rare case it does not change: a rollback in cluster
+    // version 1 has dropped an earlier lease with this id, and left the id on the key. Later versions repair that here.
     if (item?.lease === lease && supports(context.rules, "leaseClock")) keys.attach(keys.items.get(key) as Item);
     return result;
   }
@@ -542,8 +550,8 @@ export class Writer {
     const refusal = refusalOf(this.#keys, item, { key, value, bytes, lease }, context);
     if (refusal !== null) return refusal;
 
-    // `toStored` gives the store its own copy of the value. Two cases need no copy. From cluster version 2 on
-    // (`isUpgraded`), the B+tree copies a short item into one of its pages. And a touch puts the stored value again.
+    // The store needs its own copy of the value, which `toStored` makes. But from cluster version 2 on (`isUpgraded`),
+    // the B+tree copies a short item anyway. And a touch puts the value that is stored already.
     const isCopiedByTree = isShort(key, bytes) && this.#keys.isUpgraded;
     const needsCopy = !isCopiedByTree && value !== item?.value;
     const stored = needsCopy ? toStored(value, bytes) : value;
@@ -577,8 +585,9 @@ export class Writer {
     const refusal = refusalOf(this.#keys, item, { key, value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;
 
-    // The old text is a prefix of the new text, so the undo log usually records only its length. But the rollback of a
-    // transaction needs the old text itself, and so do snapshots of cluster version 1.
+    // The old text is a prefix of the new text, so the undo log usually records only its length. The whole text is
+    // needed in cluster version 1, whose snapshots hold it, and in a transaction, which may be rolled back. The lease
+    // table is the one part of the store that tracks whether a transaction is open.
     const recordsOnlyLength = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
     const revision = this.#openRevision();
     this.#undoLog.push(pastOf(revision, key, item, recordsOnlyLength ? value.length : WHOLE_VALUE));

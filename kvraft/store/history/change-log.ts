@@ -10,7 +10,10 @@ import { beforeAppend, type StoredValue } from "../items/stored-value.js";
 import { Packer, Page } from "../tree/page.js";
 import { allocate, reader, type RecordFormat, type RecordReader, type RecordWriter } from "../tree/records.js";
 
-/** A key as it was just before a revision changed it. A revision has one for each key that it changed. */
+/**
+ * The undo record of one change: a key as it was just before a revision changed it. A revision has one for each key
+ * that it changed. Where the history speaks of a change, it means this record.
+ */
 export interface Past {
   readonly revision: number;
   readonly key: string;
@@ -37,8 +40,8 @@ const PAST_BYTES = 100;
 /** Builds the undo record of a change. `item` is the key's item before the change, or null if the key was absent. */
 export function pastOf(revision: number, key: string, item: Item | null, appendedAt = WHOLE_VALUE): Past {
   const before = item === null || appendedAt < 0 ? item : { ...item, value: "", bytes: 0 };
-  // The size of the records decides how many of them fit into a snapshot. It counts the key's UTF-16 length, so that
-  // the snapshots of cluster version 1 hold the changes that this version prescribes.
+  // Cluster version 1 measured a key by its UTF-16 length. The size must stay the same, because it decides how many
+  // records a snapshot of that version holds.
   if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };
   const bytes = PAST_BYTES + costOf(before) + surchargeOf(before.value, before.bytes);
   return { revision, key, before, appendedAt, bytes };
@@ -54,7 +57,7 @@ export function itemBeforeAppend(before: Item, appendedAt: number, laterText: St
 export interface Summary {
   readonly revision: number;
   readonly bytes: number;
-  /** The part of `bytes` that takes no room on V8's heap even when a reader has decoded the change. */
+  /** The part of `bytes` that never lies on V8's heap, whether the change is packed or not: a long value's buffer. */
   readonly offHeapBytes: number;
 }
 
@@ -133,9 +136,9 @@ export class ChangeLog {
   last = 0;
   /**
    * The segments by number. A segment's slot holds either the change itself, or the offset of the packed change in the
-   * segment's buffer. A `ChunkedArray` takes the index before its first element, so -1 makes it start at segment 0.
+   * segment's buffer.
    */
-  readonly #segments = new ChunkedArray<Page<Past>>(-1);
+  readonly #segments = new ChunkedArray<Page<Past>>(/* the index before the first */ -1);
   /** The only segment that no `PastChanges` shares, and whose slots may therefore be overwritten. */
   #unshared: Page<Past> | undefined;
 
@@ -158,7 +161,10 @@ export class ChangeLog {
     return typeof slot === "number" ? readSummary(reader.open(bytes, slot)) : summaryOf(slot);
   }
 
-  /** Sets a position that has no change yet. If that fills a segment and `packs` is true, the segment is packed. */
+  /**
+   * Sets a position that has no change yet. No `PastChanges` covers such a position, so the segment needs no copy. If
+   * this fills the segment and `packs` is true, the segment is packed.
+   */
   set(position: number, past: Past, packs: boolean): void {
     this.last = Math.max(this.last, position);
     const segmentNumber = segmentOf(position);
@@ -205,6 +211,7 @@ export class ChangeLog {
   /** Returns the changes from `position` on, all of which must be set. */
   from(position: number): PastChanges {
     this.#unshared = undefined;
+    // Unlike an array's `slice`, this one includes its end.
     const segments = this.#segments.slice(segmentOf(position), segmentOf(this.last)) as Page<Past>[];
     return new PastChanges(segments, position % SEGMENT_CHANGES, this.last + 1 - position);
   }

@@ -80,7 +80,7 @@ export class Changeset {
     return this.removals.reduce((count, { size }) => count + size, this.undoRecords.size);
   }
 
-  /** The cost of iterating over this revision's bulk deletes: the number of items visited, tombstones included. */
+  /** The number of items that a scan of all bulk deletes visits; see `Removal`. */
   get span(): number {
     return this.removals.reduce((count, { span }) => count + span, 0);
   }

@@ -12,11 +12,16 @@
 //   record     a: absent  a: "x"     b: "y"      the index by key: a -> [1, 2], b -> [3]
 //
 // To read key a at revision 7, find its first change after that revision, at position 2. The value before it was "x".
-// If a key has no later change, the read calls `now`, which returns the key's present item in the store.
+// If a key has no later change, the read gets the key's present item from the store, through `getPresent`.
 //
 // To *compact* is to drop the oldest changes. That happens when the history exceeds its limit of bytes (`add`, `trim`),
-// and after etcd's Compact (`release`). A *bulk delete* removes many keys at once. It only *reserves* positions, whose
-// records are built later. `charge` reports CPU work to the meter that tells a long operation when to pause.
+// and after etcd's Compact (`release`).
+//
+// Records that are slow to build can be *deferred*: their positions are reserved at once, and filled later. That is
+// done for a large *bulk delete*, which removes many keys at once, and for the history in a snapshot, which a restore
+// may leave encoded, chunk by chunk.
+//
+// `charge` reports CPU work to the meter that tells a long operation when to pause.
 
 import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../runtime/index.js";
 import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
@@ -50,7 +55,7 @@ const MAX_PACKED_POSITIONS = 16;
 const KEY_CHANGES_RECORD: RecordFormat<KeyChanges> = {
   fits: ({ positions }) => positions.length <= MAX_PACKED_POSITIONS,
   write({ first, modified, positions }, output): void {
-    // The tree expects each record to begin with a version. The index has none, so `first` takes that place.
+    // The tree requires every record to begin with two numbers, which for an item are its version and `modified`.
     output.number(first);
     output.number(modified);
     for (const position of positions) output.number(position);
@@ -90,6 +95,8 @@ const NO_POSITION = 0;
 
 const isBulkDelete = ({ revision }: Reserved): boolean => revision !== undefined;
 
+// The first five constants tune only the speed of reads: when they scan the undo log, and when they use the index.
+
 /** A read of up to this many recent changes scans the undo log, which is faster than building the index by key. */
 const MAX_SCAN = 128;
 /**
@@ -124,7 +131,7 @@ export class History {
   #reserved: Reserved[] = [];
   /** The limit of bytes that the caller has passed most recently. */
   #maxBytes = Infinity;
-  #index = new SortedList(KEY_CHANGES_RECORD);
+  #byKey = new SortedList(KEY_CHANGES_RECORD);
   /** The index by key covers the undo log up to this position. */
   #indexedTo = 0;
   /** The oldest revision that has not been compacted. The history holds all changes from it on. */
@@ -141,8 +148,10 @@ export class History {
   }
 
   /**
-   * Appends a change, and compacts the oldest changes beyond `maxBytes`. If that limit is only temporary, as during a
-   * restore, `usualBytes` is the limit that will follow. It decides whether the history is large enough to be packed.
+   * Appends a change, and compacts the oldest changes beyond `maxBytes`.
+   *
+   * Only a history with a high limit is packed. During a restore the limit is raised for a while, so the restore also
+   * passes the normal limit, as `usualBytes`.
    */
   add(past: Past, maxBytes: number, usualBytes = maxBytes): void {
     charge(1);
@@ -152,6 +161,8 @@ export class History {
     this.#maxBytes = maxBytes;
     this.#compactToLimit();
   }
+
+  // ---- deferred records ---------------------------------------------------------------------------------------------
 
   /**
    * Adds the deletes of exactly `count` items in O(1). Their records are built, and count as bytes, when `fill` or a
@@ -261,16 +272,16 @@ export class History {
 
   /** Removes a key's oldest change from the index. */
   #unindexFirst(key: string): void {
-    const entry = this.#index.find(key) as KeyChanges;
+    const entry = this.#byKey.find(key) as KeyChanges;
     entry.first++;
-    if (entry.first === entry.positions.length) return this.#index.delete(entry);
+    if (entry.first === entry.positions.length) return this.#byKey.delete(entry);
 
     // Shift the array only once half of it is compacted, so that a removal takes constant time on average.
     if (2 * entry.first >= entry.positions.length) {
       entry.positions.splice(0, entry.first);
       entry.first = 0;
     }
-    this.#index.add(entry);
+    this.#byKey.add(entry);
   }
 
   /** Compacts everything, in one step. `revision` is the store's newest. */
@@ -326,11 +337,14 @@ export class History {
   // ---- the index by key ---------------------------------------------------------------------------------------------
 
   #dropIndex(): void {
-    if (this.#index.size > 0) this.#index = new SortedList(KEY_CHANGES_RECORD);
+    if (this.#byKey.size > 0) this.#byKey = new SortedList(KEY_CHANGES_RECORD);
     this.#indexedTo = 0;
   }
 
-  /** Returns how many changes must be indexed before those from `revision` on can be read. */
+  /**
+   * Returns how many changes `index` has yet to add, before a read of those from `revision` on can use it. That is 0 if
+   * the read needs no index: it is so recent that it scans the log, or so old that it fails.
+   */
   unindexedFor(revision: number): number {
     // Undoing the changes from `oldest` on leads back to the state at `oldest - 1`. Nothing earlier can be read.
     const isCompacted = revision < this.oldest - 1;
@@ -340,16 +354,16 @@ export class History {
     return last - Math.max(base, this.#indexedTo);
   }
 
-  /** Indexes up to `count` further changes. Returns whether more are left. */
+  /** Adds up to `count` further changes to the index by key. Returns whether more are left. */
   index(count = Infinity): boolean {
     const { base, last } = this.#changes;
     const first = Math.max(base, this.#indexedTo) + 1;
     const end = Math.min(last, first + count - 1);
     for (let position = first; position <= end; position++) {
       const key = this.#keyAt(position);
-      const entry: KeyChanges = this.#index.find(key) ?? { key, first: 0, modified: 0, positions: [] };
+      const entry: KeyChanges = this.#byKey.find(key) ?? { key, first: 0, modified: 0, positions: [] };
       entry.positions.push(position);
-      this.#index.add(entry);
+      this.#byKey.add(entry);
     }
     this.#indexedTo = end;
     return end < last;
@@ -383,7 +397,7 @@ export class History {
 
     this.index();
     this.steps++;
-    const entry = this.#index.find(key);
+    const entry = this.#byKey.find(key);
     if (entry === undefined) return NO_POSITION;
     return entry.positions[firstFrom(entry, position)] ?? NO_POSITION;
   }
@@ -392,43 +406,44 @@ export class History {
    * Returns the key as it was before `position`, or null if it was absent. `texts` caches the text at the end of each
    * key's run of appends between calls.
    */
-  #itemBefore(key: string, position: number, now: Lookup, texts?: KeyMap<WholeText>): Item | null {
+  #itemBefore(key: string, position: number, getPresent: Lookup, texts?: KeyMap<WholeText>): Item | null {
     const next = this.#nextChange(key, position);
-    if (next === NO_POSITION) return now(key) ?? null;
+    if (next === NO_POSITION) return getPresent(key) ?? null;
     const { before, appendedAt } = this.#at(next);
     if (before === null || appendedAt < 0) return before;
 
     // An append records only the old length, so the old text is a prefix of the key's next value that is stored whole.
+    // A cached text from before this append belongs to an earlier run of appends, and is of no use.
     let text = texts?.get(key);
     if (text === undefined || text.position < next) {
-      text = this.#textAfterAppends(key, next, now);
+      text = this.#textAfterAppends(key, next, getPresent);
       texts?.set(key, text);
     }
     return itemBeforeAppend(before, appendedAt, text.value);
   }
 
   /** Follows the run of appends to a key that begins at `first`, and returns the text at its end. */
-  #textAfterAppends(key: string, first: number, now: Lookup): WholeText {
+  #textAfterAppends(key: string, first: number, getPresent: Lookup): WholeText {
     let position = first;
     while (position !== NO_POSITION && this.#at(position).appendedAt >= 0) {
       position = this.#nextChange(key, position + 1);
     }
 
     // If no other change ends the run, the text is the key's present value.
-    if (position === NO_POSITION) return { position: Infinity, value: (now(key) as Item).value };
+    if (position === NO_POSITION) return { position: Infinity, value: (getPresent(key) as Item).value };
     return { position, value: (this.#at(position).before as Item).value };
   }
 
   // ---- reads: only of uncompacted revisions -------------------------------------------------------------------------
 
   /** Returns a key as it was at `revision`. */
-  itemAt(key: string, revision: number, now: Lookup): Item | null {
-    return this.#itemBefore(key, this.#positionOf(revision + 1), now);
+  itemAt(key: string, revision: number, getPresent: Lookup): Item | null {
+    return this.#itemBefore(key, this.#positionOf(revision + 1), getPresent);
   }
 
   /**
    * Yields, in order, at least those keys from `bound` on that have changed after `revision`. With `isReverse` it
-   * yields those below `bound`, in descending order.
+   * yields those below `bound`, in descending order, and an empty `bound` then means unbounded.
    */
   *keysChangedAfter(revision: number, bound: string, isReverse = false): Generator<string> {
     const position = this.#positionOf(revision + 1);
@@ -440,7 +455,7 @@ export class History {
       return yield* sorted.filter((key) => bound === "" || key < bound).reverse();
     }
     this.index();
-    for (const { key } of isReverse ? this.#index.below(bound) : this.#index.from(bound)) {
+    for (const { key } of isReverse ? this.#byKey.below(bound) : this.#byKey.from(bound)) {
       this.steps++;
       yield key;
     }
@@ -449,15 +464,15 @@ export class History {
   /**
    * Yields the changes from `revision` on to keys with this prefix, oldest first, each with the key's state after it.
    */
-  *changesFrom(revision: number, prefix: string, now: Lookup): Generator<readonly [Past, after: Item | null]> {
+  *changesFrom(revision: number, prefix: string, getPresent: Lookup): Generator<readonly [Past, after: Item | null]> {
     // Each run of appends is walked once, and not once for each of its changes.
     const texts = new KeyMap<WholeText>();
     for (const position of this.#positionsUnder(prefix, this.#positionOf(revision))) {
       const past = this.#at(position);
-      const current = now(past.key);
+      const current = getPresent(past.key);
       // If this is the key's latest change, the state after it is the present item.
       const after =
-        current?.modified === past.revision ? current : this.#itemBefore(past.key, position + 1, now, texts);
+        current?.modified === past.revision ? current : this.#itemBefore(past.key, position + 1, getPresent, texts);
       // A key that one revision created and deleted again has not changed.
       if (past.before !== null || after !== null) yield [past, after];
     }
@@ -480,7 +495,7 @@ export class History {
 
     if (!this.#isRecent(at)) {
       this.index();
-      const keys = this.#index.countIn(prefix, prefixEnd(prefix));
+      const keys = this.#byKey.countIn(prefix, prefixEnd(prefix));
       // Use the index for as long as scanning the rest would cost more. The caller may want only one page of changes,
       // so the index is queried for a window of the undo log at a time, and the windows double in size.
       let windowSize = Math.max(keys, MIN_WINDOW);
@@ -500,7 +515,7 @@ export class History {
   /** Uses the index by key to return the undo log positions in [first, end) of the changes under a prefix, in order. */
   #indexedUnder(prefix: string, first: number, end: number): Float64Array {
     const found: number[] = [];
-    for (const entry of this.#index.from(prefix)) {
+    for (const entry of this.#byKey.from(prefix)) {
       if (!entry.key.startsWith(prefix)) break;
       const from = firstFrom(entry, first);
       const to = firstFrom(entry, end);

@@ -15,7 +15,10 @@ export interface Retention {
   readonly bytes: number;
   /** The part of `bytes` that may lie on V8's heap. */
   readonly heapBytes: number;
-  /** This node's own limit for the history. It applies during a restore, when the leader's limit is not known yet. */
+  /**
+   * This node's own setting of `limits.historyBytes`. Commands use the leader's setting, which is in the log. A restore
+   * does not know that yet, and uses this one.
+   */
   readonly historyBytes: number;
   /**
    * Whether the history borrows memory to keep its revisions until a client calls etcd's Compact. If this is false,
@@ -23,15 +26,15 @@ export interface Retention {
    */
   readonly lastsUntilCompacted: boolean;
   /**
-   * Called inside `apply` when a lasting history has lost revisions that were not compacted. `oldest` is the first that
-   * is left.
+   * Called inside `apply` if `lastsUntilCompacted` is true, but memory has run out, so that the history has dropped
+   * revisions before any client has compacted them. `oldest` is the first revision that is left.
    */
   readonly onEvicted: (oldest: number) => void;
 }
 
 /** Returns how many bytes of history fit into the memory that the keys leave. */
 export function spareBytes(retention: Retention, keys: Keyspace, clusterVersion: number, history: History): number {
-  // The part of the history that lies outside the heap needs no room on it, so that part comes on top.
+  // The result limits the history's whole size. So it is the free heap, plus what the history keeps outside the heap.
   const byHeap = Math.max(0, retention.heapBytes - keys.heapBytesIn(clusterVersion)) + history.offHeapBytes;
   // `uncountedBytes` is memory that the keys really take, but that the replicated estimate leaves out.
   const byMemory = retention.bytes - keys.bytesIn(clusterVersion) - keys.uncountedBytes;

@@ -9,8 +9,8 @@
 //   object    2 and 3           the same, plus surcharges for its type of value and its lease
 //   packed    4 and later       a record in a page (a buffer outside V8's heap) if it is short, and otherwise an object
 //
-// Before version 4, a peer may run a release that holds every item as objects on the heap, so no item counts as a
-// record. For a record, `ITEM_BYTES` stands for its metadata and the unused space of its page.
+// Every item counts as a JavaScript object before version 4, even if this replica has packed it, because a peer may run
+// a release that packs nothing. In a page, `ITEM_BYTES` stands for an item's metadata and its share of unused space.
 
 import { supports } from "../../../service/internal.js";
 import { isQueueKey } from "../../commands.js";
@@ -39,6 +39,7 @@ const objectHeapBytesOf = (item: Sized): number => objectBytesOf(item) - offHeap
 function packedBytesOf(item: Sized): number {
   const { key, bytes, lease } = item;
   if (!isShort(key, bytes)) return objectBytesOf(item);
+  // A packed lease never counts more than it does in the object formula, so that an upgrade makes no store fuller.
   return plainBytesOf(item) + (lease === 0 ? 0 : Math.min(LEASE_RECORD_BYTES + key.length, Surcharge.leasedKey));
 }
 
@@ -46,7 +47,7 @@ function packedHeapBytesOf(item: Sized): number {
   const { key, bytes, lease } = item;
   if (!isShort(key, bytes)) return objectHeapBytesOf(item);
 
-  // Some leases hold their key as a string on the heap, and the others in a record outside it. So half of it counts.
+  // A lease needs a slot and a copy of the key. Only some leases have that copy on the heap, so half of the sum counts.
   const leaseBytes = lease === 0 ? 0 : (SLOT_HEAP_BYTES + key.length) >>> 1;
   const queueBytes = isQueueKey(key) ? QUEUE_ENTRY_BYTES + key.length : 0;
   // Each page needs some objects on the heap. A record's share of them is estimated as a sixteenth of its size.
@@ -55,7 +56,7 @@ function packedHeapBytesOf(item: Sized): number {
 
 /**
  * The memory of the objects that wrap the buffer of one long text. Overwrites leave such objects behind for V8's
- * garbage collector, so a node under load needs half as much again.
+ * garbage collector, so a node under load needs 1.5 times their size.
  */
 const UNCOUNTED_TEXT_BYTES = 1.5 * LONG_TEXT_HEAP_BYTES;
 
@@ -72,6 +73,7 @@ function uncountedBytesOf({ value, bytes }: Sized): number {
  * Whether two versions of a key are sure to count the same, as they do after most overwrites of a counter or a session.
  */
 export function countsTheSame(item: Sized, next: Sized): boolean {
+  // The surcharge of a text depends on its length in UTF-16 as well as on its size in UTF-8.
   const hasSameSize = item.bytes === next.bytes && item.value.length === next.value.length;
   return (
     hasSameSize && isStoredText(item.value) === isStoredText(next.value) && (item.lease === 0) === (next.lease === 0)
@@ -93,9 +95,11 @@ export function heapBytesOf(item: Sized | undefined, clusterVersion: number): nu
 }
 
 /**
- * Returns an upper bound of the bytes that a put, an append or a grant adds to the estimate. For an append, `oldBytes`
- * is the size of the present value. To avoid reading the text, this assumes the worst case of UTF-8: three bytes for
- * each UTF-16 code unit.
+ * Returns an upper bound of the bytes that a put, an append or a grant adds to the estimate. A grant has no key and no
+ * value. To avoid reading the text, this assumes the worst case of UTF-8: three bytes for each UTF-16 code unit.
+ *
+ * For an append, `oldBytes` is the size of the present value. That may come to count twice, because one appended
+ * character outside ASCII gives the whole text a surcharge (`surchargeOf`).
  */
 export function maxGrowthOf(key = "", value: StoredValue = "", oldBytes = 0): number {
   const overhead = ITEM_BYTES + Surcharge.bytesValue + Surcharge.leasedKey + Surcharge.lease;
@@ -138,6 +142,7 @@ export class Footprint {
     return items + leases.sharedCount * Surcharge.lease;
   }
 
+  /** Cluster version 1 has no sum of its own here, and uses the object formula. */
   heapBytes(leases: LeaseCounts, clusterVersion: number): number {
     const shared = leases.sharedCount * Surcharge.lease;
     if (!supports(clusterVersion, "packedPages")) return shared + this.#objectHeapBytes;

@@ -21,6 +21,7 @@ export function isShort(key: string, bytes: number): boolean {
 export const ITEM_RECORD: RecordFormat<Item> = {
   fits({ key, value, bytes }: Item): boolean {
     if (!isShort(key, bytes)) return false;
+    // Bytes always fit. A `LongText` can be short too, if it is the prefix from before an append, but is never packed.
     if (typeof value !== "string") return !(value instanceof LongText);
     // UTF-8 cannot encode a lone surrogate. ASCII has none, which saves the check.
     const isAscii = value.length === bytes;
@@ -52,7 +53,7 @@ export const ITEM_RECORD: RecordFormat<Item> = {
     const created = input.number();
     const base = input.number();
     const flags = input.number();
-    // `flags & ~BYTES_VALUE` would cut a damaged number down to 32 bits, and so could make it look valid.
+    // The subtraction keeps all high bits of damaged flags, so that `readLease` rejects them.
     const leaseForm = flags - (flags & BYTES_VALUE);
     const lease = readLease(leaseForm, input);
     const bytes = input.bytesLeft;

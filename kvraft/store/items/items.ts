@@ -57,7 +57,7 @@ export const Surcharge = {
 /** Returns a key's current item. */
 export type Lookup = (key: string) => Item | undefined;
 
-/** Returns the size of a value in bytes, counting text as UTF-8. */
+/** Measures a value in bytes, counting text as UTF-8. An item keeps the result in `bytes`. */
 export function sizeOf(value: StoredValue): number {
   return typeof value === "string" ? utf8Length(value) : value.byteLength;
 }
@@ -88,8 +88,8 @@ export function offHeapBytesOf(value: StoredValue, bytes: number): number {
 
 /**
  * Release 0.1 stored no revisions, so the keys that it wrote have 0 in `created` and `modified`. Readers and
- * comparisons see this number instead. It is 1 from cluster version 2 on. Before that it is 0, which also stands for an
- * absent key.
+ * comparisons see this number instead. It is 1 from cluster version 2 ("etcdApi") on. Before that it is 0, which also
+ * stands for an absent key.
  */
 export type UnknownRevision = 0 | 1;
 
@@ -124,7 +124,7 @@ function hasValue(item: Item | undefined, value: Value | null): boolean {
 }
 
 /** Returns a key's version or one of its revisions. They are all 0 for an absent key. */
-function numberIn(item: Item | undefined, field: Field, unknownRevision: UnknownRevision): number {
+function versionOrRevisionOf(item: Item | undefined, field: Field, unknownRevision: UnknownRevision): number {
   switch (field) {
     case Field.version:
       return item === undefined ? 0 : item.version;
@@ -156,7 +156,7 @@ export function holds(
     return relation === "!=" && !isSame;
   }
 
-  const found = numberIn(item, field, unknownRevision);
+  const found = versionOrRevisionOf(item, field, unknownRevision);
   const wanted = operand as number;
   switch (relation) {
     case "=":
