@@ -9,7 +9,7 @@
 // (copy-on-write) view of the tree. And a lazy item must not be copied with `{ ...item }`, which omits its getters.
 
 import type { Int64 } from "../etcd-commands.js";
-import { itemBeforeAppend, PastChanges, WHOLE_VALUE } from "./history/change-log.js";
+import { isAppend, itemBeforeAppend, PastChanges } from "./history/change-log.js";
 import { isShort, ITEM_RECORD } from "./items/item-record.js";
 import type { Item } from "./items/items.js";
 import { NumberList } from "./number-list.js";
@@ -135,8 +135,7 @@ export function lazyItemAt({ slots, bytes }: Page<Item>, index: number, key?: st
 export function lazyItemBefore(changes: PastChanges, index: number, getLaterItem?: () => Item): Item | null {
   const { before, appendedAt } = changes.at(index);
   if (before === null) return null;
-  const isAppend = appendedAt > WHOLE_VALUE;
-  if (!isAppend) return isShort(before.key, before.bytes) ? new PastItem(before, changes, index) : before;
+  if (!isAppend(appendedAt)) return isShort(before.key, before.bytes) ? new PastItem(before, changes, index) : before;
 
   // The caller must pass `getLaterItem` if the change can be an append.
   const later = getLaterItem?.() as Item;

@@ -26,7 +26,7 @@ import type { Item } from "./items/items.js";
 import { needsKeyRef } from "./key-refs.js";
 import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases/leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
-import { readItems } from "./saved-items.js";
+import { readPageWithSamples } from "./saved-items.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import type { SortedList } from "./tree/sorted-list.js";
 
@@ -189,11 +189,11 @@ export class Keyspace {
   addPage(records: unknown, hasTtlPages: boolean): void {
     const mustAttach = (keyLength: number, lease: Int64): boolean =>
       lease !== 0 && (!hasTtlPages || needsKeyRef(keyLength) || this.leases.objectOf(lease) !== undefined);
-    const { page, samples } = readItems(records, mustAttach);
+    const { page, samples } = readPageWithSamples(records, mustAttach);
     this.items.append(page);
 
-    // Most items only need to be counted, so `readItems` groups those of equal size: each `item` here stands for
-    // `count` items. An item that must be attached, or is in a wait queue, is never grouped with others.
+    // Most items only need to be counted, so `readPageWithSamples` groups those of equal size: each `item` here stands
+    // for `count` items. An item that must be attached, or is in a wait queue, is never grouped with others.
     for (const { item, count } of samples) {
       this.queues.add(item.key);
       this.#footprint.count(item, count);

@@ -210,8 +210,8 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
     if (isFull) return pageWithTotal(view, revision, rows, bounds);
 
     const hasReachedLimit = limit > 0 && rows.length === limit;
-    if (hasReachedLimit)
-      return isCountQuery(query) ? pageWithTotal(view, revision, rows, bounds) : [revision, rows, true];
+    if (hasReachedLimit && isCountQuery(query)) return pageWithTotal(view, revision, rows, bounds);
+    if (hasReachedLimit) return [revision, rows, true];
 
     rows.push(hasTtl ? withTtl(view, item, row) : row);
     bytes += rowBytes;

@@ -70,9 +70,11 @@ export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, con
   return heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
 }
 
+// ---- increments -----------------------------------------------------------------------------------------------------
+
 /**
- * Adds to the decimal integer in a value. An absent value counts as 0. Both the value and the sum must be safe
- * integers.
+ * Parses a value as a decimal integer, and adds `by` to it. An absent value counts as 0. Both the value and the sum
+ * must be safe integers.
  */
 export function sumOf(value: StoredValue | undefined, by: number): number | Refusal {
   const text = value ?? "0";
@@ -94,7 +96,11 @@ export function boundedSumOf(
 ): number | IncrementRefusal {
   const [, , by, atLeast, atMost] = step;
   const sum = sumOf(value, by);
-  if (typeof sum !== "number") return [sum[0] as IncrementRefusal[0], position, 0];
+  if (typeof sum !== "number") {
+    const reason = sum[0] as IncrementRefusal[0];
+    return [reason, position, 0];
+  }
+
   const isWithin = sum >= (atLeast ?? -Infinity) && sum <= (atMost ?? Infinity);
   const found = sum - by;
   return isWithin ? sum : [OUT_OF_BOUNDS, position, found];

@@ -33,9 +33,8 @@ export function* addToHistory(
   maxBytes: number,
   mayDefer: boolean,
 ): Steps {
-  const { undoRecords, revision, size, span } = changes;
-  // `size` is the number of changed keys, and `span` the number of items that a scan of the bulk deletes visits.
-  const isTooLargeForWatch = Math.max(size, span) > MAX_REVISION_CHANGES;
+  const { undoRecords, revision, size, scannedItems } = changes;
+  const isTooLargeForWatch = Math.max(size, scannedItems) > MAX_REVISION_CHANGES;
   const isTooLargeForHistory = size * MIN_CHANGE_BYTES > maxBytes;
   if (isTooLargeForWatch || isTooLargeForHistory) return history.clear(revision);
 
@@ -50,7 +49,8 @@ export function* addToHistory(
     // Finish the records of the previous deferred revision first. A read or a snapshot builds all deferred records
     // without a pause, so they must not pile up.
     while (history.fill(FILLED_AT_ONCE)) if (mustPause()) yield;
-    history.reserve(revision, changes.removed(), yield* changes.countRemoved(), maxBytes);
+    const count = yield* changes.countRemoved();
+    history.reserve(revision, changes.removed(), count, maxBytes);
   } else if (removed > 0) {
     for (const item of changes.removed()) {
       history.add(pastOf(revision, item.key, item), maxBytes);

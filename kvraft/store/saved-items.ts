@@ -24,7 +24,7 @@ export interface Sample {
  * Returns the page, with samples that cover all its items. An item is a sample of its own if it is in a wait queue, if
  * its text is not ASCII, or if `needsOwnSample` says so. @throws InvariantError
  */
-export function readItems(
+export function readPageWithSamples(
   records: unknown,
   needsOwnSample: (keyLength: number, lease: Int64) => boolean,
 ): { readonly page: Page<Item>; readonly samples: readonly Sample[] } {
@@ -41,8 +41,7 @@ export function readItems(
       mayBeInQueue(pageBytes, offset) ||
       (isText && !isAscii(pageBytes, end - valueSize, end));
 
-    // The shape is packed into one number, as a cheap key for the map: the two sizes, and below them two flag bits.
-    const shape = 4 * (keyLength * MAX_RECORD_BYTES + valueSize) + 2 * Number(isText) + Number(lease !== 0);
+    const shape = shapeOf(keyLength, valueSize, isText, lease !== 0);
     const known = isUnique ? undefined : byShape.get(shape);
     if (known !== undefined) {
       known.count++;
@@ -54,6 +53,14 @@ export function readItems(
     if (!isUnique) byShape.set(shape, sample);
   });
   return { page, samples };
+}
+
+/** Returns a different number for each shape, as a cheap key for a map. */
+function shapeOf(keyLength: number, valueSize: number, isText: boolean, hasLease: boolean): number {
+  // A value is smaller than its record, so no two pairs of sizes give the same sum.
+  const sizes = keyLength * MAX_RECORD_BYTES + valueSize;
+  // The two flags take the lowest two bits.
+  return 4 * sizes + (isText ? 2 : 0) + (hasLease ? 1 : 0);
 }
 
 /**

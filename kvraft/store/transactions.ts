@@ -6,21 +6,12 @@
 
 import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
-import {
-  GetAt,
-  INCREMENT_STEP,
-  isRange,
-  leaseOfPut,
-  MAX_READ_BYTES,
-  OpKind,
-  RangeConditionAt,
-  Refused,
-  ttlOfPut,
-} from "../commands.js";
+import { GetAt, INCREMENT_STEP, isRange, leaseOfPut, MAX_READ_BYTES, OpKind, Refused, ttlOfPut } from "../commands.js";
 import type { Condition, KeyValue, RangeCondition, Refusal, SimpleOp } from "../commands.js";
 import type { IncrementStep, TransactionStep, TransactionResult, WriteOp } from "../commands.js";
 import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
-import { holds, rowOf, type UnknownRevision, type ValueObserver } from "./items/items.js";
+import { holds } from "./items/conditions.js";
+import { rowOf, type UnknownRevision, type ValueObserver } from "./items/items.js";
 import type { Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
@@ -79,11 +70,11 @@ function* areMet(
 
 /** Whether a range still has the keys that a client has read at some revision, and none of them was modified since. */
 function* isUnchanged(condition: RangeCondition, { floor, items }: Keyspace): Steps<boolean> {
-  const [prefix, , count, revision] = condition;
+  const [prefix, _field, count, revision, rangeFrom, rangeTo] = condition;
   // If the cluster was restored from a backup, it began at the revision `floor`. A read at a lower revision may have
   // seen writes that the backup lacks.
   if (revision < floor) return false;
-  const [from, to] = boundsOf([prefix, condition[RangeConditionAt.from], condition[RangeConditionAt.to]]);
+  const [from, to] = boundsOf([prefix, rangeFrom, rangeTo]);
   return items.countIn(from, to) === count && !(yield* items.isModifiedAfter(revision, from, to));
 }
 
@@ -123,29 +114,30 @@ function* runBranch(
   for (const op of dryOps ?? branch) {
     if (mustPause()) yield;
     if (op === null) continue;
+
     if (op[0] === OpKind.get) {
       const item = items.get(op[GetAt.key]);
       readBytes += item?.bytes ?? 0;
       if (readBytes > MAX_READ_BYTES) {
         refusal = [Refused.readBytes, readBytes, MAX_READ_BYTES];
-      } else {
-        results.push(item === undefined ? null : rowOf(item, store.unknownRevision));
+        break;
       }
-    } else {
-      let result: number | Refusal;
-      if (op[0] === INCREMENT_STEP) {
-        incrementIndex = branch.indexOf(op, incrementIndex + 1);
-        result = yield* store.increment(op, incrementIndex, context);
-      } else {
-        result = yield* store.write(op, context);
-      }
-      if (typeof result === "number") {
-        results.push(result);
-      } else {
-        refusal = result;
-      }
+      results.push(item === undefined ? null : rowOf(item, store.unknownRevision));
+      continue;
     }
-    if (refusal !== undefined) break;
+
+    let result: number | Refusal;
+    if (op[0] === INCREMENT_STEP) {
+      incrementIndex = branch.indexOf(op, incrementIndex + 1);
+      result = yield* store.increment(op, incrementIndex, context);
+    } else {
+      result = yield* store.write(op, context);
+    }
+    if (typeof result !== "number") {
+      refusal = result;
+      break;
+    }
+    results.push(result);
   }
 
   if (refusal !== undefined || isDry) yield* store.rollBack();

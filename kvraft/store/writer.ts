@@ -20,7 +20,8 @@
 // behaviour. The commands of kvraft's release 0.1, which had no cluster versions, have the number 0.
 //
 // A large delete is *lazy*: its keys vanish at once, but remain in memory as *garbage* until they are collected
-// (keyspace.ts). A key with a TTL has a *dedicated* lease, which belongs to that key alone (leases/leases.ts).
+// (keyspace.ts). A key with a TTL has a *dedicated* lease (`isOwn`), which belongs to that key alone
+// (leases/leases.ts).
 
 import { chargeBytes, mustPause, runToEnd, utf8Length, type Steps } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -284,7 +285,10 @@ export class Writer {
     const item = this.#keys.items.get(key);
     const sum = sumOf(item?.value, by);
     if (typeof sum !== "number") return sum;
-    return this.#putSum(key, item, sum, [lease, ttlMs], context) ?? [this.#revision, sum];
+
+    const refusal = this.#putSum(key, item, sum, lease, ttlMs, context);
+    if (refusal !== null) return refusal;
+    return [this.#revision, sum];
   }
 
   /** Applies the increment at `position` in a transaction's branch, and returns the sum. */
@@ -293,17 +297,24 @@ export class Writer {
     if (this.#keys.hasGarbage) yield* this.#keys.makeRoom(maxGrowthOf(key, ""), context);
     const item = this.#keys.items.get(key);
     const sum = boundedSumOf(item?.value, step, position);
-    // The exported type `Refusal` lacks the reason `OUT_OF_BOUNDS`, but has the same shape.
+    // An increment's refusal has one more possible reason than `Refusal`, but the transaction only passes it on.
     if (typeof sum !== "number") return sum as Refusal;
-    return this.#putSum(key, item, sum, [lease, ttlMs], context) ?? sum;
+
+    const refusal = this.#putSum(key, item, sum, lease, ttlMs, context);
+    if (refusal !== null) return refusal;
+    return sum;
   }
 
-  /** Stores the sum of an increment. Only a new key gets the TTL. Returns the refusal, or null on success. */
+  /**
+   * Stores the sum of an increment. Returns the refusal, or null on success. An increment with a TTL has both `lease`
+   * and `ttlMs`, which apply only if it creates the key.
+   */
   #putSum(
     key: string,
     item: Item | undefined,
     sum: number,
-    [lease, ttlMs]: readonly (number | undefined)[],
+    lease: number | undefined,
+    ttlMs: number | undefined,
     context: WriteContext,
   ): Refusal | null {
     const result =
@@ -333,6 +344,7 @@ export class Writer {
     } else if (op[0] === OpKind.increment || op[0] === OpKind.touch) {
       yield* keys.makeRoom(maxGrowthOf(key, ""), context);
     } else {
+      // A put and a putIf have their value at the same position.
       yield* keys.makeRoom(maxGrowthOf(key, op[PutAt.value]), context);
     }
   }
@@ -405,20 +417,25 @@ export class Writer {
   /** Grants a lease that keys can share. Returns 1 if it was granted, and 0 if the id is in use. */
   *#grant(id: Int64, ttlMs: number, owner: string | undefined, context: WriteContext): Steps<number | Refusal> {
     const keys = this.#keys;
-    const { rules, limits } = context;
 
-    // A lease without keys takes memory too. First free garbage, with pauses. Then check the total size, and the heap.
-    yield* keys.makeRoom(this.#growthByGrant(rules), context);
-    const sizeAfterGrant = (): number => keys.bytesIn(rules) + this.#growthByGrant(rules);
-    if (!keys.collectUntilWithin(sizeAfterGrant, limits.stateBytes)) {
-      return [Refused.stateBytes, sizeAfterGrant(), limits.stateBytes];
-    }
-    const refusal = heapRefusalOf(keys, Surcharge.lease, context);
+    // A lease without keys takes memory too.
+    yield* keys.makeRoom(this.#growthByGrant(context.rules), context);
+    const refusal = this.#refusalOfGrant(context);
     if (refusal !== null) return refusal;
 
     if (keys.leaseOf(id) !== undefined) return 0;
     const isGranted = keys.leases.grant(id, ttlMs, /* isOwn */ false, /* isRenewed */ true, owner);
     return isGranted ? 1 : 0;
+  }
+
+  /** Checks one more lease against the limits of the store's size and of its heap. */
+  #refusalOfGrant(context: WriteContext): Refusal | null {
+    const keys = this.#keys;
+    const { rules, limits } = context;
+    const sizeAfterGrant = (): number => keys.bytesIn(rules) + this.#growthByGrant(rules);
+    const fits = keys.collectUntilWithin(sizeAfterGrant, limits.stateBytes);
+    if (!fits) return [Refused.stateBytes, sizeAfterGrant(), limits.stateBytes];
+    return heapRefusalOf(keys, Surcharge.lease, context);
   }
 
   /**

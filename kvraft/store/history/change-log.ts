@@ -34,12 +34,17 @@ export interface Past {
 /** The `appendedAt` of a record that holds the whole old value. */
 export const WHOLE_VALUE = -1;
 
+/** Whether a record with this `appendedAt` holds only the old text's length. */
+export const isAppend = (appendedAt: number): boolean => appendedAt >= 0;
+
 /** The estimated memory of a record, apart from its key and its item. */
 const PAST_BYTES = 100;
 
 /** Builds the undo record of a change. `item` is the key's item before the change, or null if the key was absent. */
 export function pastOf(revision: number, key: string, item: Item | null, appendedAt = WHOLE_VALUE): Past {
-  const before = item === null || appendedAt < 0 ? item : { ...item, value: "", bytes: 0 };
+  const dropsValue = item !== null && isAppend(appendedAt);
+  const before = dropsValue ? { ...item, value: "", bytes: 0 } : item;
+
   // Cluster version 1 measured a key by its UTF-16 length. The size must stay the same, because it decides how many
   // records a snapshot of that version holds.
   if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };

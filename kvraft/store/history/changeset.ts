@@ -15,7 +15,7 @@ export interface Removal {
   /**
    * The number of items that a scan visits: `size`, plus the items among them that were deleted earlier but not freed.
    */
-  readonly span: number;
+  readonly scannedItems: number;
   /** The common prefix of the deleted keys. */
   readonly prefix: string;
   /** Yields the deleted items with keys >= `key`, in key order. */
@@ -26,8 +26,8 @@ export interface Removal {
 export function removalOf(items: RemovedItems): Removal {
   // `all` also has the items in the range that were deleted earlier but not freed.
   const { all } = items;
-  const firstItem = all.from().next().value ?? undefined;
-  const first = firstItem?.key ?? "";
+  const firstEntry = all.from().next();
+  const first = firstEntry.done === true ? "" : firstEntry.value.key;
   const last = all.last?.key ?? "";
 
   // The keys are sorted, so they all share the common prefix of the first and the last.
@@ -37,7 +37,7 @@ export function removalOf(items: RemovedItems): Removal {
   return {
     // Empty bounds mean the whole range.
     size: items.countIn("", ""),
-    span: all.size,
+    scannedItems: all.size,
     prefix: first.slice(0, length),
     from: (key) => items.from(key),
   };
@@ -77,12 +77,16 @@ export class Changeset {
 
   /** An upper bound on the number of changed keys. */
   get size(): number {
-    return this.removals.reduce((count, { size }) => count + size, this.undoRecords.size);
+    return this.undoRecords.size + this.#bulkDeletedKeys;
+  }
+
+  get #bulkDeletedKeys(): number {
+    return this.removals.reduce((count, { size }) => count + size, 0);
   }
 
   /** The number of items that a scan of all bulk deletes visits; see `Removal`. */
-  get span(): number {
-    return this.removals.reduce((count, { span }) => count + span, 0);
+  get scannedItems(): number {
+    return this.removals.reduce((count, { scannedItems }) => count + scannedItems, 0);
   }
 
   /** Yields the items that bulk deletes have removed, except for keys that the revision also changed individually. */
@@ -96,7 +100,7 @@ export class Changeset {
 
   /** Returns the number of items that `removed` yields, with one search per bulk delete and individual change. */
   *countRemoved(): Steps<number> {
-    let count = this.size - this.undoRecords.size;
+    let count = this.#bulkDeletedKeys;
     for (const removal of this.removals) {
       for (const key of this.undoRecords.keys()) {
         const [item] = removal.from(key);

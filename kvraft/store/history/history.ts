@@ -27,6 +27,7 @@ import { bisect, charge, KeyMap, KeySet, mustPause, type Steps } from "../../../
 import { isVersion1Key, prefixEnd, upgradedKey } from "../../keys.js";
 import {
   ChangeLog,
+  isAppend,
   itemBeforeAppend,
   pastOf,
   summaryOf,
@@ -162,6 +163,11 @@ export class History {
     this.#compactToLimit();
   }
 
+  #addToSize({ bytes, offHeapBytes }: Summary, sign: 1 | -1): void {
+    this.#bytes += sign * bytes;
+    this.#offHeapBytes += sign * offHeapBytes;
+  }
+
   // ---- deferred records ---------------------------------------------------------------------------------------------
 
   /**
@@ -192,29 +198,6 @@ export class History {
     this.#maxBytes = maxBytes;
   }
 
-  /** Compacts the oldest changes beyond `maxBytes`. */
-  trim(maxBytes: number): void {
-    this.#maxBytes = maxBytes;
-    this.#compactToLimit();
-  }
-
-  /**
-   * Frees memory after etcd's Compact: compacts up to `count` changes from before `revision`, but stops once the
-   * history is down to `minBytes`. Returns whether more may be left.
-   */
-  release(revision: number, minBytes: number, count: number): boolean {
-    for (let left = count; left > 0; left--) {
-      if (this.#bytes <= minBytes || this.#summaryAt(this.#changes.base + 1).revision >= revision) return false;
-      this.#compactFirst();
-    }
-    return true;
-  }
-
-  #addToSize({ bytes, offHeapBytes }: Summary, sign: 1 | -1): void {
-    this.#bytes += sign * bytes;
-    this.#offHeapBytes += sign * offHeapBytes;
-  }
-
   /**
    * Builds up to `count` records of bulk deletes, and compacts to make room for them. Returns whether more are left.
    */
@@ -239,7 +222,9 @@ export class History {
     for (const end = Math.min(position, reserved.last); reserved.next <= end; reserved.next++) {
       charge(1);
       const past = reserved.takeNext();
-      this.#changes.set(reserved.next, past, isBulkDelete(reserved) && this.#maxBytes > MAX_UNPACKED_BYTES);
+      // A restore defers chunks only for a history that is small enough to stay unpacked.
+      const packs = isBulkDelete(reserved) && this.#maxBytes > MAX_UNPACKED_BYTES;
+      this.#changes.set(reserved.next, past, packs);
       this.#addToSize(summaryOf(past), 1);
     }
     if (reserved.next > reserved.last) this.#reserved = this.#reserved.filter((other) => other !== reserved);
@@ -252,6 +237,26 @@ export class History {
 
   #reservationOf(position: number): Reserved {
     return this.#reserved.find(({ last }) => last >= position) as Reserved;
+  }
+
+  // ---- compaction ---------------------------------------------------------------------------------------------------
+
+  /** Compacts the oldest changes beyond `maxBytes`. */
+  trim(maxBytes: number): void {
+    this.#maxBytes = maxBytes;
+    this.#compactToLimit();
+  }
+
+  /**
+   * Frees memory after etcd's Compact: compacts up to `count` changes from before `revision`, but stops once the
+   * history is down to `minBytes`. Returns whether more may be left.
+   */
+  release(revision: number, minBytes: number, count: number): boolean {
+    for (let left = count; left > 0; left--) {
+      if (this.#bytes <= minBytes || this.#summaryAt(this.#changes.base + 1).revision >= revision) return false;
+      this.#compactFirst();
+    }
+    return true;
   }
 
   #compactToLimit(): void {
@@ -293,6 +298,8 @@ export class History {
     this.#bytes = this.#offHeapBytes = 0;
     this.#dropIndex();
   }
+
+  // ---- single records -----------------------------------------------------------------------------------------------
 
   /**
    * Converts the keys to their stored form in cluster version 2 (keys.ts). A record is replaced and not modified,
@@ -410,7 +417,7 @@ export class History {
     const next = this.#nextChange(key, position);
     if (next === NO_POSITION) return getPresent(key) ?? null;
     const { before, appendedAt } = this.#at(next);
-    if (before === null || appendedAt < 0) return before;
+    if (before === null || !isAppend(appendedAt)) return before;
 
     // An append records only the old length, so the old text is a prefix of the key's next value that is stored whole.
     // A cached text from before this append belongs to an earlier run of appends, and is of no use.
@@ -425,7 +432,7 @@ export class History {
   /** Follows the run of appends to a key that begins at `first`, and returns the text at its end. */
   #textAfterAppends(key: string, first: number, getPresent: Lookup): WholeText {
     let position = first;
-    while (position !== NO_POSITION && this.#at(position).appendedAt >= 0) {
+    while (position !== NO_POSITION && isAppend(this.#at(position).appendedAt)) {
       position = this.#nextChange(key, position + 1);
     }
 
@@ -451,9 +458,14 @@ export class History {
       const keys = Array.from({ length: this.#changes.last + 1 - position }, (_, i) => this.#keyAt(position + i));
       this.steps += keys.length;
       const sorted = [...new KeySet(keys).values()].sort();
-      if (!isReverse) return yield* sorted.filter((key) => key >= bound);
-      return yield* sorted.filter((key) => bound === "" || key < bound).reverse();
+      if (isReverse) {
+        yield* sorted.filter((key) => bound === "" || key < bound).reverse();
+      } else {
+        yield* sorted.filter((key) => key >= bound);
+      }
+      return;
     }
+
     this.index();
     for (const { key } of isReverse ? this.#byKey.below(bound) : this.#byKey.from(bound)) {
       this.steps++;
@@ -486,11 +498,15 @@ export class History {
     const { last } = this.#changes;
     let at = first;
 
-    // Scan for as long as the matches are dense. Each match allows `MAX_GAP` further positions.
-    for (let end = first + MAX_GAP; at <= last && at < end; at++, this.steps++) {
-      if (!this.#keyAt(at).startsWith(prefix)) continue;
-      end = at + MAX_GAP;
-      yield at;
+    // Scan for as long as the matches are dense.
+    let lastMatch = first;
+    while (at <= last && at - lastMatch < MAX_GAP) {
+      if (this.#keyAt(at).startsWith(prefix)) {
+        lastMatch = at;
+        yield at;
+      }
+      at++;
+      this.steps++;
     }
 
     if (!this.#isRecent(at)) {
@@ -537,16 +553,20 @@ export class History {
     const { base, last } = this.#changes;
     this.#fillFrom(0);
 
-    // If everything fits, start at the oldest change, which leaves the loop nothing to do. Otherwise start behind the
-    // newest change, and go back until the next one would not fit.
-    let first = this.#bytes <= maxBytes ? base + 1 : last + 1;
-    for (let bytes = 0; first > base + 1; first--) {
-      bytes += this.#summaryAt(first - 1).bytes;
+    if (this.#bytes <= maxBytes) return { oldest: this.oldest, changes: this.#changes.from(base + 1) };
+
+    // Go back from the newest change to the first one that does not fit.
+    let leftOut = last;
+    let bytes = 0;
+    while (leftOut > base) {
+      bytes += this.#summaryAt(leftOut).bytes;
       if (bytes > maxBytes) break;
+      leftOut--;
     }
 
-    const oldest = first === base + 1 ? this.oldest : this.#summaryAt(first - 1).revision + 1;
-    return { oldest, changes: this.#changes.from(first) };
+    // The revision of a change that is left out is incomplete.
+    const oldest = leftOut === base ? this.oldest : this.#summaryAt(leftOut).revision + 1;
+    return { oldest, changes: this.#changes.from(leftOut + 1) };
   }
 }
 

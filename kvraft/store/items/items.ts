@@ -1,9 +1,9 @@
 // The `Item`, in which the store holds a key with its value and metadata. This file also has the constants by which an
-// item counts against the memory limit, and evaluates a transaction's condition on an item.
+// item counts against the memory limit.
 
-import { chargeBytes, InvariantError, utf8Length } from "../../../runtime/index.js";
+import { InvariantError, utf8Length } from "../../../runtime/index.js";
 import { supports } from "../../../service/internal.js";
-import { Field, type Condition, type KeyValue, type Value } from "../../commands.js";
+import type { KeyValue, Value } from "../../commands.js";
 import type { Int64 } from "../../etcd-commands.js";
 import { fromByteString } from "../../keys.js";
 import { fromStored, isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./stored-value.js";
@@ -72,7 +72,10 @@ export function costOf({ key, bytes }: Item): number {
  */
 export function surchargeOf(value: StoredValue, bytes: number): number {
   if (!isStoredText(value)) return Surcharge.bytesValue;
-  return bytes === value.length ? 0 : Math.max(0, 2 * value.length - bytes);
+  const isAscii = bytes === value.length;
+  if (isAscii) return 0;
+  const utf16Bytes = 2 * value.length;
+  return Math.max(0, utf16Bytes - bytes);
 }
 
 /** V8 keeps a byte value of up to this size on its heap. */
@@ -83,7 +86,10 @@ export const LONG_TEXT_HEAP_BYTES = 256;
 /** Returns how much of `bytes` and its surcharge takes no room on V8's heap. All replicas must agree on it. */
 export function offHeapBytesOf(value: StoredValue, bytes: number): number {
   if (!isStoredText(value)) return bytes > MAX_HEAP_ARRAY_BYTES ? bytes : 0;
-  return bytes < LONG_TEXT_BYTES ? 0 : bytes + surchargeOf(value, bytes) - LONG_TEXT_HEAP_BYTES;
+  if (bytes < LONG_TEXT_BYTES) return 0;
+  // Of all that a long text counts, only the objects around its buffer are on the heap.
+  const countedBytes = bytes + surchargeOf(value, bytes);
+  return countedBytes - LONG_TEXT_HEAP_BYTES;
 }
 
 /**
@@ -109,68 +115,8 @@ export function rowOf(item: Item, unknownRevision: UnknownRevision, keysOnly = f
   ];
 }
 
-function isSameValue(stored: StoredValue, other: Value): boolean {
-  if (stored.length !== other.length) return false;
-  chargeBytes(other.length);
-  const one = fromStored(stored);
-  if (typeof one === "string" || typeof other === "string") return one === other;
-  return Buffer.compare(one, other) === 0;
-}
-
-/** Whether a key has this value. Null stands for an absent key. */
-function hasValue(item: Item | undefined, value: Value | null): boolean {
-  if (item === undefined) return value === null;
-  return value !== null && isSameValue(item.value, value);
-}
-
-/** Returns a key's version or one of its revisions. They are all 0 for an absent key. */
-function versionOrRevisionOf(item: Item | undefined, field: Field, unknownRevision: UnknownRevision): number {
-  switch (field) {
-    case Field.version:
-      return item === undefined ? 0 : item.version;
-    case Field.created:
-      return item === undefined ? 0 : item.created || unknownRevision;
-    case Field.modified:
-      return item === undefined ? 0 : item.modified || unknownRevision;
-    default:
-      throw unknownKind("comparison field", field);
-  }
-}
-
 /** Sees each comparison of a stored value that a command makes. It has no influence on the outcome. */
 export type ValueObserver = (item: Item, operand: Value) => void;
-
-/** Evaluates a condition against its key's item, which is undefined if the key is absent. */
-export function holds(
-  condition: Condition,
-  item: Item | undefined,
-  unknownRevision: UnknownRevision,
-  onValue: ValueObserver,
-): boolean {
-  const [, field, relation, operand] = condition;
-  if (field === Field.value) {
-    if (item !== undefined && operand !== null) onValue(item, operand as Value);
-    const isSame = hasValue(item, operand as Value | null);
-    if (relation === "=") return isSame;
-    // Values have no order, so "<" and ">" never hold.
-    return relation === "!=" && !isSame;
-  }
-
-  const found = versionOrRevisionOf(item, field, unknownRevision);
-  const wanted = operand as number;
-  switch (relation) {
-    case "=":
-      return found === wanted;
-    case "!=":
-      return found !== wanted;
-    case "<":
-      return found < wanted;
-    case ">":
-      return found > wanted;
-    default:
-      throw unknownKind("comparison", relation);
-  }
-}
 
 /**
  * Returns the fatal error for an unknown operation. Skipping what a newer release wrote would make this replica
