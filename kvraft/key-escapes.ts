@@ -4,15 +4,13 @@
 // As in Python's "surrogateescape", 128 private-use characters stand for the bytes 0x80 to 0xFF: the *escape* for a
 // byte is U+10FE00 plus that byte. Every other character is *ordinary*, and stands for its UTF-8.
 //
-// Each text must name exactly one key, and each key must have exactly one text. That takes two more rules, which
-// `needsEscapes` applies. Below, <FF> is the escape for the byte FF.
+// Below, <FF> is the escape for the byte FF. So the text a<FF> names the key with the bytes 61 FF.
 //
-//     text               bytes
-//     a<FF>              61 FF                      The usual case.
-//     <C3><A9>           F4 8F BB 83 F4 8F BA A9    The bytes C3 A9 already have the text "é". So these two escapes
-//                                                   stand for their own UTF-8.
-//     <F4><8F><BB><BF>   F4 8F BB BF                These bytes are the UTF-8 of <FF>, but that text already names the
-//                                                   byte FF. So they are escaped one by one.
+// Each text must name exactly one key, and each key must have exactly one text. That takes two more rules:
+// 1. The bytes C3 A9 already have the text "é", so the text <C3><A9> must not name them too. In such a run, the escapes
+//    are *literal*: they stand for their own UTF-8, as ordinary characters do.
+// 2. The UTF-8 of <FF> is F4 8F BB BF. A key with those four bytes cannot have the text <FF>, which names the single
+//    byte FF. So its bytes are escaped one by one: <F4><8F><BB><BF>.
 
 import type { ByteString } from "./etcd-commands.js";
 
@@ -34,7 +32,8 @@ export function isContinuation(byte: number): boolean {
 /** Returns the bytes that a text stands for. */
 export function encodeWithEscapes(text: string): ByteString {
   const utf8 = Buffer.from(text);
-  // The output is filled with zeros, because `needsEscapes` may look past its end to complete a character.
+  // `needsEscapes` may read up to three bytes beyond those written so far. They must be zeros, because random memory
+  // could look like the rest of a character.
   const bytes = Buffer.alloc(utf8.length);
   let length = 0;
   let at = 0;
@@ -45,14 +44,14 @@ export function encodeWithEscapes(text: string): ByteString {
     }
 
     // Convert a whole run of escapes to the bytes that they usually stand for.
-    const runInText = at;
-    const runInBytes = length;
+    const runStartInUtf8 = at;
+    const runStartInBytes = length;
     for (; isEscapeAt(utf8, at); at += ESCAPE_LENGTH) bytes[length++] = unescapedAt(utf8, at);
 
-    // If those bytes have another text, the run stands for its own UTF-8, which overwrites them.
-    if (!needsEscapes(bytes, runInBytes, length)) {
-      const copied = utf8.copy(bytes, runInBytes, runInText, at);
-      length = runInBytes + copied;
+    // Rule 1: if those bytes have another text, the escapes are literal, so overwrite the bytes with the run's UTF-8.
+    if (!needsEscapes(bytes, runStartInBytes, length)) {
+      const copied = utf8.copy(bytes, runStartInBytes, runStartInUtf8, at);
+      length = runStartInBytes + copied;
     }
   }
   return bytes.toString("latin1", 0, length);
@@ -89,11 +88,12 @@ function needsEscapes(bytes: Uint8Array, from: number, to: number): boolean {
   // An ordinary character is never escaped.
   for (let at = from; at < to; at++) if (ordinaryLength(bytes, at) > 0) return false;
 
-  // The usual case: the run is not valid UTF-8.
+  // Without ordinary characters, the only valid UTF-8 is that of escapes. Anything else is invalid: the usual case.
   for (let at = from; at < to; at += ESCAPE_LENGTH) if (!isEscapeAt(bytes, at)) return true;
 
-  // The run is the UTF-8 of some escapes. Those escapes can serve as its text, unless they are already the text of the
-  // bytes that they usually stand for. That is the same question again, about a run that is a quarter as long.
+  // The run is the UTF-8 of some escapes, and `inner` has the bytes that those usually stand for.
+  // - If `inner` needs escapes, as FF does, that text is taken. So the run needs escapes too (rule 2).
+  // - If it needs none, as C3 A9 does, the escapes are literal, and are the text of this run (rule 1).
   const count = (to - from) / ESCAPE_LENGTH;
   const inner = new Uint8Array(count).map((_, i) => unescapedAt(bytes, from + ESCAPE_LENGTH * i));
   return needsEscapes(inner, 0, inner.length);
@@ -110,6 +110,7 @@ function isEscapeAt(bytes: Uint8Array, at: number): boolean {
 /** Returns the byte that the escape at a position stands for. */
 function unescapedAt(bytes: Uint8Array, at: number): number {
   const x = (bytes[at + 2] as number) & 1;
+  // The fourth byte is 10yyyyyy, so only x is missing from it.
   return (x << 6) | (bytes[at + 3] as number);
 }
 

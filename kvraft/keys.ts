@@ -4,7 +4,8 @@
 // must be able to name those too. So 128 private-use *escape characters* stand for single bytes (key-escapes.ts), which
 // makes the conversion one-to-one.
 //
-// Cluster version 1 stores some keys in another form, which the last section of this file describes.
+// Cluster version 1 has no escapes, and sorts keys in another order. To get that order it *shifts* some bytes of a
+// stored key, by adding 0x100 to them. The last section of this file has the details.
 
 import { isBytes, isWellFormed, mustBe } from "../runtime/index.js";
 import type { ByteString } from "./etcd-commands.js";
@@ -30,6 +31,7 @@ export function utf8Of(text: string): ByteString {
 export function decodeUtf8(key: ByteString): string | undefined {
   const bytes = Buffer.from(key, "latin1");
   const text = bytes.toString();
+  // Decoding turns invalid bytes into U+FFFD. But a valid key may hold that character too, so encode it again to tell.
   return text.includes("\ufffd") && !bytes.equals(Buffer.from(text)) ? undefined : text;
 }
 
@@ -38,7 +40,7 @@ export function utf16LengthOf(key: string): number {
   if (isAscii(key)) return key.length;
   let length = 0;
   for (let i = 0; i < key.length; i++) {
-    // The mask makes this work for the keys of cluster version 1 too.
+    // The mask undoes any shift.
     const byte = key.charCodeAt(i) & 0xff;
     if (isContinuation(byte)) continue;
     const beginsSurrogatePair = byte >= 0xf0;
@@ -61,6 +63,7 @@ export function fromByteString(key: ByteString): string {
   const bytes = unshiftedBytesOf(key);
   // Cluster version 1 has no escapes, so its keys are plain UTF-8.
   if (isVersion1Key(key)) return bytes.toString();
+  // Plain decoding would turn these bytes into an escape character, which may name a different key.
   if (ESCAPE_START.test(key)) return decodeWithEscapes(bytes);
   return decodeUtf8(key) ?? decodeWithEscapes(bytes);
 }
@@ -86,7 +89,10 @@ export function keyFromBytes(bytes: Uint8Array): string {
   return fromByteString(Buffer.from(bytes).toString("latin1"));
 }
 
-/** Returns the first string after all that begin with `prefix`, or "" if there is none. */
+/**
+ * Returns the first string after all that begin with `prefix`, or "" if there is none. It works on UTF-16 code units,
+ * whose highest is 0xFFFF, so the prefix may be text or a stored key.
+ */
 export function prefixEnd(prefix: string): string {
   let end = prefix.length;
   while (end > 0 && prefix.charCodeAt(end - 1) === 0xffff) end--;
@@ -129,6 +135,7 @@ export function isVersion1Key(key: string): boolean {
 
 /** Returns the form that a key of cluster version 1 has in cluster version 2. */
 export function upgradedKey(key: string): ByteString {
+  // The key keeps its text. But in version 2, an escape character in that text may stand for a single byte.
   if (ESCAPE_START.test(key)) return toByteString(fromByteString(key));
   return unshiftedBytesOf(key).toString("latin1");
 }

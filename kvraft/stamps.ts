@@ -1,6 +1,7 @@
-// Stamps: the leader's timestamps on log entries, from cluster version 3 on. With them a TTL also counts the time
-// without a leader (store/leases/ttl-clock.ts). A stamp follows the last element of its command, where command-table.ts
-// lets no client put one.
+// Stamps: the leader's timestamps on log entries, from cluster version 3 on. They advance the *TTL clock*, the
+// replicated clock by which keys expire. It also counts the time without a leader (store/leases/ttl-clock.ts).
+//
+// A stamp follows the last element of its command, where command-table.ts lets no client put one.
 
 import { factsOf } from "./command-table.js";
 import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";
@@ -12,16 +13,19 @@ export type Stamp = readonly [
   /** At that moment, the wall clocks of a majority showed at most this time. 0 if the leader does not know them. */
   wallMs: number,
   /**
-   * Only a checkpoint has this field, from cluster version 4 on. (A checkpoint is the entry by which a leader logs its
-   * clocks.) It is null if the leader ignores downtime, and missing if there is nothing new to report.
+   * From cluster version 4 on, a leader that has just measured downtime reports it here, in the periodic entry that
+   * logs its clocks (a checkpoint). A leader that is configured to ignore downtime reports null. Other stamps lack the
+   * field.
    */
   confirmed?: ConfirmedTime | null,
 ];
 
 /**
- * What a leader has learned by asking the servers for their wall clocks, to find out how long the cluster was down: a
- * majority's wall clocks are at least `offsetMs` ahead of the TTL clock. That downtime counts only for the TTLs that
- * started at or before `upToMs` on the TTL clock.
+ * The result of measuring downtime: a majority's wall clocks are at least `offsetMs` ahead of the TTL clock.
+ *
+ * While a leader runs, both clocks advance alike, so the offset is constant. During downtime only the wall clocks
+ * advance. So a TTL has lost as much time as the offset has grown since the stamp of its write. The result applies only
+ * to the TTLs that started at or before `upToMs` on the TTL clock.
  */
 export type ConfirmedTime = readonly [offsetMs: number, upToMs: number];
 
@@ -32,8 +36,10 @@ export function stampOf(op: WriteOp | LeaderOp): Stamp | undefined {
 }
 
 /**
- * Adds a stamp to a checkpoint, or to a write that `setsTtl`. A putFor is converted to the equivalent put, because a
- * stamp would be mistaken for its optional last field, `queue`. A putFor that does have a `queue` is never stamped.
+ * Adds a stamp to a checkpoint, or to a write that `setsTtl`.
+ *
+ * `[putFor, key, value, lease, ttlMs]` becomes the equivalent put, because a further element of a putFor would be read
+ * as the name of a lock's queue.
  */
 export function withStamp<T extends WriteOp | LeaderOp>(op: T, stamp: Stamp): T {
   const [kind, ...fields] = op;

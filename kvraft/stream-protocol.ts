@@ -5,9 +5,6 @@
 // server gives each stream a random epoch, so a client notices when its stream was lost and created again. It then
 // subscribes anew under another token. Events are numbered from 0 and kept until a poll acknowledges them, so every
 // query here can be retried.
-//
-// A *recall* is the notice that a replica has diverged from the others, and may have served wrong data. It ends the
-// watches that may have got such data. Each recall has an index, which is higher for a later one.
 
 import { isCount } from "../runtime/index.js";
 import type { RevisionRow } from "./commands.js";
@@ -41,11 +38,15 @@ export type SubscribeQuery =
       isResumed: boolean,
     ];
 
-/**
- * The positions that both kinds share: `key` is also a watch's prefix, and `revision` is its `from` or a waiter's
- * `created`.
- */
-export const SubscribeQueryAt = { token: 1, id: 2, key: 3, revision: 4 } as const;
+/** The positions for code that treats both kinds alike. */
+export const SubscribeQueryAt = {
+  token: 1,
+  id: 2,
+  /** A watch's `prefix`, or a waiter's `key`. */
+  key: 3,
+  /** A watch's `from`, or a waiter's `created`. */
+  revision: 4,
+} as const;
 export const WatchQueryAt = { token: 1, id: 2, prefix: 3, from: 4, isResumed: 5 } as const;
 export const AwaitPermitQueryAt = { token: 1, id: 2, key: 3, created: 4, permits: 5, isResumed: 6 } as const;
 
@@ -83,11 +84,11 @@ export const EventKind = {
 } as const;
 
 /**
- * A client that understands `EventKind.repeated` ends its tokens with this character, which no random token has. A
- * further field would not do, because release 0.4.0 refuses a query that has one.
+ * An event of the subscription `id`.
+ *
+ * Two kinds mention a *recall*, the notice that a replica has diverged from the others and may have served wrong data.
+ * It ends the watches that may have got such data (server/recalls.ts). A later recall has a higher index.
  */
-export const REPEATS_SUFFIX = "~";
-
 export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
   /**
@@ -99,8 +100,10 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.lagging, next: number]
   /**
    * The watch has ended, because the server cannot deliver revision `wanted`. `oldest` is the first that it can
-   * deliver. `recall` is set if a recall has ended a resumed watch. If the watch has been synced since that recall, its
-   * data is sound, and the client may subscribe it again as a new watch.
+   * deliver.
+   *
+   * If the server only suspects the watch because of a recall, it adds that recall's index. The client may then
+   * subscribe again, provided that it has seen the same index in an event `synced`, which proves its data sound.
    */
   | readonly [id: number, kind: typeof EventKind.compacted, wanted: number, oldest: number, recall?: number]
   /** The client may no longer read the subscription's keys. */
@@ -109,6 +112,12 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.permit, isAdmitted: boolean]
   /** The watch has the same changes as the event at this earlier position of the reply. */
   | readonly [id: number, kind: typeof EventKind.repeated, position: number];
+
+/**
+ * To say that it understands the event `repeated`, a client ends its tokens with this character, which no random token
+ * has. A further field would not do, because release 0.4.0 refuses a query that has one.
+ */
+export const REPEATS_SUFFIX = "~";
 
 export const StreamEventAt = { id: 0 } as const;
 /** The position of an event's kind. TypeScript narrows a union by a plain constant, but not by an object's property. */
@@ -120,18 +129,24 @@ export const CompactedEventAt = { id: 0, kind: 1, wanted: 2, oldest: 3, recall: 
 export const RepeatedEventAt = { id: 0, kind: 1, position: 2 } as const;
 export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
+// ---- how a client learns that the server has streams ----------------------------------------------------------------
+
 /**
- * Before it watches, a client sends a *probe*, the query `[QueryKind.changes, prefix, 0]`. A leader that serves streams
- * appends this flag to its reply. Older clients ignore the flag.
+ * Before it watches, a client sends a *probe*, the ordinary query `[QueryKind.changes, prefix, 0]` of commands.ts. A
+ * leader that serves streams appends this flag to its reply. Older clients ignore the flag.
  */
 export const HAS_STREAMS = 1;
 /** From cluster version 3 on, the reply to a probe also has the cluster version, at this position. */
 export const PROBE_VERSION_AT = 3;
+
+// ---- checking queries -----------------------------------------------------------------------------------------------
+
 export const MAX_UNSUBSCRIBE_IDS = 1000;
 const MAX_TOKEN_LENGTH = 64;
 
 /** Whether a query that has passed validation belongs to a stream. */
 export function isForStream(query: unknown): query is StreamQuery {
+  // A string is the query for that key's value.
   if (typeof query === "string") return false;
   const kind = (query as StreamQuery)[0];
   return kind >= StreamKind.watch && kind <= StreamKind.unsubscribe;

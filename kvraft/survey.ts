@@ -1,7 +1,7 @@
 // The results of the queries `sizes` and `leases`, with which the command line surveys a store: it pages through the
 // sizes of the keys, or through the leases. Each page shows the latest revision, so no compaction can interrupt a
-// survey. A key or lease that stays unchanged meanwhile appears exactly once. Only a lease without keys may repeat,
-// because the server walks those in a table whose entries move when another lease ends.
+// survey. A key or lease that stays unchanged meanwhile appears exactly once. The exception is a lease without keys,
+// which may appear twice.
 
 import type { Int64 } from "./etcd-commands.js";
 
@@ -13,7 +13,10 @@ export type SurveyPage<Row> = readonly [next: string | number | null, rows: read
 /** `bytes` counts the key and its value. `memoryBytes` adds the overhead, as the limit of the store does. */
 export type SizeRow = readonly [key: string, bytes: number, memoryBytes: number];
 
-/** A lease that is not dedicated to one key. `keys` and `firstKey` cover only the query's prefix. */
+/**
+ * A lease that can hold many keys, unlike the lease behind a single key's TTL. `keys` and `firstKey` cover only the
+ * query's prefix.
+ */
 export type SharedLeaseRow = readonly [
   id: Int64,
   ttlMs: number,
@@ -25,5 +28,8 @@ export type SharedLeaseRow = readonly [
 
 /** The first cursor of a walk over the keys. */
 export const FIRST_KEY = "";
-/** The first cursor of a walk over the leases without keys. That walk goes backwards, from the end of the table. */
+/**
+ * The first cursor of a walk over the leases without keys. That cursor is a position in the server's array of leases,
+ * and counts down, so it starts as high as possible.
+ */
 export const FIRST_EMPTY_LEASE = Number.MAX_SAFE_INTEGER;

@@ -61,8 +61,8 @@ export class Deadlines {
   takeDue(nowMs: number, maxKeys: number): Int64[] {
     const taken: { readonly id: Int64; readonly time: number }[] = [];
     let keysLeft = maxKeys;
-    /** Returns whether the lease is in `ending` now, so that it may leave its queue. */
-    const take = (lease: Granted): boolean => {
+    /** Moves a lease to `ending`. Returns false if the batch is full, and the lease must stay in its queue. */
+    const moveToEnding = (lease: Granted): boolean => {
       if (this.ending.has(lease.id)) return true;
       if (keysLeft <= 0) return false;
       const time = this.get(lease) as number;
@@ -78,22 +78,21 @@ export class Deadlines {
     // due, and then `keysLeft` does not fall. So `maxKeys` also serves as a limit for the number of steps.
     for (let steps = 0; steps < maxKeys && this.next <= nowMs; steps++) {
       if (this.#heap.next <= this.#nextTtl) {
-        take(this.#heap.first as Granted);
+        moveToEnding(this.#heap.first as Granted);
       } else {
         // `Math.max` keeps a rounding error from excluding the earliest TTL.
-        ttls.takeEnded(Math.max(nowMs - this.#ttlOrigin(), ttls.nextEndMs), take);
+        ttls.takeEnded(Math.max(nowMs - this.#ttlOrigin(), ttls.nextEndMs), moveToEnding);
       }
       if (keysLeft <= 0) break;
     }
     return taken.sort((a, b) => a.time - b.time).map(({ id }) => id);
   }
 
-  /**
-   * Removes a lease from `ending`. `takeDue` has taken a key's TTL out of the store's queue, which outlives this
-   * leader's term. So if that TTL still exists, `save` puts it back.
-   */
+  /** Removes a lease from `ending`, because its expiry is no longer in flight. */
   release(id: Int64): void {
     this.ending.delete(id);
+
+    // If it is a key's TTL and still exists, saving it puts it back into the store's queue, which outlives this term.
     const lease = this.#ttls().get(id);
     if (lease !== undefined) this.#ttls().save(lease);
   }

@@ -12,14 +12,9 @@
 // From cluster version 4 on, a leader counts downtime again after a suspend of its machine, and when wall clocks that
 // were behind at its start have been corrected. At any other time, setting a wall clock changes no TTL.
 //
-// Wall clocks can be wrong. If most of them are...
-// - behind after downtime, no key is lost, and the downtime counts later. It counts when the clocks are corrected, if
-//   they were over a second behind and the leader is still the same. Otherwise it counts with the next downtime.
-// - ahead after downtime, keys lose that much time.
-// - behind when a key is written, its wall-clock deadline is too early. Once the clocks are corrected, the next
-//   downtime can expire the key.
-// - ahead when a key is written, less downtime counts for that key.
-// After the followers' clocks are corrected, it can take a minute until new deadlines reflect that.
+// A leader never trusts its own wall clock alone. `wallClocks` polls the servers and gives two bounds: a majority's
+// clocks show at least `earliestMs()`, and at most `latestMs()`. Stamps use the upper bound and a new leader the lower,
+// so downtime is not overestimated. The end of this file says what happens if most wall clocks are wrong.
 
 import type { WallClocks } from "../../service/internal.js";
 import type { ConfirmedTime, Stamp } from "../stamps.js";
@@ -34,13 +29,13 @@ export class LeaderTime {
   readonly startedAt: number;
   /** When this leader last counted downtime, on its monotonic clock. */
   countedAt: number;
-  /** The result of that count, or undefined if the wall-clock time was unknown. */
+  /** How far the wall clocks were ahead of the TTL clock at that moment, or undefined if they were unknown. */
   confirmed: ConfirmedTime | undefined;
   readonly #leases: Leases;
   readonly #wallClocks: WallClocks | undefined;
   /** The lease clock at `startedAt`. */
   readonly #leaseClockMs: number;
-  /** The TTL clock at `startedAt`. Each suspend adds a millisecond, to move that clock forward; see `recount`. */
+  /** The TTL clock's reading for `startedAt`. The clock shows this plus the time since then. */
   #ttlClockMs: number;
   /** The wall-clock time of the previous leader's last stamp, as long as the wall clocks are behind it. */
   #awaitedWallMs: number | undefined;
@@ -58,8 +53,9 @@ export class LeaderTime {
     if (earliestMs === 0) {
       this.#confirm(undefined);
     } else {
-      const offsetMs = earliestMs - this.#ttlClockMs;
-      this.#confirm([offsetMs, this.#ttlClockMs]);
+      // The downtime applies to all TTLs that have started so far.
+      const wallAheadMs = earliestMs - this.#ttlClockMs;
+      this.#confirm([wallAheadMs, this.#ttlClockMs]);
     }
 
     const areClocksBehind = earliestMs > 0 && earliestMs < ttlClock.wallMs - BEHIND_MS;
@@ -72,7 +68,7 @@ export class LeaderTime {
     this.confirmed = confirmed;
   }
 
-  /** The TTL clock at `startedAt`. */
+  /** The TTL clock's reading for `startedAt`. */
   get firstTtlClockMs(): number {
     return this.#ttlClockMs;
   }
@@ -101,11 +97,13 @@ export class LeaderTime {
   }
 
   /**
-   * Some downtime counts only for certain TTLs, and is therefore not included in the TTL clock. If such extra downtime
-   * shortens this lease, returns its deadline on the monotonic clock. Otherwise returns Infinity.
+   * Returns a lease's deadline on the monotonic clock if it has *extra downtime*, and otherwise Infinity.
+   *
+   * The TTL clock advances only by the downtime that all TTLs have in common. A TTL may have lost more. For example,
+   * after a suspend the keys that were written before it have lost that time, and later keys have not.
    */
   countedDeadlineOf({ epoch, ttlMs }: Granted): number {
-    // A lease's `epoch` holds its start time, and says by which of the two clocks it counts.
+    // `epoch` is the lease's encoded start. This is undefined for a lease that counts by the lease clock.
     const startMs = ttlStartOf(epoch);
     if (startMs === undefined || this.confirmed === undefined) return Infinity;
     const [, upToMs] = this.confirmed;
@@ -118,8 +116,9 @@ export class LeaderTime {
   }
 
   /**
-   * Whether a TTL from an earlier term seems to start in the future. That happens only in a sharded store, whose
-   * keys move between Raft groups: a group below cluster version 3 passes them on without the TTL clock.
+   * Whether an inherited TTL starts later than the TTL clock showed when this leader began. Such a start is from a
+   * clock that has been lost, which can happen when keys move between the Raft groups of a sharded store, through a
+   * group below cluster version 3.
    */
   hasLostClock({ epoch }: Granted): boolean {
     return (ttlStartOf(epoch) ?? 0) > this.#ttlClockMs;
@@ -129,6 +128,7 @@ export class LeaderTime {
   isCorrected(nowMs: number): boolean {
     if (this.#awaitedWallMs === undefined || this.#wallClocks === undefined) return false;
     this.#wallClocks.refresh();
+    // A correct clock shows at least the time of that stamp, plus the time for which this leader has run.
     return this.#wallClocks.earliestMs() >= this.#awaitedWallMs + (nowMs - this.startedAt);
   }
 
@@ -140,11 +140,26 @@ export class LeaderTime {
   recount(nowMs: number, wasSuspended: boolean): void {
     if (this.isCorrected(nowMs)) this.#awaitedWallMs = undefined;
     const earliestMs = this.#wallClocks?.earliestMs() ?? 0;
-    const upToMs = wasSuspended ? this.#ttlClockAt(nowMs) : this.#ttlClockMs;
 
-    // Only the writes up to `upToMs` lose the time of a suspend, so a later write must get a higher reading.
+    // The downtime applies to the TTLs that started up to this reading.
+    const upToMs = wasSuspended ? this.#ttlClockAt(nowMs) : this.#ttlClockMs;
+    // From here on the clock is a millisecond ahead, so that the next write starts after `upToMs` and loses nothing.
     if (wasSuspended) this.#ttlClockMs++;
+
     this.countedAt = nowMs;
     if (earliestMs > 0) this.#confirm([earliestMs - this.#ttlClockAt(nowMs), upToMs]);
   }
 }
+
+// ---- if most wall clocks are wrong ----------------------------------------------------------------------------------
+//
+//     clocks are   when                effect
+//     ahead        after downtime      Keys expire that much too early.
+//     behind       after downtime      Keys expire late, because the downtime is counted only later.
+//     ahead        at a key's write    The key may expire late, because less downtime counts for it.
+//     behind       at a key's write    Once the clocks are corrected, the next downtime can expire the key early.
+//
+// In the second case, the downtime is counted when the clocks are corrected, if they were over a second behind and the
+// leader is still the same. Otherwise it is counted with the next downtime.
+//
+// After the followers' clocks are corrected, it can take a minute until new deadlines reflect that.

@@ -26,6 +26,7 @@ export interface RenewalRecord {
   remainingMs(lease: Granted): number;
 }
 
+/** On a server that no longer leads, a read waits this long before it checks again. */
 const DEPOSED_PAUSE_MS = 5;
 
 /**
@@ -149,7 +150,8 @@ export class LeaseExpiry implements LeaseListener {
     const { clusterVersion, leases } = this.#options;
     const expiry = this.#expiry;
     if (!supports(clusterVersion(), "leaseClock")) return null;
-    // A server that was deposed after its read barrier cannot log anything. The next barrier redirects the client.
+    // A server that was deposed after its read barrier cannot log anything. A resolved promise makes the caller start
+    // over at once, and its next read barrier redirects the client.
     if (expiry === null) return this.#options.leadingTerm() === 0 ? Promise.resolve() : null;
     const unlogged = ids.flatMap((id) => {
       const lease = leases().get(id);

@@ -5,8 +5,8 @@
 // may not write: Alice can no longer renew it. Bob can learn the id, because etcd's API shows the lease of every key.
 // So the leader records who opened each lease, its *owner*, and refuses to attach a key that the owner may not write.
 //
-// Ownership itself gives no right, and users may share a lease. A lease that is dedicated to one key (`isOwn`) has no
-// owner, so attaching to it takes the right to that key.
+// Ownership itself gives no right, and users may share a lease. The lease behind a single key's TTL is *dedicated* to
+// that key. Nobody has opened it, so attaching another key to it takes the right to write the first.
 //
 // Like a `Guard`, each check here returns the reason for a denial, or null if the caller is allowed.
 
@@ -43,7 +43,7 @@ export interface KvGuard extends Guard<WriteOp, Query> {
    * Default: only nodes, and callers that may write every key, are operators.
    */
   operator?(caller: Caller): string | null;
-  /** @internal With this, the leader ends the leases without keys whose owners may not write. */
+  /** @internal The users that may write. The leader ends the empty leases of all others (orphan-leases.ts). */
   readonly [Internal.writers]?: Writers;
 }
 
@@ -56,8 +56,8 @@ const FOREIGN_LEASE = "this lease has a key that the caller may not write; open 
  */
 export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Query> {
   /**
-   * Converts a prefix from text to its stored form. Returns undefined unless the stored `key` begins with the result,
-   * which can fail even for a prefix of the key's text, such as one that ends within a surrogate pair.
+   * Converts a prefix of a key from text to its stored form. Returns undefined if the result is not a prefix of the
+   * stored `key`. That can happen if the prefix ends in the middle of a character.
    */
   const storedPrefix = (key: string, text: string | undefined): string | undefined => {
     const prefix = text === undefined ? undefined : store.leases.encodeKey(text);
@@ -119,6 +119,7 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       op[0] === OpKind.revoke
         ? checkLeaseKeys(caller, op[RevokeAt.lease])
         : (guard.command(caller, op) ?? checkAttachments(caller, op)),
+    // `question` is the guard's name for the check of a query.
     question: (caller, query) =>
       query[0] === QueryKind.renewLease
         ? checkLeaseKeys(caller, query[RenewLeaseQueryAt.lease])

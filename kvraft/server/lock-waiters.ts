@@ -8,6 +8,8 @@
 // The index reads its queue once, when the first waiter subscribes, and then follows the changes as a watch does
 // (store/watches/fanout.ts). A new key always has the highest creation revision, so it simply goes to the end. A long
 // queue is read in slices from a copy-on-write view, and the changes that arrive meanwhile are applied afterwards.
+//
+// Slices are cut by the thread's work counter: `charge` adds to it, and `mustPause` says when a slice has done enough.
 
 import {
   charge,
@@ -51,11 +53,11 @@ const ASCENDING = 1;
 class QueueIndex implements Subscriber {
   readonly prefix: string;
   readonly permits: number;
-  /** The first revision whose changes the index needs from the dispatcher. */
+  /** The first revision whose changes the index needs from `store.fanout`. */
   next = 0;
   /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
   readonly waiters = new KeyMap<LockWaiter[]>();
-  /** The keys that loading has read. The next waiter reports them as its own work, and resets this count. */
+  /** The keys that `load` has read, and that no waiter has reported as work yet; see `LockWaiter.catchUp`. */
   keysRead = 0;
   /** The generator that reads the queue, or undefined once it has finished. */
   loading: Steps | undefined;
@@ -66,8 +68,8 @@ class QueueIndex implements Subscriber {
   readonly #holding = new KeySet();
   readonly #waiting = new KeySet();
   /**
-   * An iterator at the first waiting key. It is reused, because a new Set iterator must skip the slots of all deleted
-   * keys.
+   * An iterator at the first waiting key. It is reused while keys leave at the front, because a new Set iterator must
+   * skip the slots of all deleted keys.
    */
   #head: Iterator<string> | undefined;
 
@@ -115,14 +117,14 @@ class QueueIndex implements Subscriber {
     this.#fillPermits();
   }
 
-  /** The dispatcher has skipped a revision with too many changes, so the queue is read again. */
+  /** `store.fanout` has skipped a revision with too many changes, so the queue is read again. */
   onTooLarge(): void {
     this.load();
   }
 
   #removeWaiting(key: string): boolean {
-    // Drop the iterator over the waiting keys: in V8 an idle iterator keeps its Set's old hash tables in memory after a
-    // rehash.
+    // If keys only leave from the middle, `#head` never advances. In V8 such an idle iterator keeps its Set's old hash
+    // tables in memory, so drop it.
     if (this.#waiting.has(key)) this.#head = undefined;
     return this.#waiting.delete(key);
   }
@@ -139,7 +141,8 @@ class QueueIndex implements Subscriber {
     this.#missed = [];
     this.next = revision + 1;
 
-    // The store changes between two slices, so a long queue is read from a copy-on-write view.
+    // The store changes between two slices, so a long queue is read from a copy-on-write view. Only keys and
+    // revisions are needed, so `lazy` saves decoding the values.
     const isLong = keys.length > MAX_KEYS_AT_ONCE;
     const items = isLong ? view.items.copy().lazy() : view.items;
     const awaited = [...this.waiters.keys()];
@@ -301,6 +304,8 @@ export class LockWaiter implements Subscription {
   #index: QueueIndex | undefined;
   readonly id: number;
   readonly prefix: string;
+
+  // The stream's outbox keeps these counts for each subscription; see `EventOwner` in stream-outbox.ts.
   queuedBytes = 0;
   unsentBytes = 0;
   isBacklogged = false;
@@ -318,7 +323,10 @@ export class LockWaiter implements Subscription {
     return weightOf(this.#key);
   }
 
-  /** Joins the queue's index, or replies at once if the wait is over. Returns the work done; see `STEP_BYTES`. */
+  /**
+   * Joins the queue's index, or replies at once if the wait is over. Returns the work done, which streams measure as
+   * the bytes of events that would take as long to send.
+   */
   catchUp(): number {
     this.#stream.lagging.delete(this);
     const { store } = this.#stream.host;
@@ -335,6 +343,7 @@ export class LockWaiter implements Subscription {
     index.waiters.set(this.#key, [...(index.waiters.get(this.#key) ?? []), this]);
     if (index.holds(this.#key)) this.end(true);
 
+    // The waiter that has caused the queue to be read is charged for that.
     const work = (JOIN_STEPS + index.keysRead) * STEP_BYTES;
     index.keysRead = 0;
     return work;

@@ -1,9 +1,11 @@
 // Revokes the leases of users that were removed, or may no longer write, as soon as those leases have no keys.
 //
 // Such a lease can never get a key again, but would take space until its TTL ends, which may be in 100 years. A lease
-// that has keys keeps its TTL, because its holder may still rely on a lock. Users and leases are in different logs, so
-// this is a reconciler in the store's leader, which also finds what an earlier leader has missed and what has arrived
-// with a shard.
+// that has keys keeps its TTL, because its holder may still rely on a lock.
+//
+// Users are replicated in another log than leases, so the entry that removes a user cannot end its leases. Instead the
+// store's leader searches for them periodically. That also finds those that an earlier leader has missed, or that have
+// moved here from another Raft group.
 
 import { KvraftError, type Clock } from "../../runtime/index.js";
 import { supports, type ReadableState } from "../../service/internal.js";
@@ -42,7 +44,7 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
     try {
       await clock.sleep(INTERVAL_MS, signal);
       const suspects = new Set([...leases().owners].filter((owner) => !writers.has(owner)));
-      // `objects` includes every lease that has an owner.
+      // `objects` is the table of all leases but the packed TTLs of single keys, which have no owner.
       const all = suspects.size === 0 ? [] : leases().objects.slice();
       for (let at = 0; at < all.length; at += SLICE_LEASES) {
         const isSuspect = ({ owner = "" }: Granted): boolean => suspects.has(owner);
@@ -65,6 +67,8 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
   // This node's replica of the users may not have a new user yet, so confirm the suspicion with a linearizable read.
   const current = await writers.read();
   const orphans = suspects.filter(({ owner = "" }) => !current.has(owner));
+
+  /** Proposes the end of those leases that are empty at this moment. */
   const expire = (batch: readonly Granted[]): Promise<unknown> | undefined => {
     const ids = batch.filter(isEmpty).map(({ id }) => id);
     if (ids.length === 0) return undefined;

@@ -26,12 +26,18 @@ import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type EventOwner, type S
  * produces no event is estimated as a multiple of this constant.
  */
 export const STEP_BYTES = 100;
-/** The limits of queued bytes per watch, per stream and for all streams. A watch always gets `GUARANTEED_BYTES`. */
+
+// Backpressure begins when one watch, one stream, or all streams together have queued this many bytes.
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 16 << 20;
 const MAX_TOTAL_BYTES = 64 << 20;
-/** A stream may queue this many bytes even if other clients have used up the limit for all streams. */
+
+/**
+ * The limits above never stop a stream that has queued less than this, so that slow clients cannot starve the others.
+ * In the same way, they never stop a watch that has queued less than `GUARANTEED_BYTES`.
+ */
 const GUARANTEED_STREAM_BYTES = 64 << 10;
+
 /** A stream that has queued less than this, and has no lagging watch, is served ahead of busy streams. */
 const LIGHT_STREAM_BYTES = 16 << 10;
 /**
@@ -61,9 +67,9 @@ export interface Subscription extends EventOwner {
   readonly weight: number;
   /**
    * Does one step of catching up with the store, and returns the work done. Once caught up, the subscription leaves
-   * `lagging`. Without `hasRoom`, it queues only the bytes that it is guaranteed.
+   * `lagging`. `isBelowLimits` is false under backpressure, and then it queues `GUARANTEED_BYTES` at most.
    */
-  catchUp(hasRoom: boolean): number;
+  catchUp(isBelowLimits: boolean): number;
   /** Stops listening to the store. */
   detach(): void;
 }
@@ -215,6 +221,8 @@ export class StreamWatch implements Subscription, Subscriber {
   readonly prefix: string;
   /** The revision from which the watch catches up, or from which it became synced. */
   next: number;
+
+  // The stream's outbox keeps these counts for each subscription; see `EventOwner` in stream-outbox.ts.
   queuedBytes = 0;
   unsentBytes = 0;
   isBacklogged = false;
@@ -251,7 +259,7 @@ export class StreamWatch implements Subscription, Subscriber {
     this.#stream.end(this, [this.id, EventKind.compacted, revision, revision + 1]);
   }
 
-  catchUp(hasRoom: boolean): number {
+  catchUp(isBelowLimits: boolean): number {
     const stream = this.#stream;
     const { history, revision } = stream.host.store;
 
@@ -265,7 +273,7 @@ export class StreamWatch implements Subscription, Subscriber {
 
     const recordsBefore = history.steps;
     const bytesBefore = this.queuedBytes;
-    const page = this.#nextPage(hasRoom);
+    const page = this.#nextPage(isBelowLimits);
     stream.lagging.delete(this);
     // A page of one element means that the revision is compacted. That element is the oldest available revision.
     if (page.length === 1) {
@@ -298,14 +306,15 @@ export class StreamWatch implements Subscription, Subscriber {
     this.#stream.push(this, recall ? [this.id, EventKind.synced, recall.index] : [this.id, EventKind.synced]);
   }
 
-  #nextPage(hasRoom: boolean): ReturnType<typeof storedChangesFrom> {
+  #nextPage(isBelowLimits: boolean): ReturnType<typeof storedChangesFrom> {
     const { history, revision, view } = this.#stream.host.store;
     const nothing = [this.next, []] as const;
     if (this.next > revision) return nothing;
-    if (hasRoom || this.next < history.oldest) return storedChangesFrom(view, this.prefix, this.next);
+    // For a compacted revision the result has no changes, so it needs no room in the queue.
+    if (isBelowLimits || this.next < history.oldest) return storedChangesFrom(view, this.prefix, this.next);
 
-    // Without room, the watch reads only its guaranteed bytes. If the first revision alone exceeds them,
-    // `storedChangesFrom` returns "compacted". The revision is still there, so the watch just waits for room.
+    // Under backpressure, the watch reads only its guaranteed bytes. `storedChangesFrom` reports a revision that
+    // exceeds them as if it were compacted. Here that only means that the watch has to wait.
     const page = storedChangesFrom({ ...view, maxReplyBytes: GUARANTEED_BYTES }, this.prefix, this.next);
     return page.length === 1 ? nothing : page;
   }

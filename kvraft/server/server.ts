@@ -1,4 +1,5 @@
-// The key/value server of lab 3: a replicated service (service/server/) whose state machine is `KvStore`.
+// The key/value server: a replicated service (service/server/) whose state machine is `KvStore`. It is also the server
+// of lab 3 in MIT's course 6.824, whose API it follows.
 //
 //     Put, Append: RPC "Request" → handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
 //     Get:         RPC "Ask" → handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
@@ -44,9 +45,9 @@ const LEASES_PER_ENTRY = 1000;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
- * Bytes of history that a snapshot keeps per byte of `maxRaftState`. MIT's 6.824 labs allow a snapshot of only 500
- * bytes if `maxRaftState` is 1,000. With this factor, such a snapshot keeps 5,000 bytes of history. A small change
- * counts as 260 of those, so that is 19 changes. Each takes about 15 bytes once it is encoded, or 285 bytes in all.
+ * Bytes of history that a snapshot keeps per byte of `maxRaftState`. The history is measured in memory, where a small
+ * change takes 260 bytes, but only about 15 in a snapshot. So with a `maxRaftState` of 1,000, a snapshot keeps 19
+ * changes in 285 bytes, which fits the 500 bytes that the course's tests allow.
  */
 const SAVED_PER_LOG_BYTE = 5;
 
@@ -94,8 +95,8 @@ export interface KVServerStatus {
   /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
   readonly heapBytes: number;
   /**
-   * Long text values can take more memory than `bytes` counts for them. This is the difference. A node lowers its
-   * default limit by it.
+   * The memory that long text values take beyond what `bytes` counts for them. If `maxStateBytes` is not set, a node
+   * derives that limit from its memory, and lowers it by this amount.
    */
   readonly uncountedBytes?: number;
   /** The estimated memory of the history, which serves watches and reads at earlier revisions. */
@@ -144,7 +145,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.store = store;
     this.host = new StoreHost(streams, this.#hostLogOf(options));
 
-    // The base class's RPC handlers pass queries and writes through the host.
+    // The base class has made the RPC handlers, which pass queries and writes through the host. The host needs `this`,
+    // so it cannot be an argument of `super`.
     this[HANDLERS].host = this.host;
     this.raft.onStateChange(() => this.host.onStateChange());
 
@@ -156,9 +158,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   }
 
   /**
-   * @internal Whether this server leads and has applied all entries of earlier leaders. It becomes true only after
-   * `#passBarrier`. A server with a guard calls that when it is elected, and one with wall clocks before its first
-   * write.
+   * @internal Whether this server leads and has applied all entries of earlier leaders. It stays false until something
+   * needs the answer: a guard, which needs it from the election on, or a write that may have to wait for expiry.
    */
   get hasCaughtUpAsLeader(): boolean {
     return this.#caughtUpTerm === this.raft.getState().term;
