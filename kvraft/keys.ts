@@ -12,6 +12,8 @@ import type { ByteString } from "./etcd-commands.js";
 import { decodeWithEscapes, encodeWithEscapes, isContinuation } from "./key-escapes.js";
 
 const NOT_ASCII = /[\u0080-\uffff]/;
+/** What `Buffer` decodes invalid UTF-8 to. */
+const REPLACEMENT_CHARACTER = "\ufffd";
 /** The first UTF-16 code unit of every escape character. */
 const HIGH_SURROGATE = "\udbff";
 /** The first three of the four bytes of an escape character. */
@@ -31,8 +33,10 @@ export function utf8Of(text: string): ByteString {
 export function decodeUtf8(key: ByteString): string | undefined {
   const bytes = Buffer.from(key, "latin1");
   const text = bytes.toString();
-  // Decoding turns invalid bytes into U+FFFD. But a valid key may hold that character too, so encode it again to tell.
-  return text.includes("\ufffd") && !bytes.equals(Buffer.from(text)) ? undefined : text;
+  if (!text.includes(REPLACEMENT_CHARACTER)) return text;
+
+  // The key is invalid, unless it holds that character itself. Encoding the text again shows which.
+  return bytes.equals(Buffer.from(text)) ? text : undefined;
 }
 
 /** Returns the UTF-16 length of a stored key that is valid UTF-8. */

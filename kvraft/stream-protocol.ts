@@ -145,7 +145,7 @@ export const MAX_UNSUBSCRIBE_IDS = 1000;
 const MAX_TOKEN_LENGTH = 64;
 
 /** Whether a query that has passed validation belongs to a stream. */
-export function isForStream(query: unknown): query is StreamQuery {
+export function hasStreamKind(query: unknown): query is StreamQuery {
   // A string is the query for that key's value.
   if (typeof query === "string") return false;
   const kind = (query as StreamQuery)[0];

@@ -9,7 +9,7 @@ export class DeadlineHeap {
   readonly #times: number[] = [];
 
   /** The earliest deadline; Infinity if there is none. */
-  get next(): number {
+  get earliestTime(): number {
     return this.#times[0] ?? Infinity;
   }
 
@@ -17,14 +17,14 @@ export class DeadlineHeap {
    * Returns the earliest deadline among the leases that pass `test`, in the subtree whose root is `slot`. The search
    * does not descend below a lease that passes, because its children have later deadlines.
    */
-  nextOf(test: (lease: Granted) => boolean, slot = 0): number {
+  earliestTimeOf(test: (lease: Granted) => boolean, slot = 0): number {
     const lease = this.#leases[slot];
     if (lease === undefined) return Infinity;
     if (test(lease)) return this.#times[slot] as number;
-    return Math.min(this.nextOf(test, 2 * slot + 1), this.nextOf(test, 2 * slot + 2));
+    return Math.min(this.earliestTimeOf(test, 2 * slot + 1), this.earliestTimeOf(test, 2 * slot + 2));
   }
 
-  get first(): Granted | undefined {
+  get earliestLease(): Granted | undefined {
     return this.#leases[0];
   }
 

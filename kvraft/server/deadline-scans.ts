@@ -25,16 +25,17 @@ export class DeadlineScans {
   /**
    * Sets the deadlines of the leases from earlier terms.
    *
-   * Some TTLs may seem to start in the future, because they have lost their clock (see `LeaderTime.hasLostClock`). The
-   * pass adds their ids to `renewals`, since a logged renewal makes a lease count by the lease clock instead. It finds
-   * them itself among the lease objects, and the caller passes those among the TTLs of keys as `ttlsWithLostClock`.
+   * Some TTLs may seem to start in the future, because they have lost their clock (see `LeaderTime.startsInFuture`).
+   * The pass adds their ids to `renewals`, since a logged renewal makes a lease count by the lease clock instead. It
+   * finds them itself among the lease objects, and the caller passes those among the TTLs of keys as
+   * `ttlsWithLostClock`.
    */
   *inherit(time: LeaderTime, ttlsWithLostClock: Iterable<Granted>, renewals: Set<Int64>): Scan {
     for (const lease of this.#options.leases().objects.slice()) {
       if (this.#isLive(lease) && this.#deadlines.get(lease) === undefined) {
         const latest = this.#options.clock.now() + (this.#options.maxRemainingMs?.(lease) ?? Infinity);
         this.#deadlines.set(lease, Math.min(time.inheritedDeadlineOf(lease), latest));
-        if (time.hasLostClock(lease)) renewals.add(lease.id);
+        if (time.startsInFuture(lease)) renewals.add(lease.id);
       }
       yield 1;
     }
@@ -49,7 +50,7 @@ export class DeadlineScans {
   /** Moves deadlines earlier by the downtime that `time` has just counted. */
   *applyDowntime(time: LeaderTime): Scan {
     for (const lease of this.#options.leases().objects.slice()) {
-      const deadline = time.countedDeadlineOf(lease);
+      const deadline = time.shortenedDeadlineOf(lease);
       if (this.#isLive(lease) && deadline < (this.#deadlines.get(lease) ?? Infinity)) {
         this.#deadlines.set(lease, deadline);
       }

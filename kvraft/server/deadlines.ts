@@ -27,7 +27,7 @@ export class Deadlines {
 
   /** No deadline is earlier than this, which is Infinity if there is none. */
   get next(): number {
-    return Math.min(this.#heap.next, this.#nextTtl);
+    return Math.min(this.#heap.earliestTime, this.#nextTtl);
   }
 
   get #nextTtl(): number {
@@ -36,7 +36,7 @@ export class Deadlines {
 
   /** Like `next`, among the TTLs of keys and those other leases that pass `test`. */
   nextOf(test: (lease: Granted) => boolean): number {
-    return Math.min(this.#heap.nextOf(test), this.#nextTtl);
+    return Math.min(this.#heap.earliestTimeOf(test), this.#nextTtl);
   }
 
   get(lease: Granted): number | undefined {
@@ -75,13 +75,16 @@ export class Deadlines {
 
     const ttls = this.#ttls();
     // One step takes one lease from the heap, or searches one page of the store's TTLs. A page may have nothing that is
-    // due, and then `keysLeft` does not fall. So `maxKeys` also serves as a limit for the number of steps.
-    for (let steps = 0; steps < maxKeys && this.next <= nowMs; steps++) {
-      if (this.#heap.next <= this.#nextTtl) {
-        moveToEnding(this.#heap.first as Granted);
+    // due, so the steps need a limit of their own.
+    const maxSteps = maxKeys;
+    for (let steps = 0; steps < maxSteps && this.next <= nowMs; steps++) {
+      if (this.#heap.earliestTime <= this.#nextTtl) {
+        moveToEnding(this.#heap.earliestLease as Granted);
       } else {
-        // `Math.max` keeps a rounding error from excluding the earliest TTL.
-        ttls.takeEnded(Math.max(nowMs - this.#ttlOrigin(), ttls.nextEndMs), moveToEnding);
+        const ttlClockMs = nowMs - this.#ttlOrigin();
+        // The earliest TTL is due, but after a rounding error `ttlClockMs` could fall just short of its end.
+        const endedByMs = Math.max(ttlClockMs, ttls.nextEndMs);
+        ttls.takeEnded(endedByMs, moveToEnding);
       }
       if (keysLeft <= 0) break;
     }

@@ -28,9 +28,9 @@ export class LeaderTime {
   /** The moment at which this leader had applied all entries of earlier terms, on its monotonic clock. */
   readonly startedAt: number;
   /** When this leader last counted downtime, on its monotonic clock. */
-  countedAt: number;
+  downtimeCountedAt: number;
   /** How far the wall clocks were ahead of the TTL clock at that moment, or undefined if they were unknown. */
-  confirmed: ConfirmedTime | undefined;
+  wallOffset: ConfirmedTime | undefined;
   readonly #leases: Leases;
   readonly #wallClocks: WallClocks | undefined;
   /** The lease clock at `startedAt`. */
@@ -46,16 +46,16 @@ export class LeaderTime {
     this.#leases = leases;
     this.#wallClocks = wallClocks;
     this.startedAt = startedAt;
-    this.countedAt = startedAt;
+    this.downtimeCountedAt = startedAt;
     this.#leaseClockMs = leases.clockMs;
     this.#ttlClockMs = ttlClock.readAt(earliestMs);
 
     if (earliestMs === 0) {
-      this.#confirm(undefined);
+      this.#setWallOffset(undefined);
     } else {
       // The downtime applies to all TTLs that have started so far.
       const wallAheadMs = earliestMs - this.#ttlClockMs;
-      this.#confirm([wallAheadMs, this.#ttlClockMs]);
+      this.#setWallOffset([wallAheadMs, this.#ttlClockMs]);
     }
 
     const areClocksBehind = earliestMs > 0 && earliestMs < ttlClock.wallMs - BEHIND_MS;
@@ -63,13 +63,13 @@ export class LeaderTime {
   }
 
   /** Records the result of counting downtime. The store's queue of TTLs needs it too, to compute when each ends. */
-  #confirm(confirmed: ConfirmedTime | undefined): void {
-    this.#leases.ttls.confirmed = confirmed;
-    this.confirmed = confirmed;
+  #setWallOffset(wallOffset: ConfirmedTime | undefined): void {
+    this.#leases.ttls.confirmed = wallOffset;
+    this.wallOffset = wallOffset;
   }
 
   /** The TTL clock's reading for `startedAt`. */
-  get firstTtlClockMs(): number {
+  get ttlClockAtStart(): number {
     return this.#ttlClockMs;
   }
 
@@ -93,7 +93,7 @@ export class LeaderTime {
 
   /** Returns when a lease of an earlier term expires, on the monotonic clock. */
   inheritedDeadlineOf(lease: Granted): number {
-    return this.startedAt + this.#leases.remainingMs(lease, this.#leaseClockMs, this.#ttlClockMs, this.confirmed);
+    return this.startedAt + this.#leases.remainingMs(lease, this.#leaseClockMs, this.#ttlClockMs, this.wallOffset);
   }
 
   /**
@@ -102,13 +102,13 @@ export class LeaderTime {
    * The TTL clock advances only by the downtime that all TTLs have in common. A TTL may have lost more. For example,
    * after a suspend the keys that were written before it have lost that time, and later keys have not.
    */
-  countedDeadlineOf({ epoch, ttlMs }: Granted): number {
+  shortenedDeadlineOf({ epoch, ttlMs }: Granted): number {
     // `epoch` is the lease's encoded start. This is undefined for a lease that counts by the lease clock.
     const startMs = ttlStartOf(epoch);
-    if (startMs === undefined || this.confirmed === undefined) return Infinity;
-    const [, upToMs] = this.confirmed;
+    if (startMs === undefined || this.wallOffset === undefined) return Infinity;
+    const [, upToMs] = this.wallOffset;
     if (startMs > upToMs) return Infinity;
-    const extraDowntimeMs = this.#leases.ttlClock.extraMs(startMs, this.confirmed);
+    const extraDowntimeMs = this.#leases.ttlClock.extraMs(startMs, this.wallOffset);
     if (extraDowntimeMs === 0) return Infinity;
 
     const monotonicStart = this.startedAt + (startMs - this.#ttlClockMs);
@@ -120,7 +120,7 @@ export class LeaderTime {
    * clock that has been lost, which can happen when keys move between the Raft groups of a sharded store, through a
    * group below cluster version 3.
    */
-  hasLostClock({ epoch }: Granted): boolean {
+  startsInFuture({ epoch }: Granted): boolean {
     return (ttlStartOf(epoch) ?? 0) > this.#ttlClockMs;
   }
 
@@ -146,8 +146,8 @@ export class LeaderTime {
     // From here on the clock is a millisecond ahead, so that the next write starts after `upToMs` and loses nothing.
     if (wasSuspended) this.#ttlClockMs++;
 
-    this.countedAt = nowMs;
-    if (earliestMs > 0) this.#confirm([earliestMs - this.#ttlClockAt(nowMs), upToMs]);
+    this.downtimeCountedAt = nowMs;
+    if (earliestMs > 0) this.#setWallOffset([earliestMs - this.#ttlClockAt(nowMs), upToMs]);
   }
 }
 

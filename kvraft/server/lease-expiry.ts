@@ -2,7 +2,7 @@
 // holds that term's deadlines and timer. This file starts and stops it, passes it the store's lease events, and tells
 // requests when they must wait. For example, they wait while a new leader deletes the keys whose TTL has run out.
 
-import { supports } from "../../service/internal.js";
+import { supports, type WallClocks } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
 import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -26,6 +26,8 @@ export interface RenewalRecord {
   remainingMs(lease: Granted): number;
 }
 
+/** What `leadingTerm` returns on a server that is not the leader. */
+const NOT_LEADING = 0;
 /** On a server that no longer leads, a read waits this long before it checks again. */
 const DEPOSED_PAUSE_MS = 5;
 
@@ -33,12 +35,13 @@ const DEPOSED_PAUSE_MS = 5;
  * Expires leases while this server leads. It forwards the store's lease events to the `TermExpiry` of the current term.
  */
 export class LeaseExpiry implements LeaseListener {
-  record: RenewalRecord | undefined;
+  /** Set only if this server shares its data directory with other processes. */
+  renewalRecord: RenewalRecord | undefined;
   readonly #options: LeaseExpiryOptions;
   #expiry: TermExpiry | null = null;
 
   constructor(options: LeaseExpiryOptions) {
-    this.#options = { ...options, maxRemainingMs: (lease) => this.record?.remainingMs(lease) ?? Infinity };
+    this.#options = { ...options, maxRemainingMs: (lease) => this.renewalRecord?.remainingMs(lease) ?? Infinity };
   }
 
   /** How long the earliest lease that still exists is overdue. It is 0 unless this server leads. */
@@ -56,16 +59,17 @@ export class LeaseExpiry implements LeaseListener {
   }
 
   /** Starts or stops expiring leases. Call it whenever this server may have gained or lost leadership. */
-  check(): void {
+  startOrStop(): void {
     const term = this.#options.leadingTerm();
-    if (term !== (this.#expiry?.term ?? 0)) this.close();
-    if (term === 0) return;
+    const hasTermEnded = this.#expiry !== null && this.#expiry.term !== term;
+    if (hasTermEnded) this.close();
+    if (term === NOT_LEADING) return;
 
     if (this.#options.leases().size > 0) {
       this.#expiry ??= new TermExpiry(this.#options, term);
     } else if (!this.#options.replica.isReadable) {
       // The store may only seem to have no leases, because it is in the middle of an entry or a restore.
-      this.#options.replica.whenReadable(() => this.check());
+      this.#options.replica.whenReadable(() => this.startOrStop());
     }
   }
 
@@ -74,27 +78,35 @@ export class LeaseExpiry implements LeaseListener {
    * check again. The state must have all entries of earlier terms.
    */
   untilCaughtUp(ops: readonly (WriteOp | null)[] = []): Promise<void> | null {
-    const { clusterVersion, leadingTerm, leases, wallClocks } = this.#options;
+    const { leases, wallClocks } = this.#options;
     if (wallClocks === undefined || !this.#countsDowntime) return null;
 
-    // A write that sets a TTL gets a stamp with the wall-clock time, so the leader needs a recent poll of the clocks.
     const needsStamp = ops.some(setsTtl);
-    if (needsStamp && !wallClocks.isFresh) return wallClocks.poll();
-    // From cluster version 4 on ("ttlDeadlines"), that stamp fixes the key's wall-clock deadline for good. So if this
-    // server's clock has jumped, the leader asks the other servers first.
-    if (needsStamp && supports(clusterVersion(), "ttlDeadlines") && wallClocks.hasJumped) return wallClocks.poll();
+    if (needsStamp && this.#mustPollBeforeStamp(wallClocks)) return wallClocks.poll();
 
     this.#expiry?.checkClocks();
     if (this.#expiry?.isCaughtUp === true) return null;
     // If no key has a TTL and no write sets one, there is nothing to catch up on.
-    const runningTtls = leases().ttlClock.leases;
-    if (runningTtls === 0 && !needsStamp) return null;
+    const ttlCount = leases().ttlClock.leases;
+    if (ttlCount === 0 && !needsStamp) return null;
+    return this.#catchUp();
+  }
 
-    this.check();
-    const term = leadingTerm();
+  /** A stamp holds the wall-clock time, so the leader needs a recent poll of the servers' clocks. */
+  #mustPollBeforeStamp(wallClocks: WallClocks): boolean {
+    if (!wallClocks.isFresh) return true;
+    // From cluster version 4 on, a stamp fixes the key's wall-clock deadline for good. So if this server's clock has
+    // jumped, the leader asks the other servers first.
+    return supports(this.#options.clusterVersion(), "ttlDeadlines") && wallClocks.hasJumped;
+  }
+
+  /** Resolves when this leader has deleted the overdue keys, or no longer leads. */
+  #catchUp(): Promise<void> {
+    this.startOrStop();
+    const term = this.#options.leadingTerm();
     // A deposed server must not answer. The read barrier usually redirects the client, but a read at an earlier
     // revision may skip that barrier. The pause keeps the retries of such a read from spinning.
-    if (term === 0) return this.#options.clock.sleep(DEPOSED_PAUSE_MS);
+    if (term === NOT_LEADING) return this.#options.clock.sleep(DEPOSED_PAUSE_MS);
     this.#expiry ??= new TermExpiry(this.#options, term);
     return this.#expiry.catchUp();
   }
@@ -118,7 +130,7 @@ export class LeaseExpiry implements LeaseListener {
    * its first snapshot, and then expiry begins here.
    */
   onReplaced(): void {
-    this.check();
+    this.startOrStop();
   }
 
   /**
@@ -126,14 +138,14 @@ export class LeaseExpiry implements LeaseListener {
    * `LeaseListener` declares it as optional.
    */
   onKept(_id: Int64, _ttlMs: number, lease?: Granted): void {
-    if (this.#expiry === null) this.check();
+    if (this.#expiry === null) this.startOrStop();
     this.#expiry?.restart(lease as Granted);
-    if (this.record !== undefined && !isTtlLease(lease as Granted)) this.record.onKept(lease as Granted);
+    if (this.renewalRecord !== undefined && !isTtlLease(lease as Granted)) this.renewalRecord.onKept(lease as Granted);
   }
 
   onEnded(_id: Int64, lease?: Granted): void {
     this.#expiry?.deadlines.delete(lease as Granted);
-    this.record?.onEnded(lease as Granted);
+    this.renewalRecord?.onEnded(lease as Granted);
   }
 
   /** Whether this leader has proposed the lease's expiry. */
@@ -152,11 +164,15 @@ export class LeaseExpiry implements LeaseListener {
     if (!supports(clusterVersion(), "leaseClock")) return null;
     // A server that was deposed after its read barrier cannot log anything. A resolved promise makes the caller start
     // over at once, and its next read barrier redirects the client.
-    if (expiry === null) return this.#options.leadingTerm() === 0 ? Promise.resolve() : null;
-    const unlogged = ids.flatMap((id) => {
+    if (expiry === null) return this.#options.leadingTerm() === NOT_LEADING ? Promise.resolve() : null;
+
+    const unlogged: Granted[] = [];
+    for (const id of ids) {
       const lease = leases().get(id);
-      return lease === undefined || this.isEnding(id) || leases().isRenewing(lease, expiry.term) ? [] : lease;
-    });
+      if (lease === undefined || this.isEnding(id)) continue;
+      const isLogged = leases().isRenewing(lease, expiry.term);
+      if (!isLogged) unlogged.push(lease);
+    }
     return unlogged.length === 0 ? null : expiry.renew(unlogged);
   }
 

@@ -72,10 +72,12 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       // The guard judges only commands, so ask it whether the caller could delete the key.
       if (guard.command(caller, [OpKind.delete, text]) !== null) return FOREIGN_LEASE;
 
-      // The keys are sorted, so skip all that lie under the same writable prefix. Without one, go on to the next key.
+      // The keys are sorted, so skip all that lie under the same writable prefix.
       const prefix = storedPrefix(key, guard.writablePrefix?.(userOf(caller), text));
-      const next = prefix === undefined ? `${key}\0` : prefixEnd(prefix);
-      key = next === "" ? undefined : lease?.keyFrom(next);
+      const next = prefix === undefined ? successorOf(key) : prefixEnd(prefix);
+      const coversAllLaterKeys = next === "";
+      if (coversAllLaterKeys) break;
+      key = lease?.keyFrom(next);
     }
     return null;
   };
@@ -97,6 +99,7 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       if (id === undefined) continue;
 
       const isDedicated = store.leases.get(id)?.isOwn === true;
+      // The check of a dedicated lease does not depend on the attached key, so once is enough.
       if (isDedicated && checked.has(id)) continue;
       const why = isDedicated ? checkLeaseKeys(caller, id) : checkOwner(id, put[OpAt.key] as string);
       if (why !== null) return why;
@@ -130,13 +133,22 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
 /** Returns the writes with the caller as the owner of each lease that they open. No user may name another owner. */
 export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
   const user = userOf(caller);
-  // A node grants etcd leases on behalf of its clients. So if the user is "", an etcdGrant keeps the owner that it
-  // names.
+  // A node that serves etcd's API sends an etcdGrant for its client, and has already named that client as the owner.
+  const mayNameOwner = user === "";
   const needsOwner = (op: WriteOp | null): op is Grant =>
-    op?.[0] === OpKind.grant || (op?.[0] === OpKind.etcdGrant && user !== "");
-  return ops.some(needsOwner)
-    ? ops.map((op) => (needsOwner(op) ? ([op[0], op[GrantAt.lease], op[GrantAt.ttlMs], user] as Grant) : op))
-    : ops;
+    op?.[0] === OpKind.grant || (op?.[0] === OpKind.etcdGrant && !mayNameOwner);
+
+  if (!ops.some(needsOwner)) return ops;
+  return ops.map((op) => (needsOwner(op) ? withOwner(op, user) : op));
+}
+
+function withOwner(op: Grant, owner: string): Grant {
+  return [op[0], op[GrantAt.lease], op[GrantAt.ttlMs], owner] as Grant;
+}
+
+/** Returns the first possible key after this one. */
+function successorOf(key: string): string {
+  return `${key}\0`;
 }
 
 type Grant = Extract<WriteOp, readonly [typeof OpKind.grant | typeof OpKind.etcdGrant, ...unknown[]]>;

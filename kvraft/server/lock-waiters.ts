@@ -32,7 +32,7 @@ import type { VisibleItems } from "../store/item-map.js";
 import type { Item } from "../store/items/items.js";
 import type { KvStore } from "../store/kv-store.js";
 import type { StoredRevision } from "../store/items/stored-rows.js";
-import { STEP_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
+import { EVENT_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
 import { EventKind } from "../stream-protocol.js";
 
 /**
@@ -45,7 +45,7 @@ const IDLE_INDEX_MS = 2000;
 /** A wait queue with more keys than this is read in slices. */
 const MAX_KEYS_AT_ONCE = 1024;
 /** The estimated work of joining an index, as a number of events. */
-const JOIN_STEPS = 4;
+const EVENTS_PER_JOIN = 4;
 /** The direction in which `sortItems` sorts. */
 const ASCENDING = 1;
 
@@ -162,15 +162,7 @@ class QueueIndex implements Subscriber {
       if (mustPause()) yield;
     }
 
-    // Sort by creation revision, with no limit. The sort yields the work that it has done, and returns the items.
-    const sorting = sortItems(items, SortTarget.created, ASCENDING, Infinity);
-    let step = sorting.next();
-    for (; step.done !== true; step = sorting.next()) {
-      charge(Math.ceil(step.value));
-      if (mustPause()) yield;
-    }
-    const oldestFirst = step.value;
-
+    const oldestFirst = yield* sortByCreation(items);
     for (const item of oldestFirst) {
       charge(1);
       const key = fromByteString(item.key);
@@ -209,6 +201,20 @@ class QueueIndex implements Subscriber {
 
   #notify(key: string, isAdmitted: boolean): void {
     for (const waiter of this.waiters.get(key) ?? []) waiter.end(isAdmitted);
+  }
+}
+
+/** Sorts items, the oldest first, and pauses whenever a slice has done enough work. */
+function* sortByCreation(items: readonly Item[]): Steps<Item[]> {
+  const limit = Infinity;
+  const sorting = sortItems(items, SortTarget.created, ASCENDING, limit);
+  for (;;) {
+    const step = sorting.next();
+    if (step.done === true) return step.value;
+
+    const work = step.value;
+    charge(Math.ceil(work));
+    if (mustPause()) yield;
   }
 }
 
@@ -329,13 +335,9 @@ export class LockWaiter implements Subscription {
    */
   catchUp(): number {
     this.#stream.lagging.delete(this);
-    const { store } = this.#stream.host;
-    const isQueueMember = isInQueue(this.prefix, this.#key) && store.queues.lengthOf(this.prefix) !== undefined;
-    // A bare key is the query for its value, and the result is null if the key does not exist.
-    const isQueued = isQueueMember && store.query(this.#key) !== null;
-    if (!isQueued) {
+    if (!this.#isKeyInQueue()) {
       this.end(false);
-      return STEP_BYTES;
+      return EVENT_BYTES;
     }
 
     const index = this.#indexes.acquire(this.prefix, this.#permits);
@@ -344,9 +346,20 @@ export class LockWaiter implements Subscription {
     if (index.holds(this.#key)) this.end(true);
 
     // The waiter that has caused the queue to be read is charged for that.
-    const work = (JOIN_STEPS + index.keysRead) * STEP_BYTES;
+    const work = (EVENTS_PER_JOIN + index.keysRead) * EVENT_BYTES;
     index.keysRead = 0;
     return work;
+  }
+
+  #isKeyInQueue(): boolean {
+    const { store } = this.#stream.host;
+    if (!isInQueue(this.prefix, this.#key)) return false;
+
+    // The store keeps wait queues only under the prefixes of locks and jobs. Any other prefix has no length.
+    if (store.queues.lengthOf(this.prefix) === undefined) return false;
+
+    // Querying a key returns its value, or null if it does not exist.
+    return store.query(this.#key) !== null;
   }
 
   /** Tells the client that its key has a permit (`isAdmitted`), or that the key is gone. */

@@ -36,6 +36,8 @@ const INTERVAL_MS = 500;
 /** A search visits this many leases at a time, and then pauses, so that it takes a small share of the thread. */
 const SLICE_LEASES = 4096;
 const SLICE_PAUSE_MS = 10;
+/** With an argument for limits, even an empty one, `whenReadable` returns its callback's result and may reject. */
+const NO_WAIT_LIMITS = {};
 
 /** Runs until `signal` is aborted. */
 export async function endOrphanLeases(options: OrphanOptions, signal: AbortSignal): Promise<void> {
@@ -80,7 +82,7 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
 
   for (let at = 0; at < orphans.length; at += maxIds) {
     // A long transaction is applied in slices. Between two of them a lease may seem empty, and yet get its keys back by
-    // a rollback. So wait until no entry is half applied. `{}` means that the wait may reject, and has no limits.
-    await replica.whenReadable(() => expire(orphans.slice(at, at + maxIds)), {});
+    // a rollback. So wait until no entry is half applied.
+    await replica.whenReadable(() => expire(orphans.slice(at, at + maxIds)), NO_WAIT_LIMITS);
   }
 }

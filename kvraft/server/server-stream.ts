@@ -22,10 +22,10 @@ import { GUARANTEED_BYTES, StreamOutbox, type ReadCheck, type EventOwner, type S
 /**
  * The overhead in bytes that is counted for each event and each changed key.
  *
- * Sending an event takes CPU time in proportion to its size, so streams also measure their *work* in bytes. Work that
- * produces no event is estimated as a multiple of this constant.
+ * Streams also measure their *work*, or CPU time, in bytes: an event of 500 bytes is 500 units of work. Work that
+ * produces no event counts as the number of empty events that would take as long.
  */
-export const STEP_BYTES = 100;
+export const EVENT_BYTES = 100;
 
 // Backpressure begins when one watch, one stream, or all streams together have queued this many bytes.
 const MAX_WATCH_BYTES = 4 << 20;
@@ -46,9 +46,11 @@ const LIGHT_STREAM_BYTES = 16 << 10;
  */
 export const MAX_INDEXED_AT_ONCE = 4096;
 
-/** The work of reading a page of the history, in events: the initial seek, and each record that is visited. */
-const SEEK_STEPS = 4;
-const STEPS_PER_RECORD = 1 / 8;
+/** The work of reading a page of the history: to find its start, and to visit each record. */
+const SEEK_WORK = 4 * EVENT_BYTES;
+const RECORD_WORK = EVENT_BYTES / 8;
+/** As the work that a step has done, this uses up any budget, so the server yields to the event loop. */
+const WHOLE_BUDGET = Infinity;
 
 /** The services that a stream needs from the server that owns it. */
 export interface StreamHost {
@@ -131,7 +133,7 @@ export class ServerStream {
    * Whether a synced watch may queue a change. A watch with little queued always may, whatever other watches have
    * queued.
    */
-  hasCapacity(watch: Subscription): boolean {
+  mayQueue(watch: Subscription): boolean {
     return watch.queuedBytes < GUARANTEED_BYTES || this.#isBelowLimits(watch);
   }
 
@@ -141,7 +143,7 @@ export class ServerStream {
     return queuedBytes < MAX_WATCH_BYTES && bytes < MAX_STREAM_BYTES && this.host.queuedBytes < MAX_TOTAL_BYTES;
   }
 
-  push(subscription: Subscription, event: StoredEvent, bytes = STEP_BYTES): void {
+  push(subscription: Subscription, event: StoredEvent, bytes = EVENT_BYTES): void {
     if (this.isClosed) return;
     this.#outbox.push(subscription, event, bytes, this.#firstUndispatchedRevision());
     this.host.queuedBytes += bytes;
@@ -164,7 +166,9 @@ export class ServerStream {
     return isCurrent;
   }
 
-  /** Lets subscriptions catch up until `maxWork` is done or they run out of capacity. Returns the work done. */
+  /**
+   * Lets subscriptions catch up until `maxWork` is done or they reach a limit of queued bytes. Returns the work done.
+   */
   catchUp(maxWork: number): number {
     let work = 0;
     for (const subscription of this.newcomers) {
@@ -241,8 +245,8 @@ export class StreamWatch implements Subscription, Subscriber {
   /** The store calls this for each revision that concerns a synced watch. */
   onChanges(changes: StoredRevision, bytes: number): void {
     const stream = this.#stream;
-    const size = bytes + changes.length * STEP_BYTES;
-    if (stream.hasCapacity(this)) {
+    const size = bytes + changes.length * EVENT_BYTES;
+    if (stream.mayQueue(this)) {
       stream.push(this, [this.id, EventKind.changes, changes], size);
       return;
     }
@@ -267,10 +271,10 @@ export class StreamWatch implements Subscription, Subscriber {
     if (history.unindexedFor(this.next) > MAX_INDEXED_AT_ONCE) {
       history.index(MAX_INDEXED_AT_ONCE);
       stream.host.onReady(stream);
-      // This step has used up the turn's budget.
-      return Infinity;
+      return WHOLE_BUDGET;
     }
 
+    // `history.steps` counts the records that all reads have visited so far.
     const recordsBefore = history.steps;
     const bytesBefore = this.queuedBytes;
     const page = this.#nextPage(isBelowLimits);
@@ -292,7 +296,7 @@ export class StreamWatch implements Subscription, Subscriber {
 
     const eventBytes = this.queuedBytes - bytesBefore;
     const visitedRecords = history.steps - recordsBefore;
-    return eventBytes + (visitedRecords * STEPS_PER_RECORD + SEEK_STEPS) * STEP_BYTES;
+    return eventBytes + visitedRecords * RECORD_WORK + SEEK_WORK;
   }
 
   /**
@@ -325,5 +329,5 @@ export class StreamWatch implements Subscription, Subscriber {
 }
 
 function bytesOfRevision([, ...rows]: StoredRevision): number {
-  return rows.reduce((bytes, row) => bytes + STEP_BYTES + bytesOfRow(row), STEP_BYTES);
+  return rows.reduce((bytes, row) => bytes + EVENT_BYTES + bytesOfRow(row), EVENT_BYTES);
 }

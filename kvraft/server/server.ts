@@ -29,7 +29,7 @@ import { withLeases, type KvGuard } from "./lease-guard.js";
 import { oldFormat } from "../store/snapshots/old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
 import type { Retention } from "../store/history/retention.js";
-import { StoreHost, type HostLog } from "./store-host.js";
+import { StoreHost, type HostContext } from "./store-host.js";
 import { emptyTotals, StreamHub, withStreams } from "./stream-hub.js";
 import type { RenewalRecord } from "./lease-expiry.js";
 import { expiryWindowOf } from "./expiry-batches.js";
@@ -143,7 +143,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const streams = new StreamHub({ ...options, store, totals: emptyTotals() });
     super(settingsOf(options, store, () => this.hasCaughtUpAsLeader, extension));
     this.store = store;
-    this.host = new StoreHost(streams, this.#hostLogOf(options));
+    this.host = new StoreHost(streams, this.#hostContextOf(options));
 
     // The base class has made the RPC handlers, which pass queries and writes through the host. The host needs `this`,
     // so it cannot be an argument of `super`.
@@ -185,10 +185,15 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
    * to `shouldEnd`. Rejects as `read` and `commit` do.
    */
   async endLeases(shouldEnd: (lease: Granted) => boolean): Promise<void> {
-    const ids = await this.read(() => this.store.leases.objects.flatMap((lease) => (shouldEnd(lease) ? lease.id : [])));
+    const ids = await this.read(() => {
+      // `objects` is the table of all leases but the packed TTLs of single keys.
+      const selected = this.store.leases.objects.filter((lease) => shouldEnd(lease));
+      return selected.map(({ id }) => id);
+    });
+
     for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
       const batch = ids.slice(at, at + LEASES_PER_ENTRY);
-      const { propose, leadingTerm } = this.host.log;
+      const { propose, leadingTerm } = this.host.context;
       // The command `expire`, which ends many leases in one entry, came with the lease clock in cluster version 2.
       if (supports(this.versions.cluster, "leaseClock")) {
         await propose([OpKind.expire, leadingTerm(), batch]);
@@ -205,13 +210,13 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 
   override kill(): void {
     super.kill();
-    this.host.log.wallClocks?.close();
+    this.host.context.wallClocks?.close();
     this.host.close();
     this.host.streams.stop();
   }
 
   /** Collects all that the `StoreHost` needs from this server: the log, its leadership, and the clocks. */
-  #hostLogOf(options: KVServerOptions): HostLog {
+  #hostContextOf(options: KVServerOptions): HostContext {
     const { runtime, ttlIgnoresDowntime = false } = options;
     const leadingTerm = (): number => (this.raft.getState().isLeader ? this.raft.getState().term : 0);
     const clockOptions = {
@@ -229,18 +234,25 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),
-      // Whether no expiry from an earlier leader can still take effect. Raft guarantees that. But the option `engine`
-      // may replace Raft with Paxos, which can choose an earlier leader's entry late. Such an entry is harmless only
-      // for leases that were granted after this leader caught up, because it cannot name them.
-      isFenced: () => this.raft.service.name === "Raft" || this.hasCaughtUpAsLeader,
+      isFenced: () => this.#isFenced(),
       replica: this,
       writers: options.guard?.[Internal.writers],
       hasOwners: options.guard?.writablePrefix !== undefined,
       catchUp: () => (this.hasCaughtUpAsLeader ? null : this.#passBarrier()),
-      // A new log has no cluster version until its first entry sets one. This writes that entry if it is missing.
-      begin: () => this[HANDLERS].beginLog(),
+      ensureClusterVersion: () => this[HANDLERS].beginLog(),
       readIndex: () => this.#readIndex(),
     };
+  }
+
+  /**
+   * Whether this leader's leases are safe from an expiry that an earlier leader has proposed. Lease expiry asks when it
+   * starts, which is as soon as the leader has a lease.
+   *
+   * With Raft they always are. But the option `engine` may select Paxos, which can commit an earlier leader's entry
+   * late. If this leader has already caught up, its leases are all new, so that such an entry cannot name them.
+   */
+  #isFenced(): boolean {
+    return this.raft.service.name === "Raft" || this.hasCaughtUpAsLeader;
   }
 
   /**
@@ -261,7 +273,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
    */
   #passBarrier(): Promise<unknown> {
     const { term } = this.raft.getState();
-    return this.read(() => (this.#caughtUpTerm = term));
+    return this.read(() => {
+      this.#caughtUpTerm = term;
+      return term;
+    });
   }
 }
 
@@ -274,7 +289,7 @@ function settingsOf(
   isCurrent: () => boolean,
   extension?: Extension,
 ): Settings {
-  const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
+  const guard = options.guard && completeGuard(options.guard, store, isCurrent, extension);
   const { historyBytes = DEFAULT_HISTORY_BYTES, ...limits } = options.limits ?? NO_LIMITS;
   return {
     ...options,
@@ -282,10 +297,23 @@ function settingsOf(
     stateMachine: store,
     isCommand: (op) => extension?.isCommand(op) === true || isWriteOp(op),
     isQuery: (query) => isQuery(query) || isStreamQuery(query) || extension?.isQuery(query) === true,
-    guard: guard && (extension?.guard(guard) ?? guard),
+    guard,
     limits: { ...limits, historyBytes },
     old: oldFormat,
   };
+}
+
+/**
+ * The user's guard checks only keys. This adds the checks of leases, of watch streams, and of a subclass's commands.
+ */
+function completeGuard(
+  keyGuard: KvGuard,
+  store: KvStore,
+  isCurrent: () => boolean,
+  extension: Extension | undefined,
+): NonNullable<Settings["guard"]> {
+  const plain = withStreams(withLeases(keyGuard, store, isCurrent));
+  return extension?.guard(plain) ?? plain;
 }
 
 /**
@@ -320,15 +348,14 @@ export function maxReplyBytesOf({ config }: KVServerOptions): number {
  */
 export function startKVServer(options: KVServerOptions): KVServer;
 export function startKVServer(options: KVServerOptions, ...surplus: unknown[]): KVServer {
-  // `configs.map(startKVServer)` passes an index and the array as well. Any other surplus argument is a mistake.
-  const [index, array] = surplus;
-
   // If an argument that is described here is wrong and causes a TypeError, `withArguments` throws an error that names
   // the argument and shows `usage` instead.
   const usage = "startKVServer({ servers, me, persister, maxRaftState, runtime })";
   const bytes = options?.maxRaftState;
   const maxRaftState = argument(bytes, "a number of bytes, or -1 for no snapshots", bytes === -1 || bytes > 0);
   return withArguments(usage, { ...replicaArguments(options, "servers"), maxRaftState }, () => {
+    // `configs.map(startKVServer)` passes an index and the array as well. Any other surplus argument is a mistake.
+    const [index, array] = surplus;
     if (!isArrayCallback(options, index, array)) checkSurplus("startKVServer", surplus);
     checkOptions("startKVServer", options, OPTION_NAMES);
     return new KVServer(options);

@@ -47,7 +47,7 @@ import type { StreamHub } from "./stream-hub.js";
 import { leasesPage, sizesPage } from "./survey-pages.js";
 import type { TtlThrottle } from "./ttl-throttle.js";
 import type { SurveyPage } from "../survey.js";
-import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.js";
+import { HAS_STREAMS, hasStreamKind, type StreamQuery } from "../stream-protocol.js";
 
 /**
  * An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in
@@ -63,14 +63,14 @@ type ChangesQuery = Extract<Query, readonly [typeof QueryKind.changes, ...unknow
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
 /** What a `StoreHost` needs from its server: the replicated log, its leadership, and the clocks. */
-export interface HostLog extends Omit<LeaseExpiryOptions, "leases"> {
+export interface HostContext extends Omit<LeaseExpiryOptions, "leases"> {
   readonly throttle: TtlThrottle;
   /** Whether the leader records the caller as the owner of each lease. */
   readonly hasOwners: boolean;
   /** Returns a promise unless this leader has applied all entries of earlier leaders. */
   readonly catchUp: () => Promise<unknown> | null;
   /** Tries to write a new log's first entry, which sets the cluster version. Returns null if the log has that entry. */
-  readonly begin: () => Promise<void> | null;
+  readonly ensureClusterVersion: () => Promise<void> | null;
   /** Undefined for a shard, whose followers serve no reads. */
   readonly readIndex: (() => number) | undefined;
 }
@@ -78,7 +78,7 @@ export interface HostLog extends Omit<LeaseExpiryOptions, "leases"> {
 export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   readonly store: KvStore;
   readonly streams: StreamHub;
-  readonly log: HostLog;
+  readonly context: HostContext;
   readonly #expiry: LeaseExpiry;
   #idleTimer: TimerHandle | undefined;
   #decodeTimer: TimerHandle | undefined;
@@ -91,20 +91,20 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #indexing: Promise<void> | undefined;
   readonly #seeker: ListSeeker;
 
-  constructor(streams: StreamHub, log: HostLog) {
+  constructor(streams: StreamHub, context: HostContext) {
     const { store } = streams;
     this.store = store;
     this.streams = streams;
-    this.log = log;
-    this.#slicer = new TimeSlicer(1, turnsOf(log.clock));
+    this.context = context;
+    this.#slicer = new TimeSlicer(1, turnsOf(context.clock));
     this.#seeker = new ListSeeker(store);
 
-    this.#expiry = new LeaseExpiry({ ...log, leases: () => store.leases });
+    this.#expiry = new LeaseExpiry({ ...context, leases: () => store.leases });
     store.leases.listener = this.#expiry;
-    this.#expiry.check();
+    this.#expiry.startOrStop();
 
     store.watchers.onFirst = () => this.#startIdleTimer();
-    streams.replica = log.replica;
+    streams.replica = context.replica;
     store[Internal.hooks].onRestore = () => streams.reset();
 
     // The store has no timers, so it asks its host to run the work that it has put off.
@@ -119,13 +119,13 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   recordRenewals(record: RenewalRecord): void {
-    this.#expiry.record = record;
+    this.#expiry.renewalRecord = record;
   }
 
   /** Call it whenever this server may have gained or lost leadership. */
   onStateChange(): void {
-    this.#expiry.check();
-    if (this.log.leadingTerm() === 0) this.releaseWatches();
+    this.#expiry.startOrStop();
+    if (this.context.leadingTerm() === 0) this.releaseWatches();
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again. */
@@ -144,8 +144,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
   close(): void {
     this.#expiry.close();
-    if (this.#idleTimer !== undefined) this.log.clock.clearTimeout(this.#idleTimer);
-    if (this.#decodeTimer !== undefined) this.log.clock.clearTimeout(this.#decodeTimer);
+    if (this.#idleTimer !== undefined) this.context.clock.clearTimeout(this.#idleTimer);
+    if (this.#decodeTimer !== undefined) this.context.clock.clearTimeout(this.#decodeTimer);
     this.#isClosed = true;
     this.#slicer.clear();
   }
@@ -156,7 +156,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
       const held = mayHold ? this.#awaitExpiry(query, () => null) : null;
       return held ?? this.store.query(query);
     }
-    if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
+    if (hasStreamKind(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
 
     switch (query[0]) {
       case QueryKind.entry: {
@@ -171,7 +171,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
       case QueryKind.changes:
         return this.#changes(query);
       case QueryKind.readIndex:
-        return this.log.readIndex ? this.log.readIndex() : this.store.query(query);
+        return this.context.readIndex ? this.context.readIndex() : this.store.query(query);
       case QueryKind.leaseTtl:
         return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
       case QueryKind.sizes:
@@ -186,7 +186,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #list(query: ListQuery): QueryResult {
     const page = this.store.query(this.#seeker.restOf(query)) as ListResult | Compacted;
     // The further fields of a page came with streams, in cluster version 2.
-    return supports(this.log.clusterVersion(), "streams") ? this.#completePage(page, query) : page;
+    return supports(this.context.clusterVersion(), "streams") ? this.#completePage(page, query) : page;
   }
 
   /** Adds the fields by which a client notices that the order of keys has changed, or a recall (recalls.ts). */
@@ -200,11 +200,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Answers the long poll of a watch that uses no stream, or a probe (see `isProbe`). */
   #changes(query: ChangesQuery): QueryResult | Promise<QueryResult> {
     const { recall } = this.store[Internal.hooks];
-    const recalled = recall && recalledPoll(recall, query[ChangesQueryAt.from], this.log.clock);
+    const recalled = recall && recalledPoll(recall, query[ChangesQueryAt.from], this.context.clock);
     if (recalled !== undefined) return recalled;
 
     const result = this.store.query(query);
-    const version = this.log.clusterVersion();
+    const version = this.context.clusterVersion();
     if (!isProbe(query) || !supports(version, "streams")) return result;
 
     // The reply to a probe also says that streams exist, and from cluster version 3 on it names that version. The
@@ -269,7 +269,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   }
 
   isHistorical(query: Query | StreamQuery): boolean {
-    return isForStream(query) ? this.streams.isHistorical(query) : this.store.isHistorical(query);
+    return hasStreamKind(query) ? this.streams.isHistorical(query) : this.store.isHistorical(query);
   }
 
   /**
@@ -277,7 +277,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
     // The reply to a probe says whether the cluster version allows streams, so a new log must first get its version.
-    const beginning = queries.some(isProbe) ? this.log.begin() : null;
+    const beginning = queries.some(isProbe) ? this.context.ensureClusterVersion() : null;
     if (beginning !== null) return beginning;
 
     // Reads wait for a new leader to expire the overdue keys.
@@ -288,7 +288,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     let oldest = Infinity;
     const leases: Int64[] = [];
     for (const query of queries) {
-      if (typeof query === "string" || isForStream(query)) continue;
+      if (typeof query === "string" || hasStreamKind(query)) continue;
       if (query[0] === QueryKind.renewLease) {
         leases.push(query[RenewLeaseQueryAt.lease]);
       } else {
@@ -308,12 +308,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
       return this.#indexing;
     }
     const areListsReady = this.#seeker.seek(queries);
-    return areListsReady ? null : this.log.clock.sleep(0);
+    return areListsReady ? null : this.context.clock.sleep(0);
   }
 
   /** Backpressure: returns a promise if writes that add TTLs have to wait, because expiry is late (ttl-throttle.ts). */
   throttle(ops: readonly (WriteOp | null)[]): Promise<Permit> | null {
-    return this.log.throttle.admit(ops);
+    return this.context.throttle.admit(ops);
   }
 
   /**
@@ -322,14 +322,14 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    */
   admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
     // Without wall clocks, TTLs stand still while there is no leader, so none has run out meanwhile.
-    if (this.log.wallClocks === undefined) return null;
-    return this.log.catchUp() ?? this.#expiry.untilCaughtUp(ops);
+    if (this.context.wallClocks === undefined) return null;
+    return this.context.catchUp() ?? this.#expiry.untilCaughtUp(ops);
   }
 
   /** Adds the leader's timestamp to each write that sets a TTL, and the caller as the owner of each new lease. */
   annotate(ops: readonly (WriteOp | null)[], caller: Caller | undefined): readonly (WriteOp | null)[] {
     const stamped = ops.some(setsTtl) ? ops.map((op) => this.stamped(op)) : ops;
-    const hasOwners = this.log.hasOwners && supports(this.log.clusterVersion(), "leaseOwners");
+    const hasOwners = this.context.hasOwners && supports(this.context.clusterVersion(), "leaseOwners");
     return caller && hasOwners ? withOwners(stamped, caller) : stamped;
   }
 
@@ -356,19 +356,19 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #indexHistory(): Promise<void> {
     return new Promise((resolve) => {
       const index = (): void => {
-        if (!this.log.replica.isReadable) return this.log.replica.whenReadable(index);
+        if (!this.context.replica.isReadable) return this.context.replica.whenReadable(index);
         const hasMore = this.store.history.index(MAX_INDEXED_AT_ONCE);
-        if (hasMore) return void this.log.clock.setTimeout(index, 0);
+        if (hasMore) return void this.context.clock.setTimeout(index, 0);
         this.#indexing = undefined;
         resolve();
       };
-      this.log.clock.setTimeout(index, 0);
+      this.context.clock.setTimeout(index, 0);
     });
   }
 
   /** Runs the store's deferred work in slices, and yields to the event loop between them. */
   readonly #work = (): void => {
-    if (!this.log.replica.isReadable) return this.log.replica.whenReadable(this.#work);
+    if (!this.context.replica.isReadable) return this.context.replica.whenReadable(this.#work);
     const hasMore = this.store.work();
     if (hasMore) this.#slicer.defer(this.#work);
   };
@@ -376,11 +376,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Decodes the saved history, one chunk in each turn of the event loop. */
   #decodeHistoryIn(ms: number): void {
     const decode = (): void => {
-      if (!this.log.replica.isReadable) return this.log.replica.whenReadable(decode);
+      if (!this.context.replica.isReadable) return this.context.replica.whenReadable(decode);
       const hasMore = this.store.history.decodeSaved();
       if (hasMore) this.#decodeHistoryIn(0);
     };
-    if (!this.#isClosed) this.#decodeTimer = this.log.clock.setTimeout(decode, ms);
+    if (!this.#isClosed) this.#decodeTimer = this.context.clock.setTimeout(decode, ms);
   }
 
   /**
@@ -388,7 +388,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    * disappeared.
    */
   #startIdleTimer(): void {
-    this.#idleTimer ??= this.log.clock.setTimeout(() => {
+    this.#idleTimer ??= this.context.clock.setTimeout(() => {
       this.#idleTimer = undefined;
       // `turn` gives an empty reply to each poll that was already waiting at its previous call.
       this.store.watchers.turn(this.store.revision + 1);
@@ -402,7 +402,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
  * expiry either, because a lock could be lost meanwhile.
  */
 function readsKeys(query: Query | StreamQuery): boolean {
-  return typeof query === "string" || !(isForStream(query) || query[0] === QueryKind.renewLease);
+  return typeof query === "string" || !(hasStreamKind(query) || query[0] === QueryKind.renewLease);
 }
 
 /**

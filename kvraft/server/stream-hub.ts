@@ -30,11 +30,11 @@ import type { KvStore } from "../store/kv-store.js";
 import { LockWaiter, QueueIndexes } from "./lock-waiters.js";
 import { recallEventFor } from "./recalls.js";
 import { pageBytesOf } from "../store/reads.js";
-import { ServerStream, STEP_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
+import { ServerStream, EVENT_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
 import {
   AwaitPermitQueryAt,
   EventKind,
-  isForStream,
+  hasStreamKind,
   PollQueryAt,
   prefixOf,
   StreamKind,
@@ -402,7 +402,7 @@ export class StreamHub implements StreamHost {
     for (let stream = this.#closed.at(0); stream !== undefined; stream = this.#closed.at(0)) {
       for (const subscription of stream.subscriptions.values()) {
         if (this.#slicer.isSpent) return;
-        this.#slicer.spend(2 * STEP_BYTES);
+        this.#slicer.spend(2 * EVENT_BYTES);
         this.onEnded(stream, subscription);
       }
       this.#closed.shift();
@@ -443,7 +443,7 @@ export class StreamHub implements StreamHost {
 
     this.#polls.delete(stream);
     // Sending a reply costs as much as some ten events.
-    this.#slicer.spend(bytes + 10 * STEP_BYTES);
+    this.#slicer.spend(bytes + 10 * EVENT_BYTES);
     stream.usedAt = this.#clock.now();
     poll.resolve([next, events]);
   }
@@ -462,6 +462,6 @@ export function withStreams(guard: KvGuard): KvGuard {
   return {
     ...guard,
     question: (caller, query: Query | StreamQuery) =>
-      isForStream(query) ? checkStream(caller, query) : guard.question(caller, query),
+      hasStreamKind(query) ? checkStream(caller, query) : guard.question(caller, query),
   };
 }

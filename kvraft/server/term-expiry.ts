@@ -159,7 +159,7 @@ export class TermExpiry {
     const majorityWallMs = hasPolled ? (wallClocks as WallClocks).earliestMs() : 0;
     const time = new LeaderTime(leases, wallClocks, this.#startTime(), majorityWallMs);
     this.#time = time;
-    const ttlsStartingInFuture = leases.ttls.all(time.firstTtlClockMs);
+    const ttlsStartingInFuture = leases.ttls.all(time.ttlClockAtStart);
     this.#runScan(this.#scans.inherit(time, ttlsStartingInFuture, this.#renewals));
   }
 
@@ -188,9 +188,9 @@ export class TermExpiry {
 
     // A write that was in flight during a suspend has already used some of its TTL, and may even be overdue. For any
     // other lease, this is Infinity.
-    const countedDeadline = this.#time.countedDeadlineOf(lease);
-    this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, countedDeadline));
-    if (countedDeadline <= this.#resumedAt) this.#holdIfOverdue();
+    const shortenedDeadline = this.#time.shortenedDeadlineOf(lease);
+    this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, shortenedDeadline));
+    if (shortenedDeadline <= this.#resumedAt) this.#holdIfOverdue();
     this.#armTimer();
   }
 
@@ -325,7 +325,7 @@ export class TermExpiry {
    * count.
    */
   get lagMs(): number {
-    const dueAt = Math.max(this.#earliestDeadline, this.#time?.countedAt ?? Infinity);
+    const dueAt = Math.max(this.#earliestDeadline, this.#time?.downtimeCountedAt ?? Infinity);
     return Math.max(0, this.#options.clock.now() - dueAt);
   }
 
@@ -420,11 +420,11 @@ export class TermExpiry {
     this.#isCheckpointing = true;
     const op: LeaderOp = [OpKind.checkpoint, this.term, time.leaseClockAt(nowMs), renewed];
     const stamp = this.#checkpointStamp(time);
-    const proposedCount = time.confirmed;
+    const proposedCount = time.wallOffset;
     try {
       await this.#propose(stamp === undefined ? op : withStamp(op, stamp));
       // If the leader has counted downtime again meanwhile, the new count needs another checkpoint.
-      const isLatestCount = proposedCount === time.confirmed;
+      const isLatestCount = proposedCount === time.wallOffset;
       if (stamp !== undefined && isLatestCount) this.#isDowntimeCommitted = true;
       for (const id of renewed) this.#renewals.delete(id);
     } catch (error) {
@@ -451,7 +451,7 @@ export class TermExpiry {
 
     // The first stamp after a count of downtime also carries the result. Null tells the store that this leader ignores
     // downtime. Undefined means that the wall clocks gave no result, so there is nothing to add.
-    const confirmed = wallClocks === undefined ? null : time.confirmed;
+    const confirmed = wallClocks === undefined ? null : time.wallOffset;
     if (confirmed === undefined) return stamp;
     const [term, clockMs, wallMs] = stamp;
     return [term, clockMs, wallMs, confirmed];
@@ -482,7 +482,7 @@ export class TermExpiry {
 
   /** Catching up must expire the leases that were due by this time: the end of the last pause or downtime. */
   get #catchUpTo(): number {
-    return Math.max(this.#resumedAt, this.#time?.countedAt ?? -Infinity);
+    return Math.max(this.#resumedAt, this.#time?.downtimeCountedAt ?? -Infinity);
   }
 
   get #hasOverdue(): boolean {

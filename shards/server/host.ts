@@ -83,7 +83,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     this.#options = options;
     this.#report = report;
     this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
-    this.#exports = new Exports(plain.log.replica, options.runtime, this.partBytes);
+    this.#exports = new Exports(plain.context.replica, options.runtime, this.partBytes);
     group.onWrite = (store, op, context) => {
       this.#exports.onWrite(store, op, context);
       this.#confirmations?.onWrite(store, op);
@@ -96,7 +96,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
    */
   servePeers(replica: KVServerBase, peers: Peers): Service {
     const { runtime } = this.#options;
-    const common = { replica, peers, propose: (command: unknown) => this.#plain.log.propose(command as never) };
+    const common = { replica, peers, propose: (command: unknown) => this.#plain.context.propose(command as never) };
     const confirmations = new Confirmations({ ...common, exports: this.#exports, runtime });
     const recaller = new Recaller({
       ...common,
@@ -147,7 +147,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   onStateChange(): void {
     for (const { host } of this.hosted.values()) host.onStateChange();
-    if (this.#plain.log.leadingTerm() === 0) this.#exports.clear();
+    if (this.#plain.context.leadingTerm() === 0) this.#exports.clear();
   }
 
   stop(): void {
@@ -186,11 +186,11 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   #newHost(shard: number, epoch: number, store: KvStore): StoreHost {
-    const { log, streams } = this.#plain;
+    const { context, streams } = this.#plain;
     const guard = shard === MAP_SHARD ? undefined : this.#options.guard;
     const hub = new StreamHub({ ...this.#options, store, guard, totals: streams.totals });
-    const propose = (op: unknown): Promise<unknown> => log.propose([ShardKind.routed, shard, epoch, op] as never);
-    const host = new StoreHost(hub, { ...log, propose, readIndex: undefined });
+    const propose = (op: unknown): Promise<unknown> => context.propose([ShardKind.routed, shard, epoch, op] as never);
+    const host = new StoreHost(hub, { ...context, propose, readIndex: undefined });
     // The writes of a live move, or those before a cancelled one, may have left deferred work.
     if (epoch > 1) store[Internal.hooks].onWork?.();
     return host;
@@ -221,7 +221,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   admit(ops: readonly AnyOp[]): Promise<unknown> | null {
     if (this.#isAwaitingShards && ops.some(isPlain)) return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
-    if (wait !== null || this.#plain.log.wallClocks === undefined) return wait;
+    if (wait !== null || this.#plain.context.wallClocks === undefined) return wait;
     // Ask every shard's host, even after one has returned a promise, so that their waits run at the same time.
     for (const op of ops) {
       if (op?.[0] === ShardKind.routed) wait = this.#hostedAt(op)?.host.admit([op[RoutedAt.inner]]) ?? wait;
@@ -237,7 +237,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       if (!needsAnnotation(op)) return op;
       const [kind, shard, epoch, inner] = op;
       const stamped = setsTtl(inner) ? (this.#hostedAt(op)?.host.stamped(inner) ?? inner) : inner;
-      const isOwned = caller && this.#plain.log.hasOwners && stamped[0] === OpKind.grant;
+      const isOwned = caller && this.#plain.context.hasOwners && stamped[0] === OpKind.grant;
       return [kind, shard, epoch, isOwned ? (withOwners([stamped], caller)[0] as WriteOp) : stamped];
     });
   }
@@ -257,7 +257,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   #throttleTtls(ops: readonly AnyOp[]): Promise<Permit> | null {
-    if (!this.#plain.log.throttle.isActive) return null;
+    if (!this.#plain.context.throttle.isActive) return null;
     const writes = ops.map((op) => (op?.[0] === ShardKind.routed ? op[RoutedAt.inner] : op));
     return this.#plain.throttle(writes as (WriteOp | null)[]);
   }
@@ -327,13 +327,15 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   #exportable(shard: number, epoch: number): (Slot & { readonly store: KvStore }) | undefined {
     const slot = this.#group.slots.get(shard);
-    const isLive = slot?.state === "serving" && supports(this.#plain.log.clusterVersion(), "liveMoves");
+    const isLive = slot?.state === "serving" && supports(this.#plain.context.clusterVersion(), "liveMoves");
     if (slot?.epoch !== epoch || !(isLive || slot.state === "frozen")) return undefined;
     return { ...slot, store: slot.store as KvStore };
   }
 
   #confirmationsIf(needsVote = false): Confirmations | undefined {
-    return needsVote && supports(this.#plain.log.clusterVersion(), "confirmedMoves") ? this.#confirmations : undefined;
+    return needsVote && supports(this.#plain.context.clusterVersion(), "confirmedMoves")
+      ? this.#confirmations
+      : undefined;
   }
 
   /** Delays the read of a part while the other replicas must first confirm the export (confirmations.ts). */

@@ -78,7 +78,7 @@ test(
       await clerk.put("first/key", "");
       const leader = await scene.leaderOf("a");
       await Promise.all(Array.from({ length: 20 }, (_, i) => clerk.put(`${i}/key`, "", { ttlMs: 1000 })));
-      const { throttle } = leader.host.log;
+      const { throttle } = leader.host.context;
       const admit = throttle.admit.bind(throttle);
       const seen: WriteOp[] = [];
       throttle.admit = (ops) => (seen.push(...ops), admit(ops));
@@ -174,7 +174,7 @@ test.each([500, 1500])("an earlier leader's expiry that Paxos chooses after %i m
     const state = { leadingTerm: () => 2, clusterVersion: () => 4, readBarrier: async () => {} };
     const log = { ...state, propose, isFenced: () => false, replica: { isReadable: true } };
     const expiry = (leases.listener = new LeaseExpiry({ clock, leases: () => leases, ...log }));
-    expiry.check();
+    expiry.startOrStop();
     await clock.sleep(delayMs);
     const isServed = expiry.logRenewals([id]) === null;
     apply([OpKind.expire, 1, [id]]);

@@ -55,7 +55,7 @@ function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; expiry
   const state = { leadingTerm: () => 1, clusterVersion: () => 1, readBarrier: async () => {} };
   const expiry = new LeaseExpiry({ clock, leases, ...state, propose, replica: { isReadable: true } });
   leases().listener = expiry;
-  expiry.check();
+  expiry.startOrStop();
   return { ended, expiry };
 }
 
@@ -103,7 +103,7 @@ test("a TTL whose shard has lost the TTL clock ends although the leader's first 
     const leases = () => store.leases;
     const expiry = new LeaseExpiry({ clock, leases, ...state, propose, replica: { isReadable: true } });
     store.leases.listener = expiry;
-    expiry.check();
+    expiry.startOrStop();
     await clock.sleep(900);
     expect(store.size).toBe(1);
     await clock.sleep(600);
