@@ -74,7 +74,7 @@ export class TxnBudget {
   }
 
   /** Runs a computation of ranges.ts, and spends the work that it yields. */
-  *run<T>(computation: Work<T>): Steps<T> {
+  *spendOn<T>(computation: Work<T>): Steps<T> {
     for (;;) {
       const next = computation.next();
       if (next.done === true) return next.value;
@@ -85,7 +85,7 @@ export class TxnBudget {
 
   /** Reads a range of `keys`, and spends its work and its rows. */
   *readRows(keys: Keys, step: RangeStep): Steps<[rows: EtcdRow[], more: boolean, count: number]> {
-    const [items, more, count] = yield* this.run(findRange(keys, step));
+    const [items, more, count] = yield* this.spendOn(findRange(keys, step));
 
     // Each row is paid for as it is copied, so that a result beyond the limit never reaches the heap.
     const rows = new Array<EtcdRow>(items.length);
@@ -100,23 +100,19 @@ export class TxnBudget {
   }
 
   /** Returns an independent budget of which as much has been spent. */
-  copy(): TxnBudget {
+  copyBudget(): TxnBudget {
     const copy = new TxnBudget();
     copy.#spentWork = this.#spentWork;
     copy.#spentBytes = this.#spentBytes;
     return copy;
   }
 
-  /** Allows this much more work. */
-  extend(work: number): void {
+  allowMoreWork(work: number): void {
     this.#spentWork -= work;
   }
 }
 
-/** The lowest and highest revisions of modification and of creation that a range accepts. 0 means any. */
-const NO_FILTERS = [0, 0, 0, 0] as const;
-
-/** Returns the range step that reads the keys which a delete removes. A limit or a revision of 0 means none. */
+/** Returns the range step that reads the keys which a delete removes. Each 0 leaves an option of the range unset. */
 export function rangeOf([, key, rangeEnd]: DeleteStep): RangeStep {
   return [
     StepKind.range,
@@ -127,7 +123,10 @@ export function rangeOf([, key, rangeEnd]: DeleteStep): RangeStep {
     SortOrder.none,
     SortTarget.key,
     /* flags */ 0,
-    ...NO_FILTERS,
+    /* minModified */ 0,
+    /* maxModified */ 0,
+    /* minCreated */ 0,
+    /* maxCreated */ 0,
   ];
 }
 

@@ -93,13 +93,14 @@ export function applyEtcdPut(op: EtcdPut, context: WriteContext, store: EtcdTarg
   }
 }
 
-class Txn {
+/** One transaction. It extends its budget, and does not hold one, which saves an allocation for every command. */
+class Txn extends TxnBudget {
   readonly #store: EtcdTarget;
   readonly #keys: Keyspace;
   readonly #context: WriteContext;
-  readonly #budget = new TxnBudget();
 
   constructor(store: EtcdTarget, context: WriteContext) {
+    super();
     this.#store = store;
     this.#keys = store.keys;
     this.#context = context;
@@ -112,7 +113,7 @@ class Txn {
     let result: EtcdTxnResult | Failed;
     try {
       const path: boolean[] = [];
-      yield* this.#budget.run(choosePath(this.#keys.items.lazy(), txn, path, this.#store.onValue));
+      yield* this.spendOn(choosePath(this.#keys.items.lazy(), txn, path, this.#store.onValue));
       // `flatten` and `#run` each use up the path with `pop`. So it is reversed, and `flatten` gets a copy.
       path.reverse();
       const steps = flatten(txn, path.slice(), []);
@@ -151,13 +152,13 @@ class Txn {
   }
 
   *#dryRunIfNeeded(steps: readonly SimpleStep[]): Steps {
-    const isNeeded = yield* deletesManyKeys(steps, this.#keys, this.#budget);
+    const isNeeded = yield* deletesManyKeys(steps, this.#keys, /* budget */ this);
     if (!isNeeded) return;
 
-    yield* new TxnDryRun(this.#keys, this.#budget.copy(), this.#context.limits.valueBytes).check(steps);
+    yield* new TxnDryRun(this.#keys, this.copyBudget(), this.#context.limits.valueBytes).check(steps);
     // The real run must not fail now, but it may take more work: the dry run neither sorts nor deletes the keys that
     // the transaction puts. So the real run gets a second budget's worth.
-    this.#budget.extend(MAX_TXN_WORK);
+    this.allowMoreWork(MAX_TXN_WORK);
   }
 
   *#run([, success, failure]: Branches, path: boolean[]): Steps<EtcdTxnResult> {
@@ -181,7 +182,7 @@ class Txn {
         results.push([this.#store.revision(), null, false, 0]);
       } else {
         const revision = this.#store.revision();
-        const [rows, more, count] = yield* this.#budget.readRows(this.#keys.items.lazy(), step);
+        const [rows, more, count] = yield* this.readRows(this.#keys.items.lazy(), step);
         results.push([revision, rows, more, count]);
       }
     }
@@ -203,8 +204,8 @@ class Txn {
     const nextLease = keepsLease ? (item as Item).lease : lease;
 
     const copyWork = keepsValue ? (item as Item).bytes / COPIED_BYTES_PER_WORK : 0;
-    this.#budget.spendWork(WRITE_WORK + copyWork);
-    if (previous !== null) this.#budget.spendRow(key, sizeOf(previous[EtcdRowAt.value]));
+    this.spendWork(WRITE_WORK + copyWork);
+    if (previous !== null) this.spendRow(key, sizeOf(previous[EtcdRowAt.value]));
 
     const result = this.#store.put(key, item, nextValue, nextLease, this.#context);
     if (typeof result !== "number") abort(result[0] === Refused.valueBytes ? Failure.valueTooLarge : Failure.noSpace);
@@ -212,11 +213,11 @@ class Txn {
   }
 
   *#delete(step: DeleteStep): Steps<StepResult> {
-    let previous: EtcdRow[] = [];
-    if (step[DeleteStepAt.prevKv]) [previous] = yield* this.#budget.readRows(this.#keys.items.lazy(), rangeOf(step));
+    const found = step[DeleteStepAt.prevKv] ? yield* this.readRows(this.#keys.items.lazy(), rangeOf(step)) : null;
+    const previous: EtcdRow[] = found === null ? [] : found[0];
 
     const bounds = boundsOfRange(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd]);
-    this.#budget.spendDelete(this.#keys.items.countIn(...bounds));
+    this.spendDelete(this.#keys.items.countIn(...bounds));
     const deleted = yield* this.#store.deleteRange(...bounds, this.#context);
     return [this.#store.revision(), deleted, previous];
   }
