@@ -2,8 +2,8 @@
 // loop, across all entries and within each.
 //
 // An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half
-// changed, and its readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot
-// starve them.
+// changed, and its readers wait for `applying`. When that entry is finished, the loop lets those readers run before it
+// begins the next entry, so a series of large entries cannot starve them.
 //
 // The start of a slice is also the place to check the heap. While a server is *loading*, from its start or a snapshot
 // until it has caught up with the log, it must fail with a clear error before V8 would run out of heap.
@@ -99,8 +99,11 @@ export class ApplySlices {
   }
 
   /**
-   * Call it after each run of entries that applyCh has delivered without a wait. A run also ends when applyCh yields to
-   * the event loop, so the apply loop may still be behind.
+   * Ends the backlog if the loop has caught up. Call it whenever applyCh has no further entry ready. That alone proves
+   * nothing, because applyCh also yields to the event loop.
+   *
+   * `lastApplied` is the loop's own position. The log's `appliedIndex` can be higher, because it also covers entries
+   * that the loop never sees, such as no-ops.
    */
   onRunEnded(lastApplied: number): void {
     if (this.#busySinceMs === Infinity) return;
@@ -116,12 +119,12 @@ export class ApplySlices {
   }
 
   /**
-   * Applies an entry, and calls `onApplied` in the same step as its last change. Returns a promise only if the entry
-   * has paused.
+   * Applies an entry, which `steps` does. It calls `onApplied` synchronously after the entry's last change, before any
+   * other code can run. Returns a promise only if the entry has paused.
    */
   run<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> | undefined {
     this.#checkHeap?.();
-    const first = this.#runSlice(steps);
+    const first = this.#continueEntry(steps);
     if (first.done === true) {
       // Once half of the budget is spent, schedule an empty job, whose turn renews it. A steady load of small entries
       // then never has to wait for a renewal.
@@ -138,7 +141,7 @@ export class ApplySlices {
     for (;;) {
       await this.pause();
       this.#checkHeap?.();
-      const next = this.#runSlice(steps);
+      const next = this.#continueEntry(steps);
       if (next.done !== true) continue;
       this.applying = null;
       // The rest of this turn belongs to the readers that have waited.
@@ -149,11 +152,11 @@ export class ApplySlices {
   }
 
   /**
-   * Continues an entry until it ends or the slice is used up. It runs in small parts, and charges each part for its
-   * work or for its duration, whichever is more. Under the simulator's clock the duration is 0, so tests stay
-   * deterministic.
+   * Continues an entry until it ends or the slice is used up. To read the clock now and then, it divides the slice into
+   * small parts, each with a budget of its own. A part costs the slice its work or its duration, whichever is more.
+   * Under the simulator's clock the duration is 0, so tests stay deterministic.
    */
-  #runSlice<R>(steps: Steps<R>): IteratorResult<void, R> {
+  #continueEntry<R>(steps: Steps<R>): IteratorResult<void, R> {
     for (;;) {
       const part = new WorkBudget(Math.min(this.#slicer.left, CLOCK_CHECK_WORK));
       const begunMs = this.#clock.now();

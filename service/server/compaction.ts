@@ -8,17 +8,16 @@
 //   written / 4                     the snapshot runs without its throttle
 //   (maxRaftState + written) / 2    new entries wait, if the option `growsWithState` is set
 //
-// New entries wait only for the next chunks, not for the end of the snapshot, so writers slow down but do not stall.
-// For example, if the target size of the log, `maxRaftState`, is 64 MiB and 40 MiB are written, the two thresholds are
-// 10 and 52 MiB.
+// `maxRaftState` is the configured size of the log. For example, if it is 64 MiB and 40 MiB are written, the two
+// thresholds are 10 and 52 MiB. New entries wait only for the next chunks, not for the end of the snapshot, so writers
+// slow down but do not stall.
 //
-// A server that starts with a long log takes no snapshot until it has replayed that log, because the next start would
-// have to replay the rest again. The snapshot that has become due meanwhile is not throttled.
+// The option `growsWithState` is for a large state. It lets the log grow by the size of the last snapshot before the
+// next is taken, even beyond `maxRaftState`. It also turns on the limits at which new entries wait (`isFull`).
 //
-// This file does not decide which of the compacted entries are kept for lagging followers. A node that listens on the
-// network keeps up to 8 MiB of them in memory. If the snapshot is larger than 32 MiB, the leader also keeps older
-// entries, up to the snapshot's size, for a follower that has answered in the last ten minutes. Restarting that
-// follower then costs no snapshot transfer.
+// A server that starts with a long log takes no snapshot until it has replayed that log. A snapshot from the middle of
+// the replay would leave the rest in the log, for the next start to replay again. The delayed snapshot is not
+// throttled.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { Internal, type Runtime } from "../../runtime/index.js";
@@ -34,10 +33,10 @@ import type { ReadableState } from "./state-access.js";
 const SNAPSHOT_AT = 0.75;
 /** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
 const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
-/** A snapshot drops its throttle if the log gains more than this for each byte that the snapshot has written. */
-const UNTHROTTLED_GAIN = 1 / 4;
+/** A snapshot drops its throttle if the log's gain exceeds this fraction of the bytes that the snapshot has written. */
+const UNTHROTTLE_AT = 1 / 4;
 /** New entries wait if the log gains more than this fraction of the sum of `maxRaftState` and the bytes written. */
-const MAX_GAIN = 1 / 2;
+const HOLD_ENTRIES_AT = 1 / 2;
 /** A smaller log is replayed within milliseconds, so no snapshot waits for that. */
 const NOTICEABLE_LOG_BYTES = 64 << 10;
 
@@ -59,7 +58,9 @@ interface CompactingServer {
   readonly log: ReplicatedLog;
   readonly [Internal.access]: ReadableState;
   readonly lastApplied: number;
+  /** Whether the state is being replaced, either from a snapshot or by a rebuild. */
   readonly isRestoring: boolean;
+  /** A *rebuild* replaces a state that has diverged by a copy of another server's (rebuild.ts). */
   readonly [Internal.isRebuilding]: boolean;
 }
 
@@ -87,17 +88,17 @@ export class Compaction {
   /** The bytes that the snapshot in progress has written. */
   #writtenBytes = 0;
 
-  /** `begin` is called when a snapshot is due, and must call `snapshot`. */
+  /** `onSnapshotDue` must call `snapshot`. That goes through the server, because the server handles its errors. */
   constructor(
     server: CompactingServer,
     machine: Replicated<never, unknown>,
     options: CompactionOptions,
-    begin: () => void,
+    onSnapshotDue: () => void,
   ) {
     this.#server = server;
     this.#machine = machine;
     this.#options = options;
-    this.#onSnapshotDue = begin;
+    this.#onSnapshotDue = onSnapshotDue;
   }
 
   get isSaving(): boolean {
@@ -112,7 +113,7 @@ export class Compaction {
     return this.#server.log;
   }
 
-  /** The size that the log reaches between two snapshots. */
+  /** The log's *target size*: `maxRaftState`, or the size of the last snapshot if that is larger. */
   get #targetBytes(): number {
     return Math.max(this.#options.maxRaftState, this.#snapshotBytes);
   }
@@ -121,7 +122,7 @@ export class Compaction {
   readonly isFull = (): boolean => {
     const { maxRaftState, growsWithState } = this.#options;
     if (!growsWithState || maxRaftState <= 0) return false;
-    if (this.#saving !== null && this.#gain() > MAX_GAIN * (maxRaftState + this.#writtenBytes)) return true;
+    if (this.#saving !== null && this.#gain() > HOLD_ENTRIES_AT * (maxRaftState + this.#writtenBytes)) return true;
 
     // Normally the log reaches its target size, and gains less than that again during a snapshot. `maxNormalBytes` adds
     // a margin to that. A log that is even larger also holds back new entries until the committed ones are applied,
@@ -149,9 +150,8 @@ export class Compaction {
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
 
-    // A state that is being replaced needs no snapshot. A restore starts from a snapshot, and a new snapshot follows
-    // each rebuild, which is the repair of a diverged replica. If `refuse` returns a promise in place of null,
-    // `whenReadable` returns that promise, and does not wait or save.
+    // Save as soon as the state is readable. But if it is being replaced, `refuse` ends the wait without saving: a
+    // restore has its snapshot already, and a rebuild is followed by a new one.
     const refuse = (): Promise<void> | null => (this.#server.isRestoring ? Promise.resolve() : null);
     await this.#server[Internal.access].whenReadable<void>(() => this.#saveUnlessCovered(index), { refuse });
   }
@@ -176,7 +176,7 @@ export class Compaction {
     const followsReplay = this.#followsReplay;
     this.#followsReplay = false;
     const isUnthrottled = (): boolean =>
-      followsReplay || this.isInHurry || this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
+      followsReplay || this.isInHurry || this.#gain() > UNTHROTTLE_AT * this.#writtenBytes;
 
     // If the state machine's chunks are a point-in-time view ("stable"), they are written gradually, `pieceBytes` at a
     // time, while entries are applied. Otherwise they must all be copied now.
@@ -246,7 +246,7 @@ export class Compaction {
     if (this.#replayEnd > 0) this.#followsReplay = isLarge || hasManyEntries;
     this.#replayEnd = 0;
 
-    // Either reason is enough. If both hold, the second call finds the first one's snapshot in progress.
+    // Either reason is enough. If both hold, the second call does nothing, unless the first could not begin to save.
     if (isLarge) this.#beginUnlessBusy();
     if (hasManyEntries) this.#beginUnlessBusy();
   }
@@ -281,7 +281,8 @@ export class Compaction {
   #beginUnlessBusy(): void {
     if (this.#saving !== null) return;
 
-    // The hook may start a compaction of its own, which replaces this snapshot.
+    // If the hook starts a compaction of its own, no snapshot is needed. `snapshot` asks the hook too, because it is
+    // also called on demand.
     const ownCompaction = this.#options[Internal.compactInstead]?.();
     if (ownCompaction === undefined) this.#onSnapshotDue();
   }

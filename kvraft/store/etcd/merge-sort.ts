@@ -1,8 +1,9 @@
 // Bottom-up merge sort for etcd's sorted ranges. It sorts indexes in typed arrays, which take no space in V8's heap.
 //
 // Unlike `Array.sort` it can pause: it is a generator that yields the amount of work that it has done, as those in
-// ranges.ts do. These amounts must never change. Each replica adds them up and refuses a transaction that exceeds a
-// limit, so replicas that counted differently would diverge.
+// ranges.ts do. One unit of work is about the time that a range takes to visit one key. These amounts must never
+// change. Each replica adds them up and refuses a transaction that exceeds a limit, so replicas that counted
+// differently would diverge.
 
 import type { ItemRefs } from "../item-refs.js";
 import type { NumberList } from "../number-list.js";
@@ -53,7 +54,7 @@ export function* sortIndexes(
     for (let start = 0; start < length; start += 2 * width) {
       const leftEnd = Math.min(start + kept, length);
       const rightEnd = Math.min(start + width + kept, length);
-      // The first pass fills in the indexes, because a loop of its own could not pause.
+      // The first pass also fills in the indexes. Doing all of that beforehand would be a long stretch without a yield.
       if (width === 1) for (let i = start; i < rightEnd; i++) runs[i] = i;
 
       let left = start;
@@ -79,5 +80,6 @@ export function* sortIndexes(
     }
     [runs, merged] = [merged, runs];
   }
+  // The work since the last lump is not yielded. That must stay so, because all releases must count the same.
   return runs;
 }

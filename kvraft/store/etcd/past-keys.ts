@@ -55,15 +55,16 @@ export function* keysAt(
     if (i % SCAN_LUMP === SCAN_LUMP - 1) yield SCAN_LUMP * SCAN_WORK;
     const key = changes.keyAt(i);
     if (key < from || (to !== "" && key >= to)) continue;
+    // The lookups below are slower than the scan, so offer a pause for each change in the range.
     yield 0;
 
     const isFirstChange = firstChanges.get(key) === undefined;
     const awaitsLaterText = !isFirstChange && laterTexts.get(key) === storeIndex;
     if (!isFirstChange && !awaitsLaterText) continue;
-    const { before, appendedAt, revision: changedAt } = changes.at(i);
+    const { before, appendedAt: lengthBeforeAppend, revision: changedAt } = changes.at(i);
     if (changedAt <= revision) continue;
 
-    const isAppend = appendedAt >= 0;
+    const isAppend = lengthBeforeAppend >= 0;
     const existedBefore = before !== null;
     if (isFirstChange) {
       firstChanges.set(key, i);
@@ -80,6 +81,7 @@ export function* keysAt(
     const index = laterTexts.get(key) as number;
     return (index === storeIndex ? keys.get(key) : lazyItemBefore(changes, index)) as Item;
   };
+  // Returns undefined if the key did not exist yet. `lazyItemBefore` asks for the later text only for an append.
   const pastItemOf = ({ key, value: index }: FirstChange): Item | undefined =>
     lazyItemBefore(changes, index, () => itemWithLaterText(key)) ?? undefined;
 
@@ -88,6 +90,7 @@ export function* keysAt(
       const index = firstChanges.get(key);
       return index === undefined ? keys.get(key) : pastItemOf({ key, value: index });
     },
+    // The only range that may be asked for is [from, to).
     countIn: () => count,
     from: (key) => merge(keys.from(key), firstChanges.from(key), pastItemOf),
   };

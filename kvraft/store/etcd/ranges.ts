@@ -1,9 +1,9 @@
 // Ranges and comparisons with etcd's semantics.
 //
-// Each function is a generator that yields the work it has done, counted in keys. A read on a replica uses that to
-// pause between slices (reads.ts), and `apply` to refuse a transaction that would hold up the log (writes.ts). The work
-// must therefore depend only on the visible keys, and not on how a replica's blocks are laid out or on which garbage it
-// has collected.
+// The long computations are generators that yield the *work* they have done. Visiting one key is one unit of work.
+// - A read-only transaction (reads.ts) uses the work to decide when to pause.
+// - A transaction in the log (writes.ts) fails if its work exceeds a limit. All replicas must agree on that. So its
+//   work depends only on the keys that exist, and not on how a replica stores them, or on when it frees deleted ones.
 //
 // etcd gives a range as `key` and `rangeEnd`. A `rangeEnd` of "" means `key` alone, "\0" means all keys from `key` on,
 // and any other means [key, rangeEnd).
@@ -34,12 +34,15 @@ export type Work<T> = Generator<number, T, void>;
 /** The keys of a store at one revision. An empty `to` means unbounded. */
 export interface Keys {
   get(key: ByteString): Item | undefined;
-  /** A null stands for a key that was skipped, so that a reader can pause within a long run of them. */
+  /**
+   * Iterates in ascending order. In a read-only transaction, it also yields null for keys that it skips, such as
+   * deleted ones, so that the reader can pause within a long run of them. A transaction in the log sees no nulls.
+   */
   from(key: ByteString): Iterable<Item | null>;
   countIn(from: ByteString, to: ByteString): number;
 }
 
-/** Counting this many keys by blocks, or comparing this many bytes, takes about as long as visiting one key. */
+/** Counting this many keys with `countIn`, or comparing this many bytes, takes about as long as visiting one key. */
 const COUNTED_PER_WORK = 1024;
 const BYTES_PER_WORK = 256;
 
@@ -64,7 +67,10 @@ function etcdRevision(revision: number): number {
   return revision || 1;
 }
 
-/** etcd's version starts at 1 when a key is created. The store's own version starts after `base`. */
+/**
+ * etcd counts each key's versions from 1. In this store, a new key's version starts above that of every deleted key, at
+ * `base + 1`.
+ */
 function etcdVersionOf({ version, base }: Item): number {
   return version - base;
 }
@@ -173,7 +179,7 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
   const items = new ItemRefs();
   if (isCountOnly || count === 0) return [items, false, count];
 
-  // Collect the keys, which come in ascending order. A sort needs all of them. A limit of 0 means none.
+  // Collect the keys, which come in ascending order. A sort needs all of them. A limit of 0 means "no limit".
   const needsSort = count > 1 && (isDescending || target !== SortTarget.key);
   const wanted = needsSort || limit === 0 ? Infinity : limit;
   const sortNumbers = new NumberList();
@@ -193,18 +199,19 @@ export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, 
     if (visited % LUMP === 0) {
       yield LUMP;
     } else if (mustPause()) {
-      // Skipping deleted keys (tombstones) takes time. It must not count as work, because replicas purge them at
-      // different times.
+      // The iterator may have spent the time slice on deleted keys that it did not report. That time must not count as
+      // work, because replicas free such keys at different times. So only offer a pause.
       yield 0;
     }
   }
-  // Yield the work since the last full lump. A range that has visited just one key is free.
+  // Yield the work since the last full lump. A read of one key, the common case, yields nothing and so is free.
   if (visited > 1) yield visited % LUMP;
   if (!needsSort) return [items, more, count];
 
   // Sort the keys, and only then apply the limit.
   const { length } = items;
   if (target === SortTarget.key) {
+    // The keys are in ascending order, so this sort is a descending one: reverse them.
     items.reorder((index) => length - 1 - index);
   } else {
     const comparator = target === SortTarget.value ? byValue(items, sortNumbers) : byNumber(sortNumbers);

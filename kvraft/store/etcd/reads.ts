@@ -47,7 +47,7 @@ interface Source {
   readonly revision: number;
   /** The oldest revision that can be read. */
   readonly oldest: number;
-  /** The changes after the oldest revision that the transaction reads. */
+  /** The part of the history that is needed to go back to the earliest revision that this transaction asks for. */
   readonly changes: PastChanges;
   /** The number of keys that the read has found so far, in all of its ranges. */
   keysFound: number;
@@ -64,6 +64,7 @@ export function* readTxn(
   budget?: WorkBudget,
 ): Generator<void, EtcdTxnResult | Failed, void> {
   const { compacted, history, items, revision } = view;
+  // The history begins with the changes of revision `history.oldest`. Undoing those too gives the revision before it.
   const oldest = Math.max(compacted, history.oldest - 1);
   const earliestRead = earliestRevisionRead(txn, oldest, revision);
   const changes = earliestRead < revision ? history.after(earliestRead) : NO_CHANGES;
@@ -116,8 +117,9 @@ function isSurelyLarge(items: VisibleItems, [compares, [step, ...others]]: Branc
 }
 
 /**
- * Returns a view whose items decode their values only on demand. The deleted keys of a revoked lease stay in the tree
- * for a while, and skipping them counts as work.
+ * Returns a view whose items decode their values only on demand. It iterates with `scanFrom`, which yields null for
+ * keys that are deleted but not freed yet. A revoked lease can leave many of those, and skipping them must count as
+ * work.
  */
 function keysOf(visible: VisibleItems): Keys {
   const items = visible.lazy();

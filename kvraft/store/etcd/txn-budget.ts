@@ -2,8 +2,8 @@
 // command holds up the log for long, and the bytes of its result, which a client session caches. A transaction that
 // exceeds either limit fails. The amounts are the same on every replica, and must stay so.
 //
-// This budget has nothing to do with time slices. `charge` and `mustPause` of the runtime only decide when a generator
-// yields, so that the server can pause a long command.
+// The `spend…` methods draw on this budget. The runtime's `charge` and `mustPause` are a separate matter: they measure
+// the current time slice, so that a long command can pause for the event loop. They never make a transaction fail.
 
 import { charge, mustPause, type Steps } from "../../../runtime/index.js";
 import {
@@ -57,7 +57,7 @@ export class TxnBudget {
 
   /** Spends the bytes that a key and its value take in the result. */
   spendRow(key: string, valueBytes: number): void {
-    // A byte of a key above 0x7f takes two in a result.
+    // A key has one character for each byte. A result encodes it as UTF-8, which takes up to two bytes a character.
     this.#spentBytes += ROW_BYTES + 2 * key.length + valueBytes;
     if (this.#spentBytes > MAX_TXN_RESULT_BYTES) abort(Failure.readsTooMuch);
   }
@@ -99,7 +99,7 @@ export class TxnBudget {
     return [rows, more, count];
   }
 
-  /** Returns an independent budget of which as much has been spent. */
+  /** Returns a separate budget that has as much left as this one. */
   copyBudget(): TxnBudget {
     const copy = new TxnBudget();
     copy.#spentWork = this.#spentWork;
@@ -130,7 +130,10 @@ export function rangeOf([, key, rangeEnd]: DeleteStep): RangeStep {
   ];
 }
 
-/** Decodes long text, because the result of a write is cached in its session and sent to other nodes. */
+/**
+ * Returns the row with a plain value. The store keeps a long string in encoded form, but the result of a write is
+ * cached in its session and sent to other nodes, so it needs the string itself.
+ */
 export function plainRowOf([key, value, ...rest]: EtcdRow): EtcdRow {
   return [key, fromStored(value), ...rest];
 }

@@ -39,7 +39,8 @@ export function* deletesManyKeys(steps: readonly SimpleStep[], { items }: Keyspa
 }
 
 /**
- * The store that a step would see has two parts: the keys that no earlier step has touched, and those that one has put.
+ * Models the store that each step would see, in two parts. `#untouched` has the stored keys that no earlier step has
+ * put or deleted. `#written` has the keys that earlier steps have put.
  */
 export class TxnDryRun {
   readonly #keys: Keyspace;
@@ -52,6 +53,7 @@ export class TxnDryRun {
     this.#keys = keys;
     this.#budget = budget;
     this.#maxValueBytes = maxValueBytes;
+    // A seek is a search from the root of the store's tree, as in a put, and is priced the same.
     const onSeek = (): void => budget.spendWork(WRITE_WORK);
     this.#untouched = new UntouchedKeys(keys.items.lazy(), onSeek);
   }
@@ -93,12 +95,15 @@ export class TxnDryRun {
     this.#untouched.touch(...boundsOfRange(key, ""));
   }
 
-  /** A lease that is dedicated to one key (`isOwn`) ends when an earlier step deletes that key, or detaches it. */
+  /**
+   * Unlike in etcd, a key can have a TTL. The store then makes a lease for that key alone (`isOwn`). Such a lease ends
+   * when an earlier step deletes the key, or puts it without that lease.
+   */
   #hasEndedWithItsKey(lease: Int64): boolean {
     const granted = this.#keys.leaseOf(lease);
     if (granted?.isOwn !== true) return false;
 
-    // The first key from "" on is the lease's only key.
+    // The first key from "" on is the lease's only key. If it has none left, "" stands for a key that does not exist.
     const itsKey = granted.keyFrom("") ?? "";
     return this.#stateOf(itsKey)?.lease !== lease;
   }

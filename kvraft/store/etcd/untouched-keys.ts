@@ -18,7 +18,9 @@ export class UntouchedKeys implements Keys {
   /** The touched ranges, sorted and disjoint. */
   readonly #touched: Range[] = [];
 
-  /** `onSeek` is called each time that a read skips a touched range. */
+  /**
+   * A read skips a touched range by seeking to its end. It then calls `onSeek`, so that the caller can count the work.
+   */
   constructor(keys: Keys, onSeek: () => void) {
     this.#keys = keys;
     this.#onSeek = onSeek;

@@ -41,6 +41,7 @@ import { deletesManyKeys, TxnDryRun, type SimpleStep } from "./txn-dry-run.js";
 /** The store, as an etcd command sees it. */
 export interface EtcdTarget {
   readonly keys: Keyspace;
+  /** Called for each comparison with a stored value. It cannot change the outcome. */
   readonly onValue: ValueObserver;
   revision(): number;
   put(key: string, item: Item | undefined, value: StoredValue, lease: Int64, context: WriteContext): number | Refusal;
@@ -108,13 +109,14 @@ class Txn extends TxnBudget {
 
   *apply(txn: Branches): Steps<EtcdTxnResult | Failed> {
     const undo = this.#store.undo(this.#context);
+    // From here on, the store remembers the leases that end, so that `undo` can revive them.
     this.#keys.leases.beginTransaction();
 
     let result: EtcdTxnResult | Failed;
     try {
       const path: boolean[] = [];
       yield* this.spendOn(choosePath(this.#keys.items.lazy(), txn, path, this.#store.onValue));
-      // `flatten` and `#run` each use up the path with `pop`. So it is reversed, and `flatten` gets a copy.
+      // `flatten` and `#runBranch` each use up the path with `pop`. So it is reversed, and `flatten` gets a copy.
       path.reverse();
       const steps = flatten(txn, path.slice(), []);
 
@@ -124,8 +126,9 @@ class Txn extends TxnBudget {
       }
       for (const step of steps) if (step[0] === StepKind.range) this.#checkRange(step);
 
+      // The dry run looks for a step that fails after a large delete, which takes at least two steps.
       if (steps.length > 1) yield* this.#dryRunIfNeeded(steps);
-      result = yield* this.#run(txn, path);
+      result = yield* this.#runBranch(txn, path);
     } catch (error) {
       if (!(error instanceof Abort)) throw error;
       yield* undo();
@@ -142,6 +145,7 @@ class Txn extends TxnBudget {
     const item = this.#keys.items.get(key);
     if (keeps && item === undefined) abort(Failure.keyNotFound);
     if (lease !== 0 && this.#keys.leaseOf(lease) === undefined) abort(Failure.leaseNotFound);
+    // A value may exceed the limit if it does not grow. The key may have been written under a higher limit.
     if (sizeOf(value) > Math.max(this.#context.limits.valueBytes, item?.bytes ?? 0)) abort(Failure.valueTooLarge);
   }
 
@@ -156,12 +160,12 @@ class Txn extends TxnBudget {
     if (!isNeeded) return;
 
     yield* new TxnDryRun(this.#keys, this.copyBudget(), this.#context.limits.valueBytes).check(steps);
-    // The real run must not fail now, but it may take more work: the dry run neither sorts nor deletes the keys that
-    // the transaction puts. So the real run gets a second budget's worth.
+    // The dry run has passed, so the real run should not run out of budget. But it may take more work, because the dry
+    // run neither sorts nor deletes the keys that the transaction puts. So double its allowance.
     this.allowMoreWork(MAX_TXN_WORK);
   }
 
-  *#run([, success, failure]: Branches, path: boolean[]): Steps<EtcdTxnResult> {
+  *#runBranch([, success, failure]: Branches, path: boolean[]): Steps<EtcdTxnResult> {
     const succeeded = path.pop() as boolean;
     const results: StepResult[] = [];
     for (const step of succeeded ? success : failure) {
@@ -173,7 +177,7 @@ class Txn extends TxnBudget {
         }
         results.push(this.put(step));
       } else if (step[0] === StepKind.txn) {
-        results.push(yield* this.#run(branchesOf(step), path));
+        results.push(yield* this.#runBranch(branchesOf(step), path));
       } else if (step[0] === StepKind.delete) {
         results.push(yield* this.#delete(step));
       } else if (step[RangeStepAt.revision] > 0) {
@@ -193,7 +197,8 @@ class Txn extends TxnBudget {
 
   put(step: PutStep): StepResult {
     const [, key, value, lease, flags] = step;
-    // An earlier step may have deleted the key, or the only key of a dedicated lease.
+    // Check again, because an earlier step may have deleted the key. It may also have ended the lease: a key with a TTL
+    // has a lease of its own, which ends when that key is deleted.
     this.#checkPut(step);
 
     const item = this.#keys.items.get(key);

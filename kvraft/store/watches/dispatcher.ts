@@ -23,7 +23,8 @@ export interface WatchGroup<S, C> extends Range {
 
 /**
  * `S` is a subscriber, whose `next` is the first revision that it needs. `C` is a change of one key, and `P` a revision
- * in the backlog. Looking up one key costs one unit of the budget.
+ * in the backlog. Looking up one key costs one unit of the budget. `budget.spend` returns true once the budget is used
+ * up.
  */
 export abstract class Dispatcher<S extends { readonly next: number }, C, P extends { readonly revision: number }> {
   protected readonly budget: WorkBudget;
@@ -45,13 +46,16 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
 
   protected abstract keyOf(change: C): ByteString;
 
-  /** Returns the bytes that a change counts for in each of the `sharers` groups that watch its key. */
+  /**
+   * Returns the bytes that a change counts for in each group that watches its key. There are `sharers` such groups.
+   * They all hold the same object, so a subclass that counts memory may divide its size among them.
+   */
   protected abstract bytesOf(change: C, sharers: number): number;
 
   /**
-   * Accounts for the change that has just been added to a group. Returns false if the group must drop its changes
-   * instead. It is also called for a group that has already dropped its changes, and must then return true, so that the
-   * subscribers are told only once.
+   * Called for each change of a key in a group's range. Returns false if the group now has too many changes. The
+   * dispatcher then drops them (`changes` becomes null), and calls `onMissed` for the subscribers. For that group's
+   * remaining changes it must return true, or the subscribers would be told again.
    */
   protected abstract account(pending: P, group: WatchGroup<S, C>, bytes: number): boolean;
 
@@ -90,6 +94,8 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
 
   /** Whether any key with this prefix is watched. */
   protected overlaps(prefix: ByteString): boolean {
+    // The keys with a prefix are consecutive, and begin with the prefix itself. So test the first watched key from
+    // there.
     return this.groups.firstCovered(prefix)?.startsWith(prefix) === true;
   }
 
@@ -115,6 +121,7 @@ export abstract class Dispatcher<S extends { readonly next: number }, C, P exten
     const touched: WatchGroup<S, C>[] = [];
 
     for (const change of this.changesOf(pending)) {
+      // Undefined is no change, only a chance to pause (see `changesOf`), so it concerns no group.
       const groups = change === undefined ? [] : this.groups.containing(this.keyOf(change));
       const bytes = groups.length === 0 ? 0 : this.bytesOf(change as C, groups.length);
       for (const group of groups) {

@@ -1,11 +1,11 @@
 // Hands each revision's changes to the Clerk's watches, each of which watches a prefix. dispatcher.ts has the part that
 // this shares with etcd's watches.
 //
-// Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work`
-// continues in slices.
+// Revisions are dispatched at once, and together draw on one budget of steps. When that is used up, they wait in order.
+// The server then calls `work` in later turns of the event loop, and each call renews the budget.
 //
 // Subscribers and rows name keys as text, as the Clerk does. The dispatcher matches keys as bytes, so this class
-// converts them (kvraft/keys.ts).
+// converts them (kvraft/keys.ts). Only `watches` takes bytes, because the store calls it.
 
 import { getOrMake, WorkBudget } from "../../../runtime/index.js";
 import type { RevisionRow } from "../../commands.js";
@@ -43,8 +43,8 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
   /** Called when revisions wait for `work`. Without it everything is dispatched at once. */
   onBacklog: (() => void) | undefined;
   readonly #maxReplyBytes: number;
-  /** The texts of the running dispatch that `decoded` has seen. */
-  readonly #texts = new Map<LongText, string>();
+  /** The store keeps long strings encoded (`LongText`). This caches their decoded form during one dispatch. */
+  readonly #decodedTexts = new Map<LongText, string>();
   #earlierSteps = 0;
   #size = 0;
 
@@ -75,9 +75,9 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
 
   /** Whether any stored key with this prefix may be watched. */
   watches(prefix: string): boolean {
-    // `prefix` is in the form in which the store keeps keys, with one character for each byte. Cluster version 1 stores
-    // some bytes as other characters, up to U+01FF, but only from the first byte of 0xEE or above on. Cut the prefix
-    // there, so that it is the same in every version. A shorter prefix can only match more watches.
+    // `prefix` is a stored key's start, with one character for each byte. Under cluster version 1, bytes from 0xEE on
+    // may be stored as other characters, up to U+01FF. So cut the prefix before its first character from U+00EE on.
+    // That is safe, because a shorter prefix can only match more watches.
     return this.overlaps(prefix.replace(/[\u00ee-\u01ff].*/s, ""));
   }
 
@@ -105,10 +105,13 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
     return this.drain();
   }
 
-  /** Decodes the changes for a subscriber that sends them at once. All such subscribers share the texts. */
+  /**
+   * Returns the changes with their long strings decoded. A long poll calls it from `onChanges`, to build its reply.
+   * Each string is decoded only once, however many polls get it.
+   */
   decoded(changes: StoredRevision): RevisionRow {
     return decodedRevision(changes, (text) =>
-      getOrMake(this.#texts, text, () => {
+      getOrMake(this.#decodedTexts, text, () => {
         this.budget.spend(Math.floor(text.byteLength / BYTES_PER_STEP));
         return text.toString();
       }),
@@ -116,7 +119,7 @@ export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
   }
 
   protected override onDispatched(): void {
-    if (this.#texts.size > 0) this.#texts.clear();
+    if (this.#decodedTexts.size > 0) this.#decodedTexts.clear();
   }
 
   protected changesOf({ rows }: Published): Iterable<StoredRow> {

@@ -20,7 +20,7 @@ interface Node<T> {
   height: number;
   /** The highest `to` in this subtree. */
   end: string;
-  /** The highest `to` of this node and its left subtree. It saves a search two string comparisons per level. */
+  /** The highest `to` of this node and its left subtree. With one comparison, a search can rule out both. */
   leftOrOwnEnd: string;
 }
 
@@ -55,12 +55,16 @@ export class RangeTree<T extends Range> {
     return found;
   }
 
+  /** Walks down one path of the tree, and recurses only if both subtrees of a node may have a match. */
   #collect(root: Node<T> | null, key: ByteString, found: T[]): void {
     for (let node = root; node !== null; this.steps++) {
+      // This range and all those to its right begin after the key.
       if (key < node.range.from) {
         node = node.left;
         continue;
       }
+
+      // This range and all those to its left begin early enough, so they match if they end after the key.
       if (key < node.leftOrOwnEnd) {
         if (node.left !== null && key < node.left.end) this.#collect(node.left, key, found);
         if (key < node.range.to) found.push(node.range);
@@ -111,6 +115,8 @@ function remove<T extends Range>(node: Node<T> | null, range: T): Node<T> | null
     return rebalance(node);
   }
   if (node.left === null || node.right === null) return node.left ?? node.right;
+
+  // The node has two children, so the next node in order takes its place.
   let successor = node.right;
   while (successor.left !== null) successor = successor.left;
   successor.right = remove(node.right, successor.range);
@@ -123,8 +129,10 @@ const heightOf = (node: Node<Range> | null): number => node?.height ?? 0;
 function rebalance<T extends Range>(node: Node<T>): Node<T> {
   const tilt = heightOf(node.left) - heightOf(node.right);
   if (Math.abs(tilt) < 2) return update(node);
+
   const [tallSide, shortSide] = tilt > 0 ? (["left", "right"] as const) : (["right", "left"] as const);
   const child = node[tallSide] as Node<T>;
+  // If the child leans the other way, it takes a double rotation: first the child's, then the node's.
   if (heightOf(child[shortSide]) > heightOf(child[tallSide])) node[tallSide] = rotate(child, shortSide, tallSide);
   return rotate(node, tallSide, shortSide);
 }
