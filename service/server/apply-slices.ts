@@ -4,9 +4,6 @@
 // An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half
 // changed, and its readers wait for `applying`. When that entry is finished, the loop lets those readers run before it
 // begins the next entry, so a series of large entries cannot starve them.
-//
-// The start of a slice is also the place to check the heap. While a server is *loading*, from its start or a snapshot
-// until it has caught up with the log, it must fail with a clear error before V8 would run out of heap.
 
 import {
   Internal,
@@ -20,6 +17,7 @@ import {
 } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { StoppedError } from "../errors.js";
+import { HeapGuard } from "./heap-guard.js";
 
 /** The loop has a backlog once it has used up its slices for this long. */
 const BACKLOG_MS = 200;
@@ -34,12 +32,10 @@ export class ApplySlices {
    * entries.
    */
   applying: Promise<void> | null = null;
-  readonly #runtime: Runtime;
-  /** Throws a HeapTooSmallError if the heap is about to overflow. It is set only while the server is loading. */
-  #checkHeap: (() => void) | undefined;
+  /** Checks for a lack of heap before each entry, and whenever an entry resumes. */
+  readonly heapGuard: HeapGuard;
   readonly #slicer: TimeSlicer;
   readonly #status: ReplicatedLog["status"];
-  readonly #logBytes: () => number;
   readonly #clock: Clock;
   /** The time of the first pause since the loop last had nothing to apply. Infinity if it has not paused since. */
   #busySinceMs = Infinity;
@@ -47,10 +43,9 @@ export class ApplySlices {
   constructor(runtime: Runtime, status: ReplicatedLog["status"], logBytes: () => number) {
     const { clock } = runtime;
     this.#status = status;
-    this.#logBytes = logBytes;
     this.#clock = clock;
-    this.#runtime = runtime;
-    this.beginLoad(0);
+    this.heapGuard = new HeapGuard(runtime, status, logBytes);
+    this.heapGuard.beginLoad(0);
 
     // Tests in the simulator may set smaller slices and longer pauses, so that small entries pause too.
     const applySlice = runtime[Internal.applySlice] ?? { work: SLICE_WORK, pauseMs: 0 };
@@ -58,31 +53,6 @@ export class ApplySlices {
       const timer = clock.setTimeout(run, applySlice.pauseMs);
       return () => clock.clearTimeout(timer);
     });
-  }
-
-  /**
-   * Starts the heap checks, if the runtime has them. The load begins after the entry `first`, which is 0 or a
-   * snapshot's.
-   */
-  beginLoad(first: number): void {
-    const progress = (): number => {
-      const { appliedIndex, lastIndex } = this.#status();
-      return (appliedIndex - first) / (lastIndex - first);
-    };
-    // The check also needs the bytes of the log that are still to come. It cannot infer them from the heap's growth so
-    // far, because the heap grows in jumps, whenever a batch of entries is decoded. An empty log has a progress of NaN,
-    // which `|| 0` covers.
-    const bytesLeft = (): number => this.#logBytes() * (1 - progress()) || 0;
-    this.#checkHeap = this.#runtime[Internal.guardHeap]?.(progress, bytesLeft);
-  }
-
-  /** Whether the heap is being checked. It never is if the runtime has no heap check. */
-  get isLoading(): boolean {
-    return this.#checkHeap !== undefined;
-  }
-
-  endLoad(): void {
-    this.#checkHeap = undefined;
   }
 
   /** Whether the next entry must wait for `pause`. */
@@ -123,12 +93,11 @@ export class ApplySlices {
    * other code can run. Returns a promise only if the entry has paused.
    */
   run<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> | undefined {
-    this.#checkHeap?.();
+    this.heapGuard.check();
     const first = this.#continueEntry(steps);
     if (first.done === true) {
-      // Once half of the budget is spent, schedule an empty job, whose turn renews it. A steady load of small entries
-      // then never has to wait for a renewal.
-      if (this.#slicer.spent >= this.#slicer.left) this.#slicer.defer(doNothing);
+      // Renew the budget once half of it is spent, so that a steady load of small entries never has to wait for that.
+      if (this.#slicer.spent >= this.#slicer.left) this.#renewInNextTurn();
       onApplied(first.value);
       return undefined;
     }
@@ -140,15 +109,21 @@ export class ApplySlices {
   async #resume<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> {
     for (;;) {
       await this.pause();
-      this.#checkHeap?.();
+      this.heapGuard.check();
       const next = this.#continueEntry(steps);
       if (next.done !== true) continue;
+
       this.applying = null;
       // The rest of this turn belongs to the readers that have waited.
       this.#slicer.spend(this.#slicer.left);
-      this.#slicer.defer(doNothing);
+      this.#renewInNextTurn();
       return onApplied(next.value);
     }
+  }
+
+  /** The slicer renews its budget at the start of each turn, but schedules a turn only if a job is waiting. */
+  #renewInNextTurn(): void {
+    this.#slicer.defer(doNothing);
   }
 
   /**

@@ -392,9 +392,9 @@ export class Rsm<E, R> {
 
     // While this server loads its state and catches up with the log, it checks that the state fits into the heap. Stop
     // those checks once it has caught up, or at once if the log cannot tell.
-    if (this.#slices.isLoading) {
+    if (this.#slices.heapGuard.isLoading) {
       const isBehind = this.log.lag?.().isCurrent === false;
-      if (!isBehind) this.#slices.endLoad();
+      if (!isBehind) this.#slices.heapGuard.endLoad();
     }
 
     this.#compaction.snapshotIfCaughtUp();
@@ -421,7 +421,7 @@ export class Rsm<E, R> {
    */
   #restore(data: SnapshotBlob, index: number, name: string): void | Promise<void> {
     this[Internal.access].endViews();
-    this.#slices.beginLoad(index);
+    this.#slices.heapGuard.beginLoad(index);
     this.#compaction.onRestore(index, data.length);
 
     // The constructor restores this server's own snapshot before it creates the log.

@@ -65,7 +65,7 @@ test("the heap's guard learns how much of the log is left, whatever the heap has
     () => 4000,
   );
   expect(bytesLeft()).toBe(0);
-  slices.beginLoad(10);
+  slices.heapGuard.beginLoad(10);
   Object.assign(status, { appliedIndex: 20, lastIndex: 50 });
   expect(bytesLeft()).toBe(3000);
 });
