@@ -229,8 +229,8 @@ export class Compaction {
     this.#snapshotBytes = this.#writtenBytes;
   }
 
-  /** Call this after each applied entry. */
-  snapshotIfLarge(): void {
+  /** Call this after each applied entry. It counts the entry, and begins a snapshot if one is due. */
+  onApplied(): void {
     if (this.#options.maxRaftState <= 0) return;
     this.#newEntries++;
     if (this.#server.lastApplied >= this.#replayEnd) this.#snapshotIfDue();

@@ -367,7 +367,7 @@ export class Rsm<E, R> {
     return this.#slices.run(this.#stepsOf(message), (result) => {
       this.#lastApplied = message.index;
       if (this.#waiters.size > 0) this.#waiters.onApplied(message.index, message.term, result);
-      this.#compaction.snapshotIfLarge();
+      this.#compaction.onApplied();
     });
   }
 

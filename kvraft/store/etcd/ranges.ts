@@ -133,7 +133,9 @@ function* holds(keys: Keys, compare: EtcdCompare, onValue: ValueObserver | undef
       continue;
     }
     isEmpty = false;
-    yield 1 + (isValue ? (item.bytes + (operand as Value).length) / BYTES_PER_WORK : 0);
+    const comparedBytes = isValue ? item.bytes + (operand as Value).length : 0;
+    yield 1 + comparedBytes / BYTES_PER_WORK;
+
     if (isValue) onValue?.(item, operand as Value);
     const order = isValue
       ? compareValues(item.value, operand as Value)
@@ -245,18 +247,11 @@ function passesFilters(item: Item, step: RangeStep): boolean {
   return !isTooLate && modified >= step[RangeStepAt.minModified] && created >= step[RangeStepAt.minCreated];
 }
 
-/** For each numeric `SortTarget`, the `CompareTarget` that names the same field of a key. */
-const COMPARE_TARGET_OF: Record<number, number> = {
-  [SortTarget.version]: CompareTarget.version,
-  [SortTarget.created]: CompareTarget.created,
-  [SortTarget.modified]: CompareTarget.modified,
-};
-
-/** Returns what a sort reads of an item in each comparison: its number, or the length of its value. */
+/** Returns what a sort reads of an item in each comparison: the field that `target` names, or its value's length. */
 function sortNumberOf(item: Item, target: number): number {
-  return target === SortTarget.value
-    ? item.value.length
-    : (numberOf(item, COMPARE_TARGET_OF[target] as number) as number);
+  if (target === SortTarget.value) return item.value.length;
+  if (target === SortTarget.version) return etcdVersionOf(item);
+  return etcdRevision(target === SortTarget.created ? item.created : item.modified);
 }
 
 function byValue(items: ItemRefs, lengths: NumberList): Comparator {

@@ -74,9 +74,7 @@ export function* readTxn(
   if (!isSurelyLarge(items, txn)) {
     const result = runOneSlice(run(live, txn), budget);
     if (result !== undefined) {
-      // A result of many keys refers to the store's memory. Taking a snapshot makes later writes copy that memory
-      // instead of changing it. The snapshot itself is not needed.
-      if (live.keysFound > MAX_COPIED_ROWS) items.copy();
+      if (live.keysFound > MAX_COPIED_ROWS) protectFromWrites(items);
       return result;
     }
   }
@@ -88,6 +86,14 @@ export function* readTxn(
     const result = runOneSlice(work);
     if (result !== undefined) return result;
   }
+}
+
+/**
+ * Keeps the items to which a result refers unchanged. Taking a snapshot makes later writes copy the store's memory
+ * instead of changing it. The snapshot itself is not needed.
+ */
+function protectFromWrites(items: StoreView["items"]): void {
+  items.copy();
 }
 
 /** Returns the lowest revision, from `oldest` on, that a range in any branch asks for, and at most `current`. */
@@ -105,8 +111,10 @@ function earliestRevisionRead(txn: Branches, oldest: number, current: number): n
  * Whether a transaction is one range that visits more keys than a slice does, so that a try on the live store would be
  * wasted.
  */
-function isSurelyLarge(items: VisibleItems, [compares, [step, ...others]]: Branches): boolean {
-  if (compares.length + others.length > 0 || step?.[0] !== StepKind.range) return false;
+function isSurelyLarge(items: VisibleItems, [compares, successSteps]: Branches): boolean {
+  const step = successSteps[0];
+  const hasOneStep = compares.length === 0 && successSteps.length === 1;
+  if (!hasOneStep || step?.[0] !== StepKind.range) return false;
 
   const [, key, rangeEnd, limit] = step;
   const isOneKey = rangeEnd === "";
@@ -184,6 +192,7 @@ function* runBranch(source: Source, [, success, failure]: Branches, path: boolea
     const [items, more, count] = yield* findRange(keys, step);
     const keysOnly = isKeysOnly(step);
     source.keysFound += items.length;
+    // Once the read has found many keys, a result has no rows (null), and a fifth field refers to the items instead.
     const result: LocalRangeResult =
       source.keysFound > MAX_COPIED_ROWS
         ? [revision, null, more, count, { items, keysOnly }]

@@ -183,7 +183,7 @@ class Txn extends TxnBudget {
       } else if (step[RangeStepAt.revision] > 0) {
         // A range at an earlier revision gets no rows here, because replicas may differ in their history. The server
         // that answers the client reads that range afterwards.
-        results.push([this.#store.revision(), null, false, 0]);
+        results.push([this.#store.revision(), /* rows */ null, /* more */ false, /* count */ 0]);
       } else {
         const revision = this.#store.revision();
         const [rows, more, count] = yield* this.readRows(this.#keys.items.lazy(), step);

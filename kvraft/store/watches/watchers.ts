@@ -1,24 +1,29 @@
 // The server's side of a watch that is a plain long poll: a `changes` query that waits until a key with its prefix
 // changes. From cluster version 2 on, clients multiplex their watches over a stream instead
 // (kvraft/server/stream-hub.ts).
-//
-// A poll's result has one of two forms:
-// - `[next, revisions]`: each of `revisions` is `[revision, ...changed rows]`, and the client continues at `next`.
-// - `[oldest]`: the changes before the revision `oldest` are not available, as after a compaction.
 
 import type { Value } from "../../values.js";
-import type { ChangeRow, QueryResult } from "../../commands.js";
+import type { ChangeRow, QueryResult, RevisionRow } from "../../commands.js";
 import type { Fanout, Subscriber } from "./fanout.js";
 import type { Item } from "../items/items.js";
 import type { StoredRevision } from "../items/stored-rows.js";
 
-/** The arguments of the deprecated `Watchers.tell`, by which a caller reports changes. Their keys are text. */
-type ToldItem = Omit<Item, "base" | "value"> & { readonly value: Value };
-interface ToldChange {
-  readonly revision: number;
-  readonly key: string;
-  readonly before: ToldItem | null;
-  readonly bytes: number;
+/**
+ * The result of a poll that has the changes of one revision, `[revision, ...rows]`. Its client continues after that.
+ */
+function changedResult(changes: RevisionRow): QueryResult {
+  const revision = changes[0];
+  return [revision + 1, [changes]];
+}
+
+/** The result of a poll that has seen no change. Its client continues at the revision `next`. */
+function unchangedResult(next: number): QueryResult {
+  return [next, []];
+}
+
+/** The result which says that the changes before the revision `oldest` are not available. */
+function compactedResult(oldest: number): QueryResult {
+  return [oldest];
 }
 
 /** One long poll. It is a class without closures, because there may be thousands. */
@@ -44,7 +49,7 @@ class LongPoll implements Subscriber {
   onTooLarge(revision: number): void {
     // A poll has no way to send a revision in parts. So the client is told that it is compacted: either way, the client
     // cannot get these changes, and must list the keys again.
-    this.#watchers.complete(this, [revision + 1]);
+    this.#watchers.complete(this, compactedResult(revision + 1));
   }
 }
 
@@ -79,36 +84,8 @@ export class Watchers {
   }
 
   /**
-   * Answers the polls of the keys that one command has changed.
-   * @param backwards The command's changes, newest first.
-   * @param next The revision after the command's own.
-   * @param now Returns a key's current item, or undefined if the key is absent.
-   * @deprecated The store does this itself in `apply`.
-   */
-  tell(backwards: readonly ToldChange[], next: number, now: (key: string) => ToldItem | undefined): void {
-    const rows = new Map<string, ChangeRow | null>();
-    for (const { key, before } of backwards.toReversed()) {
-      if (rows.has(key)) continue;
-      const item = now(key);
-      if (item !== undefined) {
-        rows.set(key, [key, item.value, item.version, item.created, item.modified]);
-      } else {
-        // A key that was created and deleted again has not changed.
-        rows.set(key, before === null ? null : [key]);
-      }
-    }
-
-    const changed = [...rows.values()].filter((row) => row !== null);
-    for (const poll of this.#polls) {
-      const own = changed.filter(([key]) => key.startsWith(poll.prefix));
-      const revision = next - 1;
-      if (own.length > 0 && poll.next < next) this.complete(poll, [next, [[revision, ...own]]]);
-    }
-  }
-
-  /**
-   * One turn of the timer that times out idle long polls; call it periodically. A poll that was already waiting at the
-   * previous call gets an empty reply, which tells its client to continue from revision `next`.
+   * Times out idle long polls. Call it periodically, once for each turn of a timer. A poll that was already waiting at
+   * the previous call gets an empty reply, which tells its client to continue from revision `next`.
    */
   turn(next: number): void {
     for (const poll of this.#polls) {
@@ -134,12 +111,12 @@ export class Watchers {
 
   #release(poll: LongPoll, next: number): void {
     // If revisions still wait to be dispatched, the poll has not seen them, so its client must continue at the first.
-    this.complete(poll, [this.#fanout.firstPending ?? next, []]);
+    this.complete(poll, unchangedResult(this.#fanout.firstPending ?? next));
   }
 
   /** @internal */
   deliver(poll: LongPoll, changes: StoredRevision): void {
-    this.complete(poll, [changes[0] + 1, [this.#fanout.decoded(changes)]]);
+    this.complete(poll, changedResult(this.#fanout.decoded(changes)));
   }
 
   /** @internal */
@@ -148,4 +125,48 @@ export class Watchers {
     this.#fanout.delete(poll);
     poll.resolve(result);
   }
+
+  // ---- deprecated: changes that the caller reports ------------------------------------------------------------------
+
+  /**
+   * Answers the polls of the keys that one command has changed.
+   * @param backwards The command's changes, newest first.
+   * @param next The revision after the command's own.
+   * @param now Returns a key's current item, or undefined if the key is absent.
+   * @deprecated The store does this itself in `apply`.
+   */
+  tell(backwards: readonly ToldChange[], next: number, now: (key: string) => ToldItem | undefined): void {
+    const revision = next - 1;
+    const changed = changedRows(backwards.toReversed(), now);
+    for (const poll of this.#polls) {
+      const rows = changed.filter(([key]) => key.startsWith(poll.prefix));
+      const needsRevision = poll.next < next;
+      if (rows.length > 0 && needsRevision) this.complete(poll, changedResult([revision, ...rows]));
+    }
+  }
+}
+
+/** The arguments of `Watchers.tell`. Their keys are text. */
+type ToldItem = Omit<Item, "base" | "value"> & { readonly value: Value };
+interface ToldChange {
+  readonly revision: number;
+  readonly key: string;
+  readonly before: ToldItem | null;
+  readonly bytes: number;
+}
+
+/** Returns one row for each key that a command has changed. `changes` are oldest first. */
+function changedRows(changes: readonly ToldChange[], currentItem: (key: string) => ToldItem | undefined): ChangeRow[] {
+  const rows = new Map<string, ChangeRow | null>();
+  for (const { key, before } of changes) {
+    if (rows.has(key)) continue;
+    const item = currentItem(key);
+    if (item !== undefined) {
+      rows.set(key, [key, item.value, item.version, item.created, item.modified]);
+    } else {
+      // A key that was created and deleted again has not changed.
+      rows.set(key, before === null ? null : [key]);
+    }
+  }
+  return [...rows.values()].filter((row) => row !== null);
 }
