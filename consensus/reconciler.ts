@@ -170,8 +170,8 @@ export class Reconciler {
 
     // A learner must have stored what was committed `allowedLagMs` ago. The newest sample of at least that age tells
     // what that was, so drop the first sample while the second one is old enough too.
-    const ageOfSecondSample = (): number => (samples[1] === undefined ? 0 : now - samples[1].at);
-    while (ageOfSecondSample() >= allowedLagMs) samples.shift();
+    const isOldEnough = (sample?: { at: number }): boolean => sample !== undefined && now - sample.at >= allowedLagMs;
+    while (isOldEnough(samples.at(1))) samples.shift();
 
     this.#lastChangeIndex ??= commitIndex;
     const caughtUpIndex = samples[0]?.index ?? commitIndex;
