@@ -49,8 +49,11 @@ const JOB_AT = 2;
 class Gate {
   readonly #fake: FakeTime;
   #runningJobs = 0;
-  /** The promise that the last delayed call awaits. */
-  #held: Promise<void> | undefined;
+  /**
+   * The promise that the last delayed call awaits. `FakeTime` may stop returning it before that call has gone on. A new
+   * call must then still wait for it, or it would overtake the delayed call.
+   */
+  #lastWait: Promise<void> | undefined;
 
   constructor(fake: FakeTime) {
     this.#fake = fake;
@@ -60,17 +63,17 @@ class Gate {
   enter(): Promise<void> | undefined {
     if (this.#runningJobs > 0) return this.#fake.settled();
 
-    // From a test's first call on, the store's clock may set alarms on that test's fake timers.
+    // This tells the store that the fake timers which are on now belong to its own test, and not to another one.
     this.#fake.onCall();
 
     const settled = this.#fake.settled();
-    if (settled !== undefined && settled !== this.#held) {
-      this.#held = settled;
+    if (settled !== undefined && settled !== this.#lastWait) {
+      this.#lastWait = settled;
       void settled.then(() => {
-        if (this.#held === settled) this.#held = undefined;
+        if (this.#lastWait === settled) this.#lastWait = undefined;
       });
     }
-    return this.#held;
+    return this.#lastWait;
   }
 
   /** Replaces the job in the arguments of `every` with one whose runs are counted. */

@@ -17,6 +17,7 @@ export function newLeaseId(runtime: Runtime): number {
 
 /** Generates ten random letters and digits. Two small numbers convert to a string faster than one large number. */
 export function randomName(random: Random): string {
+  // These are the smallest and the largest number with five digits in base 36.
   const half = (): string => random.int(36 ** 4, 36 ** 5 - 1).toString(36);
   return half() + half();
 }
@@ -29,10 +30,11 @@ export function randomName(random: Random): string {
  * it.
  */
 export function newLocalLeaseId(runtime: Runtime): number {
+  // The largest sum is 2 ** 53, which is one more than the largest safe integer.
   return Math.min(MAX_ORDINARY_ID + newLeaseId(runtime), Number.MAX_SAFE_INTEGER);
 }
 
-/** Whether a Clerk has made this id with `newLocalLeaseId`. The clients of etcd's API may choose any id. */
+/** Whether the id is in the range of `newLocalLeaseId`. A bigint is not: only a client of etcd's API chooses those. */
 export function isLocalLeaseId(id: number | bigint): boolean {
   return typeof id === "number" && id > MAX_ORDINARY_ID;
 }

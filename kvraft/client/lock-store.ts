@@ -61,12 +61,13 @@ export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease 
       submit(client, [OpKind.delete, key], { ...callOf("delete", options, key), isTracked: true }),
 
     delete: (key, options) => clerk.delete(key, options),
+    // `entries` returns all keys with the prefix, whereas `list` returns one page.
     entries: (prefix, options) => listAll(clerk, prefix, options),
     watch: (prefix, options) => clerk.watch(prefix, options),
     awaitPermit: (...args) => watches.awaitPermit(...args),
     list: (prefix, options) => clerk.list(prefix, options),
 
-    // The name of a waiter's key: a random id, followed by a description of this process and the semaphore's size.
+    // Returns a unique name for a waiter's key. The suffix describes this process and the semaphore's size.
     unique: (permits) => randomName(runtime.random) + claimSuffix(runtime, permits),
   };
 }
@@ -76,7 +77,10 @@ function leaseCall(options: CallOptions, route: string | undefined): InternalCal
   return callOf("lease", options, /* key: */ undefined, /* span: */ undefined, route);
 }
 
-/** Lists a wait queue. Unlike `list`, it never gives up on a queue that keeps changing. */
+/**
+ * Lists a whole wait queue. `list` fails with `CompactedError` if the queue keeps changing faster than it can be read.
+ * This function then tries again.
+ */
 async function listAll(
   clerk: Clerk,
   prefix: string,

@@ -25,7 +25,8 @@ export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Va
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type, as for getJSON
 export function parseJSON<T = unknown>(source: Pick<Entry, "key" | "value"> | Value | null | undefined): T | null;
 /**
- * This overload is for passing `parseJSON` as a callback, for which TypeScript picks the last overload. It gives
+ * This overload differs from the previous one only in that its result has no `| null`. It is for passing `parseJSON`
+ * as a callback, for which TypeScript picks the last overload. It gives
  * `entries.map(parseJSON<User>)` the type `User[]`.
  *
  * At run time, an absent entry still gives null. If the entry may be absent, add `| null` to `T`.

@@ -1,5 +1,6 @@
-// Pages through the sizes of a store's keys and through its leases (the queries of kvraft/survey.ts), for the command
-// line's reports on what a store holds. It visits the shards one after another.
+// Pages through the sizes of a store's keys and through its leases (the queries of kvraft/survey.ts), and revokes a
+// lease. It serves the command line's `usage` and `leases`, whose names it uses in error messages. It visits the shards
+// one after another.
 
 import { Internal, type CallOptions } from "../../runtime/index.js";
 import { OpKind, QueryKind, type Query, type WriteOp } from "../commands.js";
@@ -22,7 +23,7 @@ export class Surveyor {
     return this.#pages("usage", FIRST_KEY, (cursor) => [QueryKind.sizes, prefix, cursor as string]);
   }
 
-  /** Yields the leases that hold a key with the prefix, in pages. */
+  /** Yields the leases that hold a key with the prefix, in pages. A *shared* lease is not just one key's TTL. */
   leases(prefix: string): AsyncIterable<readonly SharedLeaseRow[]> {
     return this.#pages("leases", FIRST_KEY, (cursor) => [QueryKind.leases, prefix, cursor]);
   }
@@ -64,7 +65,10 @@ export class Surveyor {
     }
   }
 
-  /** A plain store counts as shard 0. The client learns the number of shards with its first call. */
+  /**
+   * A plain store counts as shard 0. The number of shards is read again after each shard, because the client learns it
+   * only with its first call.
+   */
   *#shards(): Generator<number> {
     for (let shard = 0; shard < (this.#client[Internal.router]?.shardCount ?? 1); shard++) yield shard;
   }

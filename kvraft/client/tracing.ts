@@ -21,6 +21,7 @@ export function traceCall(tracer: CallTracer, call: MethodCall, next: Dispatch):
  * is one too. A program that calls `next` directly then works the same with and without tracing.
  */
 function tracedLoop<T>(tracer: CallTracer, call: TracedCall, items: AsyncIterable<T>): AsyncIterable<T> {
+  // Each loop is a call of its own, so the tracer gets a separate object for each.
   const iterator = (): AsyncIterableIterator<T> => tracedIterator(tracer, { ...call }, items[Symbol.asyncIterator]());
   return "next" in items ? iterator() : { [Symbol.asyncIterator]: iterator };
 }
@@ -29,7 +30,7 @@ function tracedLoop<T>(tracer: CallTracer, call: TracedCall, items: AsyncIterabl
 function tracedIterator<T>(tracer: CallTracer, call: TracedCall, inner: AsyncIterator<T>): AsyncIterableIterator<T> {
   let outcome: { end: () => void; fail: (error: unknown) => void } | undefined;
 
-  const observed = (takeStep: () => Promise<IteratorResult<T>>): Promise<IteratorResult<T>> => {
+  const traceStep = (takeStep: () => Promise<IteratorResult<T>>): Promise<IteratorResult<T>> => {
     if (outcome === undefined) {
       // The tracer follows a promise, so it gets one that settles when the loop ends.
       const ended = new Promise<void>((resolve, reject) => {
@@ -49,11 +50,12 @@ function tracedIterator<T>(tracer: CallTracer, call: TracedCall, inner: AsyncIte
     return step;
   };
 
-  const raise = inner.throw?.bind(inner);
+  // The wrapper has the optional method `throw` only if `inner` has it.
+  const innerThrow = inner.throw?.bind(inner);
   const iterator: AsyncIterableIterator<T> = {
-    next: () => observed(() => inner.next()),
-    return: (value?: unknown) => observed(() => inner.return?.(value) ?? Promise.resolve({ done: true, value })),
-    ...(raise && { throw: (thrown?: unknown) => observed(() => raise(thrown)) }),
+    next: () => traceStep(() => inner.next()),
+    return: (value?: unknown) => traceStep(() => inner.return?.(value) ?? Promise.resolve({ done: true, value })),
+    ...(innerThrow && { throw: (thrown?: unknown) => traceStep(() => innerThrow(thrown)) }),
     [Symbol.asyncIterator]: () => iterator,
   };
   return iterator;

@@ -104,7 +104,7 @@ async function commitSums(
 ): Promise<boolean> {
   const readLatest = async (key: string): Promise<[string, EntryResult]> => {
     const read = host.read(key, /* at: */ 0);
-    // The latest revision is never compacted.
+    // Like any read of the transaction, this one is reported to `order`. The latest revision is never compacted.
     const entry = (await host.order.read(key, /* isPrefix: */ false, read)) as EntryResult;
     return [key, entry];
   };
@@ -115,7 +115,7 @@ async function commitSums(
     const condition = unchanged(key, row);
     const earlier = readSet.get(key);
     if (earlier === undefined) {
-      // It goes first, because conflicts.ts expects the conditions of ranges to come last.
+      // Adding it at the front keeps the conditions of ranges last, which conflicts.ts relies on.
       checked.unshift(condition);
     } else if (earlier.join() !== condition.join()) {
       // The key has changed since the function read it, and the commit might not notice. Suppose that the function saw
@@ -135,8 +135,9 @@ async function commitSums(
 }
 
 /**
- * Returns the condition that a key is unchanged since it was read. In cluster version 1 a key written by release 0.1
- * has `modified` 0, like an absent key, so its version is compared instead.
+ * Returns the condition that a key is unchanged since it was read. Usually that compares `modified`, which is 0
+ * for an absent key. But in cluster version 1, the keys that kvraft 0.1 wrote also have `modified` 0. For those, the
+ * condition compares the key's version.
  */
 export function unchanged(key: string, row: TimedKeyValue | null): Condition {
   return row?.[KeyValueAt.modified] === 0

@@ -122,13 +122,12 @@ function throwForInvalidLists(
   throw usageError();
 }
 
-// `place` names an element in an error message, as in "then[2] of compare". `checkKey` checks that any text, and not
-// only a key, is a well-formed string.
-
+/** `place` names the element in an error message, as in "comparisons[2] of compare". */
 function checkComparison([key, field, relation, operand]: Comparison, place: string): void {
   checkKey(key, `key in ${place}`);
   checkChoice(`the field in ${place}`, field, ["version", "created", "modified", "value"]);
-  // An ordering of values only causes a warning, so it is not the fault that this function looks for.
+  // "<" and ">" are never the fault: they are valid for numbers, and for a value they only cause a warning. The choices
+  // below are those that the error recommends.
   if (!isOrdering(relation)) {
     checkChoice(`the relation in ${place}`, relation, field === "value" ? ["=", "!="] : ["=", "!=", "<", ">"]);
   }

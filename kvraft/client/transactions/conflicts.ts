@@ -1,6 +1,5 @@
 // Finds out on which keys a transaction conflicts. The reply to a failed commit does not say that, so the conditions of
-// consecutive attempts are compared. A condition says that a key or range is unchanged since the attempt read it, and
-// its `operand` is the revision that the read saw.
+// consecutive attempts are compared. A condition says that a key or range is unchanged since the attempt read it.
 
 import { KeyMap, KeySet } from "../../../runtime/index.js";
 import { ConditionAt, type Condition, type RangeCondition } from "../../commands.js";
@@ -13,7 +12,10 @@ const MAX_OPTIMISTIC_ATTEMPTS = 3;
  */
 const FAR_BEHIND = 8;
 
-/** Returns the revision that a read saw. The conditions of an attempt never compare values, so it is a number. */
+/**
+ * Returns the revision in a condition. For a key, that is the revision of its last change. For a range, it is the
+ * revision of the whole store at the time of the read.
+ */
 function revisionOf(condition: Condition | RangeCondition): number {
   return condition[ConditionAt.operand] as number;
 }
@@ -39,9 +41,7 @@ export class Conflicts {
     return this.#conditions.length > 0;
   }
 
-  /**
-   * Like `lastOutdated`, but a transaction with a single read needs no second attempt to tell which one was outdated.
-   */
+  /** The read that has most likely caused the last conflict. If the transaction has only one read, it is that one. */
   get suspect(): Condition | RangeCondition | undefined {
     return this.#conditions.length === 1 ? this.#conditions[0] : this.lastOutdated;
   }
@@ -62,8 +62,8 @@ export class Conflicts {
       const revision = revisionOf(condition);
       if (previous === undefined || revision === previous) continue;
 
-      // The first change is blamed. A range can seem changed after any write, but ranges come last among the
-      // conditions, so a range is blamed only if no single key has changed.
+      // The first change is blamed. A range seems changed after any write to the store, because its revision is the
+      // store's. But ranges come last among the conditions, so a range is blamed only if no single key has changed.
       this.lastOutdated ??= condition;
       this.#changed ??= new KeySet();
       this.#changed.add(key);

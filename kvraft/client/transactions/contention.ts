@@ -5,12 +5,18 @@
 // too. The lock is advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused,
 // the transaction just retries.
 //
-// A transaction can therefore wait in two places:
-// - In its own clerk, behind earlier calls on the same key. Its `claim` is its place in that order
-//   (transaction-order.ts). A read or commit that waits there, and has not been sent yet, is *held*.
-// - In a key's wait queue, behind the transactions of other clerks.
-// Its *turn* on a key lasts from the end of those waits to the reply to its commit. Under overload, a transaction that
-// cannot commit in time is *shed*: it gives up both places, and waits for its timeout (load-shedding.ts).
+// Suppose that clerk A runs the transactions A1 and A2 on one hot key, and clerk B runs B1 on it:
+//
+//     the key's wait queue     B1 (holds the lock)  ←  A1
+//     clerk A's call order                             A1  ←  A2
+//
+// A1 waits in the queue, behind other clerks. A2 waits in its own clerk, behind an earlier call on the key
+// (transaction-order.ts). A read or commit that waits in the clerk, and so has not been sent, is *held*.
+//
+// B1 waits for nothing. It has its *turn*, which lasts until the reply to its commit.
+//
+// Under overload, a waiting transaction that cannot commit in time is *shed*: it stops waiting in both places, and
+// fails at its timeout (load-shedding.ts).
 //
 // Each transaction has a `Contender`, and the contenders of a clerk share one `Contention`. For each attempt, the
 // contender is called in this order:
@@ -121,8 +127,8 @@ export class Contender {
     this.#locking.release();
     this.#heldCommit = commit;
 
-    // A read or commit waits on a key on which an earlier call comes first. A read also waits for the reply to an
-    // earlier write that has already been sent.
+    // Find the key that causes the wait. `claim` is the transaction's place in its clerk's call order. A commit waits
+    // only until the earlier calls on the key let it be sent. A read also waits for the replies to earlier writes.
     const { claim } = this.#order;
     const isRead = commit === undefined;
     const isBlocked = (key: string): boolean => !claim.isFirst(key) || (isRead && claim.followsWrite(key));
@@ -158,7 +164,7 @@ export class Contender {
     return explainTimeout({
       wait,
       waitKind: this.#waitKind,
-      // Only a commit without conditions proves this. Until the function has reached its commit, it may still read.
+      // The function may still read until it returns. So this is known only if it has got as far as a held commit.
       isWriteOnly: this.#heldCommit !== undefined && !this.#conflicts.hasConditions,
       conflicts: this.#conflicts.answeredCommits,
       outdated: this.#conflicts.suspect,
@@ -236,7 +242,8 @@ export class Contender {
     // Only a transaction with a timeout is ever shed, and that timeout aborts `signal`. The sleep below then rejects.
     if (this.#isShed) await untilAborted(signal as AbortSignal);
 
-    // A backoff that grew with each loss would favour the transactions that have waited least.
+    // A transaction that has just queued for its locks has waited already. The others back off, but not longer with
+    // each loss, which would favour the transactions that have waited least.
     const maxBackoffMs = this.#locking.losses < HOPELESS_LOSSES ? 1 : HOPELESS_BACKOFF_MS;
     const backoffMs = mustLock ? 0 : this.#shared.store.runtime.random.next() * maxBackoffMs;
     await this.#clock.sleep(backoffMs, signal);
@@ -297,8 +304,8 @@ export class Contender {
    */
   #passOnLocks(): void {
     if (this.#order.isBlocking) {
-      // The next transaction runs an attempt before it asks for the lock. It gets twice the time that this one's took,
-      // and at least a millisecond.
+      // The next transaction asks for the lock only after its first attempt. The lock is kept for twice the duration of
+      // this transaction's last attempt, plus a millisecond.
       const keepMs = 2 * this.#attemptMs + 1;
       this.#locking.handOver(keepMs);
     } else {
@@ -310,6 +317,8 @@ export class Contender {
   #waitFor(key: string, kind: WaitKind): void {
     // A read that the function did not await may be sent again after the transaction has ended.
     if (this.#isOver) return;
+
+    // The `KeyWaiter` of a shed transaction ignores further waits. The kind must keep describing the same wait.
     if (!this.#isShed) this.#waitKind = kind;
     this.#waiter ??= new KeyWaiter(this.#clock, this.#shared.contendedKeys, key, {
       beganAt: this.#beganAt,

@@ -9,9 +9,9 @@
 // of the sums. So a commit with increments counts as final only once the store has answered some commit with
 // increments, which shows that it supports them.
 //
-// In a sharded store that is tracked for each shard, because the groups may differ in their versions. A shard may later
-// move to a group with a lower version. The router notices that before it sends the later writes, and makes them wait
-// for the transaction again (`KeyOrder.reclaim` in service/client/key-order.ts).
+// In a sharded store, each shard lives in one of several Raft groups, whose versions may differ. So the support is
+// tracked for each shard. If a shard moves to a group with a lower version, the client notices that before it sends the
+// later writes. It then makes them wait for the transaction again (service/client/key-order.ts).
 
 import { Internal } from "../../../runtime/index.js";
 import type { Claim, Span } from "../../../service/internal.js";
@@ -35,9 +35,11 @@ export class FinalCommits {
    * keys that it writes. `answer` resolves to the commit's result, or to null if the commit is cancelled.
    */
   add(claim: Claim, span: Span, answer: Promise<unknown>): void {
+    // `commuting` is the set of keys that the commit only increments (`spanOfCommit` in transactor.ts).
     const hasIncrements = span[Internal.commuting] !== undefined;
     if (!hasIncrements) return claim.yieldKeys();
 
+    // All keys of a transaction are in one shard, so any of them tells which.
     const key = span.keys[0] as string;
     if (this.#shardsWithIncrements.has(this.#shardOf(key))) return claim.yieldKeys();
 

@@ -26,7 +26,10 @@ const SAMPLE_WEIGHT = 1 / 4;
 const MAX_RESERVE_SHARE = 3 / 4;
 const TIMER_RESOLUTION_MS = 1;
 
-/** The commits to a key that have failed since the last one succeeded. */
+/**
+ * The commits to a key that have failed since the last one succeeded. If a waiter times out, this explains why the
+ * transactions ahead of it took so long (timeout-cause.ts).
+ */
 export interface LosingStreak {
   readonly commits: number;
   /** The read that was last found to be outdated, if that is known. It may be of another key. */
@@ -56,6 +59,7 @@ class ContendedKey {
   }
 
   addSample(sampleMs: number): void {
+    // The first sample initializes the mean.
     this.#meanMs ||= sampleMs;
     // A single pause, such as an election, must not shed most of the queue.
     const ms = Math.min(sampleMs, 2 * this.turnMs);
@@ -128,7 +132,10 @@ export interface WaitingTransaction {
 /** The state of a transaction's wait at its timeout. */
 export interface WaitReport {
   readonly key: string;
-  /** How many of the clerk's transactions waited for the key, this one included. */
+  /**
+   * How many of the clerk's transactions waited for the key, this one included. They are counted when the wait begins
+   * and at the timeout, and this is the larger count.
+   */
   readonly waiters: number;
   /** Whether the transaction still waited, or had been shed. */
   readonly isWaiting: boolean;
@@ -172,6 +179,7 @@ export class KeyWaiter {
       this.#keys.leave(this.#contended, this.#clock.now());
       this.#contended = this.#join(key);
     }
+    // Even the first check runs from a timer, so the transaction is never shed while it is still setting up its wait.
     if (this.#deadline !== Infinity) this.#scheduleCheck(0);
   }
 
@@ -237,7 +245,7 @@ export class KeyWaiter {
   end(): void {
     const now = this.#clock.now();
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
-    // If this transaction was at the head of the queue, the next waiter's turn begins now.
+    // If no earlier write of the clerk was ahead of this transaction, the turn of the clerk's next waiter begins now.
     if (!this.isShed && !this.#transaction.isBehind(this.#contended.key)) this.#contended.turnBeganAt = now;
     this.#keys.leave(this.#contended, now);
   }
