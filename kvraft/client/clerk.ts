@@ -313,7 +313,7 @@ export class PlainClerk implements Clerk {
     otherwise: readonly TxnOp[] = [],
     options: KvCallOptions = {},
   ): Promise<TxnResult> {
-    return await compare(this.client, this.runtime, [comparisons, then, otherwise], options);
+    return await compare(this.client, this.runtime, comparisons, then, otherwise, options);
   }
 
   async lease(options: LeaseOptions = {}): Promise<Lease> {
@@ -469,7 +469,7 @@ export class PlainClerk implements Clerk {
    * Like `entry`, for a caller that needs only the value. While this clerk has writes of the key in flight, the read
    * can be answered from their results, as a `get` can. The entry's other fields are then not reliable.
    */
-  entryForValue(key: string, options: CallOptions): Promise<Pick<Entry, "key" | "value"> | null> {
+  readValue(key: string, options: CallOptions): Promise<Pick<Entry, "key" | "value"> | null> {
     return this.#entry("entry", key, options, "value");
   }
 }

@@ -2,7 +2,7 @@
 // to expire keys and run jobs. This interceptor (call-table.ts) delays the test's next calls until that is done.
 
 import type { FakeTime } from "../../runtime/index.js";
-import type { Interceptor, Method } from "./call-table.js";
+import { isWatchOrJob, returnsPromise, type Interceptor, type Method } from "./call-table.js";
 import { ownOf } from "./values.js";
 
 /** Makes a program's calls wait until a store that follows fake timers has caught up with them. */
@@ -11,22 +11,20 @@ export function fakeTimeGate(fake: FakeTime): Interceptor {
   return (call, dispatch) => {
     if (call.isInternal) return dispatch(call);
 
-    const { returns, waits, takesBytes } = call.facts;
-    if (returns === "job") gate.countRunsOfJob(call.args);
+    const { facts } = call;
+    if (facts.returns === "job") gate.wrapJobToCountRuns(call.args);
     const settled = gate.enter();
     if (settled === undefined) return dispatch(call);
 
-    const returnsPromise = returns === undefined;
-    if (returnsPromise) {
+    if (returnsPromise(facts)) {
       // The caller may modify its byte arrays while the call is delayed.
-      const args = takesBytes ? (withCopiedBytes(call.args) as unknown[]) : call.args;
+      const args = facts.takesBytes ? (withCopiedBytes(call.args) as unknown[]) : call.args;
       return settled.then(() => dispatch({ ...call, args }));
     }
 
     // The remaining methods must return at once. A watch or a job is open-ended, so it starts without a delay. A scan
     // is delayed at each step of its iterator.
-    const isWatchOrJob = waits === true;
-    if (isWatchOrJob) return dispatch(call);
+    if (isWatchOrJob(facts)) return dispatch(call);
     return delayedUntil(settled, dispatch(call) as AsyncIterable<unknown>);
   };
 }
@@ -77,7 +75,7 @@ class Gate {
   }
 
   /** Replaces the job in the arguments of `every` with one whose runs are counted. */
-  countRunsOfJob(args: unknown[]): void {
+  wrapJobToCountRuns(args: unknown[]): void {
     const job = args[JOB_AT];
     if (typeof job !== "function") return;
     args[JOB_AT] = async (run: unknown): Promise<unknown> => {

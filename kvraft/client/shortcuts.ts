@@ -46,7 +46,9 @@ export function readValue(
   key: string,
   options: CallOptions,
 ): Promise<Pick<Entry, "value"> | null> {
-  return dispatchAs(facade, "entry", (...args) => facade.plain.entryForValue(...args), key, options);
+  const read = (...args: [string, CallOptions]): Promise<Pick<Entry, "value"> | null> =>
+    facade.plain.readValue(...args);
+  return dispatchAs(facade, "entry", read, key, options);
 }
 
 /**

@@ -89,25 +89,31 @@ export function ownOf<T>(value: T): T | Uint8Array {
  * @throws InvalidArgumentError if JSON cannot represent the value.
  */
 export function toJson(call: string, value: unknown, runtime: Pick<Runtime, "warn">): string {
-  const check = (_key: string, part: unknown): unknown => {
+  const checkPart = (_key: string, part: unknown): unknown => {
     refuseOpaque(part);
-    const loss = lossOf(part);
-    if (loss !== undefined) warnOnce(runtime, loss, `${call} ${loss}`);
+    const warning = describeLoss(part);
+    if (warning !== undefined) warnOnce(runtime, /* topic: */ warning, `${call} ${warning}`);
     return part;
   };
 
-  let why = `it is ${value === undefined ? "undefined" : `a ${typeof value}`}`;
   try {
     const text = JSON.stringify(value) as string | undefined;
     if (text !== undefined) {
       // A replacer is slow, so it runs in a second pass, and only if something may have lost its contents.
       const mayHaveLostContents = text.includes("{}") || hasError(value);
-      return mayHaveLostContents ? JSON.stringify(value, check) : text;
+      return mayHaveLostContents ? JSON.stringify(value, checkPart) : text;
     }
   } catch (error) {
-    why = error instanceof Error ? error.message : String(error);
+    // The error comes from `refuseOpaque`, or from `JSON.stringify` itself, as for a cycle or a bigint.
+    throw cannotConvert(call, error instanceof Error ? error.message : String(error));
   }
-  throw new InvalidArgumentError(`${call} cannot convert the value to JSON (${why}); pass plain data`);
+
+  // `JSON.stringify` has returned undefined, as it does for undefined, a function or a symbol.
+  throw cannotConvert(call, value === undefined ? "it is undefined" : `it is a ${typeof value}`);
+}
+
+function cannotConvert(call: string, why: string): InvalidArgumentError {
+  return new InvalidArgumentError(`${call} cannot convert the value to JSON (${why}); pass plain data`);
 }
 
 /**
@@ -120,15 +126,17 @@ function hasError(value: unknown): boolean {
 }
 
 /** Describes what `JSON.stringify` loses of a built-in object that keeps its contents in no enumerable fields. */
-function lossOf(value: unknown): string | undefined {
+function describeLoss(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null) return undefined;
   if (value instanceof Error) {
     return "stores an Error without its name, message and stack; copy those into a plain object";
   }
   const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
-  if (["Object", "Array", "String", "Number", "Boolean"].includes(type) || Object.keys(value).length > 0) {
-    return undefined;
-  }
+  const isPlainData = ["Object", "Array", "String", "Number", "Boolean"].includes(type);
+  if (isPlainData) return undefined;
+  const hasEnumerableFields = Object.keys(value).length > 0;
+  if (hasEnumerableFields) return undefined;
+
   const advice = "entries" in value ? "use Object.fromEntries(value)" : "convert it to plain data";
   return `stores an object of type ${type} as {}; ${advice}`;
 }

@@ -5,7 +5,10 @@ const warned = new WeakMap<object, Set<string>>();
 
 /** Gives a Clerk's first warning on a topic, so that a busy program does not fill its log. */
 export function warnOnce(runtime: Pick<Runtime, "warn">, topic: string, message: string): void {
-  if (warned.get(runtime)?.has(topic) === true) return;
-  warned.set(runtime, (warned.get(runtime) ?? new Set<string>()).add(topic));
+  const topics = warned.get(runtime) ?? new Set<string>();
+  if (topics.has(topic)) return;
+
+  topics.add(topic);
+  warned.set(runtime, topics);
   runtime.warn?.(message);
 }

@@ -51,19 +51,19 @@ export async function commit(
   // Sums cannot help a large transaction, because any version that allows its size also has increments.
   const needsSums = hasIncrements && host.lacksIncrements && !isLarge;
 
-  if (!needsSums) {
-    try {
-      return await host.commit(conditions, writes);
-    } catch (error) {
-      if (isLarge) throw explainLargeTransaction(error, describeSize(reads, writes.length));
-      const areIncrementsUnsupported = hasIncrements && error instanceof VersionError && !error.maybeApplied;
-      if (!areIncrementsUnsupported) throw error;
-      host.lacksIncrements = true;
-      host.onLackingIncrements();
-    }
+  if (needsSums) return await commitSums(host, readSet, conditions, writes);
+
+  try {
+    return await host.commit(conditions, writes);
+  } catch (error) {
+    if (isLarge) throw explainLargeTransaction(error, describeSize(reads, writes.length));
+    const areIncrementsUnsupported = hasIncrements && error instanceof VersionError && !error.maybeApplied;
+    if (!areIncrementsUnsupported) throw error;
   }
 
-  // The cluster version has no increments.
+  // The commit has just shown that the cluster version has no increments.
+  host.lacksIncrements = true;
+  host.onLackingIncrements();
   return await commitSums(host, readSet, conditions, writes);
 }
 
@@ -111,13 +111,14 @@ async function commitSums(
   const found = await Promise.all(incrementedKeys(writes).map(readLatest));
 
   const checked = [...conditions];
-  for (const [key, [, row]] of found) {
+  for (const [key, entry] of found) {
+    const [, row] = entry;
     const condition = unchanged(key, row);
     const earlier = readSet.get(key);
     if (earlier === undefined) {
       // Adding it at the front keeps the conditions of ranges last, which conflicts.ts relies on.
       checked.unshift(condition);
-    } else if (earlier.join() !== condition.join()) {
+    } else if (!isSameCondition(earlier, condition)) {
       // The key has changed since the function read it, and the commit might not notice. Suppose that the function saw
       // no key, this read sees one, and it is deleted again. The condition "absent" then holds, but the sum is wrong.
       return false;
@@ -132,6 +133,11 @@ async function commitSums(
   const areReadsCurrent = await host.commit(checked, []);
   if (areReadsCurrent) throw errorOfIncrement(writes, sums.refusal);
   return false;
+}
+
+/** The conditions of `unchanged` consist of strings and numbers, so they can be compared as text. */
+function isSameCondition(a: Condition, b: Condition): boolean {
+  return a.join() === b.join();
 }
 
 /**

@@ -51,7 +51,9 @@ export interface TxnResult {
 export async function compare(
   client: StoreClient,
   runtime: Runtime,
-  [comparisons, then, otherwise]: readonly [readonly Comparison[], readonly TxnOp[], readonly TxnOp[]],
+  comparisons: readonly Comparison[],
+  then: readonly TxnOp[],
+  otherwise: readonly TxnOp[],
   options: KvCallOptions,
 ): Promise<TxnResult> {
   const name = "compare";

@@ -28,14 +28,18 @@ export class Conflicts {
    * Counts the commits that the store has answered. While the transaction is still running, all of them have failed.
    */
   answeredCommits = 0;
-  /** The condition of the last read that was found to be outdated. */
-  lastOutdated: Condition | RangeCondition | undefined;
-  /** The conditions that were last passed to `compare`. */
+  #lastOutdated: Condition | RangeCondition | undefined;
+  /** The conditions that were last passed to `recordReads`. */
   #conditions: readonly (Condition | RangeCondition)[] = [];
   /** The keys that the transaction read and that other writers changed between two of its attempts. */
   #changed: KeySet | undefined;
   /** The most revisions by which one of those keys has advanced between two attempts. */
   #longestAdvance = 0;
+
+  /** The condition of the last read that was found to be outdated. */
+  get lastOutdated(): Condition | RangeCondition | undefined {
+    return this.#lastOutdated;
+  }
 
   get hasConditions(): boolean {
     return this.#conditions.length > 0;
@@ -46,8 +50,14 @@ export class Conflicts {
     return this.#conditions.length === 1 ? this.#conditions[0] : this.lastOutdated;
   }
 
-  /** Notes the conditions of an attempt, and how they differ from those of the previous one. */
-  compare(conditions: readonly (Condition | RangeCondition)[]): void {
+  /** Notes an attempt that is bound to fail, and sends no commit. `outdated` is the read at fault, if that is known. */
+  recordDoomedAttempt(outdated: Condition | RangeCondition | undefined): void {
+    this.#lastOutdated = outdated;
+  }
+
+  /** Notes the reads of an attempt. How they differ from those of the previous attempt shows why that one failed. */
+  recordReads(conditions: readonly (Condition | RangeCondition)[]): void {
+    this.#lastOutdated = undefined;
     if (this.hasConditions) this.#noteChanges(conditions);
     this.#conditions = conditions;
   }
@@ -55,7 +65,6 @@ export class Conflicts {
   #noteChanges(conditions: readonly (Condition | RangeCondition)[]): void {
     const previousRevisions = new KeyMap(this.#conditions.map((each) => [each[ConditionAt.key], revisionOf(each)]));
 
-    this.lastOutdated = undefined;
     for (const condition of conditions) {
       const key = condition[ConditionAt.key];
       const previous = previousRevisions.get(key);
@@ -64,7 +73,7 @@ export class Conflicts {
 
       // The first change is blamed. A range seems changed after any write to the store, because its revision is the
       // store's. But ranges come last among the conditions, so a range is blamed only if no single key has changed.
-      this.lastOutdated ??= condition;
+      this.#lastOutdated ??= condition;
       this.#changed ??= new KeySet();
       this.#changed.add(key);
       this.#longestAdvance = Math.max(this.#longestAdvance, revision - previous);

@@ -34,7 +34,7 @@ import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../c
 import { show } from "../../errors.js";
 import { Conflicts } from "./conflicts.js";
 import { HeldCommits } from "./held-commits.js";
-import { ContendedKeys, KeyWaiter } from "./load-shedding.js";
+import { ContendedKeys, KeyWaiter, NOT_WAITING } from "./load-shedding.js";
 import { Locking, MAX_QUEUES } from "./locking.js";
 import { explainTimeout, RANGE_ADVICE, type WaitKind } from "./timeout-cause.js";
 import type { TransactionOrder } from "./transaction-order.js";
@@ -166,12 +166,13 @@ export class Contender {
       waitKind: this.#waitKind,
       // The function may still read until it returns. So this is known only if it has got as far as a held commit.
       isWriteOnly: this.#heldCommit !== undefined && !this.#conflicts.hasConditions,
-      conflicts: this.#conflicts.answeredCommits,
+      // The transaction is still running, so all its commits that were answered have failed.
+      failedCommits: this.#conflicts.answeredCommits,
+      failedAttemptMs: this.#answeredAttemptMs,
       outdated: this.#conflicts.suspect,
       losesToTransactions: othersQueueForKey && !hasLostWithLocks,
       isStarved: this.#locking.losses >= HOPELESS_LOSSES,
       attemptMs: this.#attemptMs,
-      failedAttemptMs: this.#answeredAttemptMs,
       timeoutMs: this.#timeoutMs,
     });
   }
@@ -188,32 +189,33 @@ export class Contender {
   ): boolean {
     if (this.#isShed) return false;
     this.#writtenKeys = written.slice(0, MAX_QUEUES);
-    this.#locking.conditions = conditions;
+    this.#locking.recordReads(conditions);
 
     // If an earlier call of this clerk is about to write a key that was read, the commit would fail. The retry's read
     // waits for that write.
     const doomedRead = conditions.find(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE));
-    this.#conflicts.lastOutdated = doomedRead;
-    if (isStale || doomedRead !== undefined) return false;
+    if (isStale || doomedRead !== undefined) {
+      this.#conflicts.recordDoomedAttempt(doomedRead);
+      return false;
+    }
+    this.#conflicts.recordReads(conditions);
 
-    // The conflict of the previous attempt, if there was one, shows in how its reads differ from these.
-    this.#conflicts.compare(conditions);
-
-    // A commit without conditions cannot conflict, but it queues too, or it would starve the transactions that read.
-    const mustQueueFirst = this.#wantLocks(this.#writtenKeysWithQueue());
-    if (mustQueueFirst) return false;
+    // If others queue for a written key, the transaction must join them first. One that has read nothing cannot
+    // conflict, but it queues too, or it would starve the transactions that read.
+    const hasAddedLocks = this.#addWantedLocks(this.#writtenKeysWithQueue());
+    if (hasAddedLocks) return false;
 
     this.#lookForQueues();
     return true;
   }
 
-  /** Reports the commit to `WaitQueues`, which now and then checks whether other readers queue for the written keys. */
+  /** Reports the commit to `WaitQueues`, which now and then checks whether others queue for the written keys. */
   #lookForQueues(): void {
     const isRetry = this.#conflicts.failedAttempts > 0;
     for (const key of this.#writtenKeys) {
-      // This transaction's own place in the queue must not count as another reader.
-      const ownReaders = this.#locking.holdsAsReader(key) ? 1 : 0;
-      this.#shared.queues.onCommit(key, isRetry, ownReaders);
+      // The check looks for waiters that read the key. If this transaction is such a waiter, it must not find itself.
+      const isReadingWaiter = this.#locking.holdsAsReader(key);
+      this.#shared.queues.onCommit(key, isRetry, isReadingWaiter);
     }
   }
 
@@ -221,7 +223,7 @@ export class Contender {
   onCommitSent(): void {
     if (this.#locking.state !== "holding") return;
     // If a later call of this clerk waits for this transaction, it may be a transaction that takes the locks over.
-    if (this.#order.isBlocking) return;
+    if (this.#order.hasBlockedCalls) return;
 
     const othersAreQueuing = this.#writtenKeysWithQueue().length > 0;
     if (othersAreQueuing) this.#locking.releaseEarly();
@@ -231,8 +233,8 @@ export class Contender {
   async beforeRetry({ signal }: CallOptions): Promise<void> {
     this.#onFailedAttempt();
 
-    this.#wantLocks(this.#writtenKeysWithQueue());
-    this.#wantLocks(this.#conflicts.keysToQueueFor());
+    this.#addWantedLocks(this.#writtenKeysWithQueue());
+    this.#addWantedLocks(this.#conflicts.keysToQueueFor());
     const mustLock = this.#locking.lacksLocks && this.#mayQueue;
     if (mustLock) {
       await this.#locking.acquire(this.#beganAt, signal, (key) => this.#waitFor(key, "lock"));
@@ -275,7 +277,7 @@ export class Contender {
 
   #onFailedAttempt(): void {
     if (this.#isCommitAnswered) {
-      for (const key of this.#writtenKeys) this.#shared.contendedKeys.onLost(key, this.#conflicts.suspect);
+      for (const key of this.#writtenKeys) this.#shared.contendedKeys.onCommitFailed(key, this.#conflicts.suspect);
     }
     this.#isCommitAnswered = false;
 
@@ -285,10 +287,12 @@ export class Contender {
     }
 
     this.#locking.onFailedAttempt();
-    // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its
-    // locks.
-    const hasGivenUpPlace = this.#order.onFailedAttempt();
-    if (hasGivenUpPlace) this.#locking.release();
+    this.#order.onFailedAttempt();
+    if (this.#order.mustGiveWay) {
+      // The clerk's later transactions stop waiting for this one, and they may need its locks.
+      this.#order.claim.release();
+      this.#locking.release();
+    }
 
     this.#conflicts.failedAttempts++;
     const isWarningDue = this.#conflicts.failedAttempts >= WARN_AFTER_ATTEMPTS && !this.#hasWarned;
@@ -303,7 +307,7 @@ export class Contender {
    * if a later call of this clerk is waiting, the lock is kept for a while, for the next transaction to take over.
    */
   #passOnLocks(): void {
-    if (this.#order.isBlocking) {
+    if (this.#order.hasBlockedCalls) {
       // The next transaction asks for the lock only after its first attempt. The lock is kept for twice the duration of
       // this transaction's last attempt, plus a millisecond.
       const keepMs = 2 * this.#attemptMs + 1;
@@ -323,19 +327,30 @@ export class Contender {
     this.#waiter ??= new KeyWaiter(this.#clock, this.#shared.contendedKeys, key, {
       beganAt: this.#beganAt,
       timeoutMs: this.#timeoutMs,
-      isBehind: (contendedKey) => this.#order.claim.followsWrite(contendedKey, this.#waitKind === "range"),
+      followsWrite: (contendedKey) => this.#followsWrite(contendedKey),
       turnsNeeded: (contendedKey) => this.#turnsNeeded(contendedKey),
-      onShed: () => {
-        this.#locking.cancelWait();
-        if (this.#heldCommit !== undefined) this.#shared.heldCommits.cancel(this.#heldCommit);
-        this.#passOnLocks();
-        this.#order.claim.release();
-      },
+      onShed: () => this.#onShed(),
     });
     this.#waiter.waitFor(key);
   }
 
-  /** Estimates how many turns the transaction needs once its wait for `key` is over. Returns 0 if it is not waiting. */
+  /** Leaves the wait queue and the clerk's call order, so that the transactions behind this one move up. */
+  #onShed(): void {
+    this.#locking.cancelWait();
+    if (this.#heldCommit !== undefined) this.#shared.heldCommits.cancel(this.#heldCommit);
+    this.#passOnLocks();
+    this.#order.claim.release();
+  }
+
+  /**
+   * Whether an earlier call of this clerk is about to write the key, or in the range, that the transaction waits for.
+   */
+  #followsWrite(keyOrPrefix: string): boolean {
+    const isPrefix = this.#waitKind === "range";
+    return this.#order.claim.followsWrite(keyOrPrefix, isPrefix);
+  }
+
+  /** Estimates how many turns the transaction needs once its wait for `key` is over. */
   #turnsNeeded(key: string): number {
     // A transaction that is already in the wait queue needs only its own turn.
     if (this.#locking.state === "queuing") return 1;
@@ -343,8 +358,8 @@ export class Contender {
     // Within its clerk, a transaction waits for earlier writes. Its commit is also held by earlier calls that only
     // read.
     const isCommitHeld = this.#heldCommit?.isHeld === true && !this.#heldCommit.isOver;
-    const waitsInClerk = isCommitHeld || this.#order.claim.followsWrite(key, this.#waitKind === "range");
-    if (!waitsInClerk) return 0;
+    const waitsInClerk = isCommitHeld || this.#followsWrite(key);
+    if (!waitsInClerk) return NOT_WAITING;
 
     // If other clerks queue for the key, the transaction still has to join them afterwards.
     return this.#shared.queues.hasQueue(key) ? 1 + TURNS_TO_LOCK : 1;
@@ -365,7 +380,7 @@ export class Contender {
    * Adds keys to those that are locked before the next attempt, if the transaction may queue. Returns whether any is
    * new.
    */
-  #wantLocks(keys: readonly string[]): boolean {
+  #addWantedLocks(keys: readonly string[]): boolean {
     return keys.length > 0 && this.#mayQueue && this.#locking.want(keys);
   }
 }

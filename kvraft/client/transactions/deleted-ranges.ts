@@ -23,16 +23,19 @@ export class DeletedRanges {
 
   add(span: Span, position: number): void {
     // `to` is exclusive, and "" means that the range has no upper bound.
-    const [from, to] = boundsOf(span.map(toByteString) as unknown as Span);
+    const [prefix, spanFrom, spanTo] = span;
+    const [from, to] = boundsOf([toByteString(prefix), toByteString(spanFrom), toByteString(spanTo)]);
     if (to !== "" && to <= from) return;
 
-    // The new interval replaces those from index `first` to index `last`.
+    // The new interval replaces all that start between `from` and `to`, both included. If the range has an upper bound,
+    // the old interval that contains `to` continues from there.
     const first = bisect(0, this.#intervals.length, (at) => this.#at(at).start >= from);
-    const added = [{ start: from, position }];
-    // The old interval that contains `to` continues from there.
     const last = to === "" ? this.#intervals.length - 1 : this.#indexOf(to);
+    const added = [{ start: from, position }];
     if (to !== "") added.push({ start: to, position: this.#at(last).position });
-    this.#intervals.splice(first, last + 1 - first, ...added);
+
+    const replacedCount = last + 1 - first;
+    this.#intervals.splice(first, replacedCount, ...added);
   }
 
   positionOf(key: string): number {

@@ -35,7 +35,10 @@ export class HeldCommits {
   /** Cancels the held commits that have read a key which another transaction has just written. */
   cancelReadersOf(committed: readonly SimpleOp[]): void {
     if (this.#byReadKey.size === 0) return;
-    for (const [, key] of committed) for (const commit of this.#byReadKey.get(key) ?? []) this.cancel(commit);
+    for (const [, key] of committed) {
+      const readers = this.#byReadKey.get(key) ?? [];
+      for (const commit of readers) this.cancel(commit);
+    }
   }
 
   /**

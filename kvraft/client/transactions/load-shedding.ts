@@ -101,7 +101,7 @@ export class ContendedKeys {
   }
 
   /** Tells the waiters for `key` that a commit to it has failed, because the read `outdated` was changed. */
-  onLost(key: string, outdated: Condition | RangeCondition | undefined): void {
+  onCommitFailed(key: string, outdated: Condition | RangeCondition | undefined): void {
     const contended = this.#byKey.get(key);
     if (contended === undefined) return;
     const streak = contended.losingStreak;
@@ -114,17 +114,17 @@ export class ContendedKeys {
   }
 }
 
+/** The result of `turnsNeeded` for a transaction that is not waiting, and so has the turn now. */
+export const NOT_WAITING = 0;
+
 /** The transaction of a `KeyWaiter`. */
 export interface WaitingTransaction {
   readonly beganAt: number;
   /** Infinity if the transaction has no timeout. */
   readonly timeoutMs: number;
   /** Returns whether the transaction waits for an earlier write of its clerk. */
-  isBehind(key: string): boolean;
-  /**
-   * Returns the time that the transaction will need once its wait is over, measured in turns. Returns 0 if it is not
-   * waiting, which means that it has the turn now.
-   */
+  followsWrite(key: string): boolean;
+  /** Returns the time that the transaction will need once its wait is over, measured in turns, or `NOT_WAITING`. */
   turnsNeeded(key: string): number;
   onShed(): void;
 }
@@ -203,7 +203,7 @@ export class KeyWaiter {
    * because the transaction's own turn took most of its time.
    */
   onTimeout(): WaitReport | undefined {
-    const isInTurn = !this.isShed && this.#transaction.turnsNeeded(this.#contended.key) === 0;
+    const isInTurn = !this.isShed && this.#transaction.turnsNeeded(this.#contended.key) === NOT_WAITING;
 
     // A timeout in a turn has wasted that turn, and a shed waiter shows that the overload lasts. A waiter that times
     // out in the queue has cost the others nothing.
@@ -246,7 +246,7 @@ export class KeyWaiter {
     const now = this.#clock.now();
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
     // If no earlier write of the clerk was ahead of this transaction, the turn of the clerk's next waiter begins now.
-    if (!this.isShed && !this.#transaction.isBehind(this.#contended.key)) this.#contended.turnBeganAt = now;
+    if (!this.isShed && !this.#transaction.followsWrite(this.#contended.key)) this.#contended.turnBeganAt = now;
     this.#keys.leave(this.#contended, now);
   }
 
@@ -273,12 +273,15 @@ export class KeyWaiter {
     const now = this.#clock.now();
     const leftMs = this.#deadline - now;
     const turns = this.#transaction.turnsNeeded(contended.key);
-    if (turns === 0) return;
+    if (turns === NOT_WAITING) return;
 
     const reserveMs = Math.min(turns * contended.turnMs, MAX_RESERVE_SHARE * this.#transaction.timeoutMs);
     if (leftMs > reserveMs + TIMER_RESOLUTION_MS) {
-      // The estimate changes during the wait, so a long wait is checked again halfway.
-      this.#scheduleCheck(Math.max(TIMER_RESOLUTION_MS, Math.min(leftMs - reserveMs, leftMs / 2)));
+      // The next check is due when only the reserve is left. But the estimate changes during the wait, so a long wait
+      // is checked again halfway.
+      const untilReserveMs = leftMs - reserveMs;
+      const delayMs = Math.min(untilReserveMs, leftMs / 2);
+      this.#scheduleCheck(Math.max(TIMER_RESOLUTION_MS, delayMs));
     } else if (now < contended.overloadedUntil) {
       this.isShed = true;
       this.#transaction.onShed();

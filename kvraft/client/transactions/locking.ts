@@ -50,11 +50,8 @@ function canHaveLocks(state: State): state is Queuing | Holding {
 }
 
 export class Locking {
-  /**
-   * What the last attempt has read. The owner of this object sets it before each commit. The transaction queues for
-   * these keys as a *reader*, and for any other key as an *overwriter*, which writes the key without reading it.
-   */
-  conditions: readonly (Condition | RangeCondition)[] = NONE;
+  /** What the last attempt has read. */
+  #reads: readonly (Condition | RangeCondition)[] = NONE;
   readonly #queues: WaitQueues;
   readonly #clock: Clock;
   #state: State = OPTIMISTIC;
@@ -80,6 +77,14 @@ export class Locking {
 
   get lacksLocks(): boolean {
     return this.#wanted.length > this.#locks.length;
+  }
+
+  /**
+   * Notes what an attempt has read. The transaction queues for these keys as a *reader*. For any other key it queues
+   * as an *overwriter*, which writes the key without reading it.
+   */
+  recordReads(conditions: readonly (Condition | RangeCondition)[]): void {
+    this.#reads = conditions;
   }
 
   holdsAsReader(key: string): boolean {
@@ -175,7 +180,7 @@ export class Locking {
 
   #hasRead(key: string): boolean {
     // The condition of a listed range has the marker `RANGE`, and begins with a prefix instead of a key.
-    return this.conditions.some(([keyOrPrefix, marker]) =>
+    return this.#reads.some(([keyOrPrefix, marker]) =>
       marker === RANGE ? key.startsWith(keyOrPrefix) : key === keyOrPrefix,
     );
   }

@@ -24,7 +24,7 @@ export interface Setbacks {
   /** Whether it is known to read nothing. */
   readonly isWriteOnly: boolean;
   /** How many of its commits have failed, because something that it had read was changed. */
-  readonly conflicts: number;
+  readonly failedCommits: number;
   /** The read that was last found to be outdated, if that is known. */
   readonly outdated: Condition | RangeCondition | undefined;
   /**
@@ -58,24 +58,33 @@ export const RANGE_ADVICE =
 
 /** Returns the explanation for the timeout's message, or undefined if no other call is to blame. */
 export function explainTimeout(setbacks: Setbacks): string | undefined {
-  const { wait, waitKind, conflicts } = setbacks;
+  const { wait, waitKind, failedCommits, attemptMs, timeoutMs } = setbacks;
   if (wait === undefined) {
-    return conflicts > 0 && !isSlow(setbacks.attemptMs, setbacks) ? blameConflicts(setbacks) : undefined;
+    // If the current attempt has used up most of the time, the transaction itself is to blame.
+    if (failedCommits === 0 || isSlow(attemptMs, timeoutMs)) return undefined;
+    return blameConflicts(setbacks);
   }
+  return waitKind === "lock" ? explainWaitForLock(wait, setbacks) : explainWaitInClerk(wait, setbacks);
+}
 
-  // The transaction waited for a lock, behind other Clerks.
-  const place = placeOf(wait.key, waitKind === "range");
-  if (waitKind === "lock") {
-    if (conflicts > 0 && !setbacks.losesToTransactions) return blameConflicts(setbacks);
-    return `It queued for ${place} behind the transactions of other Clerks. ${INCREMENT_ADVICE}`;
-  }
+/** The transaction waited for a key's lock, behind other Clerks. */
+function explainWaitForLock(wait: WaitReport, setbacks: Setbacks): string {
+  if (setbacks.failedCommits > 0 && !setbacks.losesToTransactions) return blameConflicts(setbacks);
+  const place = placeOf(wait.key, /* isPrefix: */ false);
+  return `It queued for ${place} behind the transactions of other Clerks. ${INCREMENT_ADVICE}`;
+}
 
-  // The transaction waited behind calls of its own Clerk. A first attempt often reads a key before one of those calls
-  // writes it. So a single conflict is not blamed if the wait was real: it still lasted at the timeout, or other
-  // transactions had turns during it.
-  const toleratedConflicts = wait.isWaiting || wait.othersHadTurns ? 1 : 0;
-  if (conflicts > toleratedConflicts) return blameConflicts(setbacks);
+/** The transaction waited behind calls of its own Clerk. */
+function explainWaitInClerk(wait: WaitReport, setbacks: Setbacks): string {
+  const place = placeOf(wait.key, /* isPrefix: */ setbacks.waitKind === "range");
 
+  // A first attempt often reads a key just before an earlier call of the Clerk writes it. So one failed commit is
+  // normal for a transaction that has really had to wait.
+  const hasReallyWaited = wait.isWaiting || wait.othersHadTurns;
+  const normalFailures = hasReallyWaited ? 1 : 0;
+  if (setbacks.failedCommits > normalFailures) return blameConflicts(setbacks);
+
+  // The commits of the transactions ahead may have failed again and again.
   if (wait.losingStreak !== undefined && wait.losingStreak.commits >= MIN_LOSING_STREAK) {
     const changed = placeOfRead(wait.losingStreak.outdated);
     return `It waited for ${place} behind transactions that keep losing to other writers of ${changed}. ${WRITES_ADVICE}`;
@@ -83,30 +92,36 @@ export function explainTimeout(setbacks: Setbacks): string | undefined {
 
   // If no other transaction had a turn, the cause may be one slow call ahead, and not the number of waiters.
   if (!wait.othersHadTurns) return `It waited for earlier calls of this Clerk on ${place}. ${LOAD_ADVICE}`;
+
+  // A transaction that reads nothing is not adding to a number, so `incrementOnCommit` cannot replace it.
   const advice = setbacks.isWriteOnly ? LOAD_ADVICE : INCREMENT_ADVICE;
   return `It contended for ${place}, for which ${wait.waiters} of this Clerk's transactions were waiting. ${advice}`;
 }
 
 function blameConflicts(setbacks: Setbacks): string {
-  const { conflicts, failedAttemptMs } = setbacks;
-  const place = placeOfRead(setbacks.outdated);
-  if (isSlow(failedAttemptMs, setbacks)) {
+  const { failedCommits, failedAttemptMs, outdated, timeoutMs } = setbacks;
+  const place = placeOfRead(outdated);
+  if (isSlow(failedAttemptMs, timeoutMs)) {
     return (
       `One attempt took ${Math.round(failedAttemptMs)} ms, which left too little time to run again ` +
       `after another writer changed ${place}. Make the transaction quicker, or raise timeoutMs`
     );
   }
   const keyAdvice = setbacks.isStarved ? STARVATION_ADVICE : WRITES_ADVICE;
-  const advice = setbacks.outdated?.[ConditionAt.field] === RANGE ? RANGE_ADVICE : keyAdvice;
-  return `Other writers changed ${place} after it had read there, so ${conflicts} of its commits failed. ${advice}`;
+  const advice = isRangeRead(outdated) ? RANGE_ADVICE : keyAdvice;
+  return `Other writers changed ${place} after it had read there, so ${failedCommits} of its commits failed. ${advice}`;
 }
 
-function isSlow(attemptMs: number, { timeoutMs }: Setbacks): boolean {
+function isSlow(attemptMs: number, timeoutMs: number): boolean {
   return attemptMs > timeoutMs / 2;
 }
 
+function isRangeRead(read: Condition | RangeCondition | undefined): boolean {
+  return read?.[ConditionAt.field] === RANGE;
+}
+
 function placeOfRead(read: Condition | RangeCondition | undefined): string {
-  return read === undefined ? "a key or range" : placeOf(read[ConditionAt.key], read[ConditionAt.field] === RANGE);
+  return read === undefined ? "a key or range" : placeOf(read[ConditionAt.key], isRangeRead(read));
 }
 
 function placeOf(key: string, isPrefix: boolean): string {

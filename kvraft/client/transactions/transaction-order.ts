@@ -28,21 +28,21 @@ export class TransactionOrder {
   #readsInFlight = 0;
   #failedAttempts = 0;
   #idleSince = 0;
-  #isBlocking = false;
+  #hasBlockedCalls = false;
   #timer: TimerHandle | undefined;
 
   /** `makeClaim` reserves the position. The claim calls `onBlocking` when a later call has to wait for it. */
   constructor(clock: Clock, makeClaim: (onBlocking: () => void) => Claim) {
     this.#clock = clock;
     this.claim = makeClaim(() => {
-      this.#isBlocking = true;
+      this.#hasBlockedCalls = true;
       this.#startIdleTimer();
     });
   }
 
   /** Whether a later call has had to wait for this transaction. */
-  get isBlocking(): boolean {
-    return this.#isBlocking;
+  get hasBlockedCalls(): boolean {
+    return this.#hasBlockedCalls;
   }
 
   enterBody(): void {
@@ -70,15 +70,15 @@ export class TransactionOrder {
     this.claim.add(key, /* isWrite: */ true);
   }
 
-  /** Counts a failed attempt. Returns whether the transaction has given up its position because of it. */
-  onFailedAttempt(): boolean {
+  onFailedAttempt(): void {
     this.#failedAttempts++;
-    if (this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#isBlocking) return false;
+  }
 
-    const isAlreadyReleased = this.claim.sequence === undefined;
-    if (isAlreadyReleased) return false;
-    this.claim.release();
-    return true;
+  /** Whether the transaction has failed too often to go on blocking later calls, and has yet to release its claim. */
+  get mustGiveWay(): boolean {
+    if (this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#hasBlockedCalls) return false;
+    // A claim has a sequence number until it is released.
+    return this.claim.sequence !== undefined;
   }
 
   end(): void {
@@ -103,7 +103,7 @@ export class TransactionOrder {
 
   /** Starts the idle timer, but only if a later call is waiting. Most transactions block no call and need no timer. */
   #startIdleTimer(): void {
-    if (!this.#isBlocking || !this.#isIdle || this.#timer !== undefined) return;
+    if (!this.#hasBlockedCalls || !this.#isIdle || this.#timer !== undefined) return;
     const since = this.#idleSince;
     const check = (): void => {
       this.#timer = undefined;

@@ -77,15 +77,16 @@ export class WaitQueues {
 
   /**
    * Counts a commit to `key`, and periodically checks in the background whether other readers are queuing for that
-   * key. `ownReaders` is 1 if the caller is in that wait queue as a reader itself.
+   * key. `isCallerAReader` says that the caller is in that wait queue as a reader itself.
    */
-  onCommit(key: string, isRetry: boolean, ownReaders: number): void {
+  onCommit(key: string, isRetry: boolean, isCallerAReader: boolean): void {
     const recent = this.#recentOf(key);
     recent.commits++;
     const isCheckDue = isRetry || recent.commits % CHECK_INTERVAL === 0;
     if (!isCheckDue || recent.isChecking || recent.isDenied) return;
 
     recent.isChecking = true;
+    const ownReaders = isCallerAReader ? 1 : 0;
     void this.#hasOtherReaders(key, ownReaders)
       .then(
         (hasReaders) => (recent.hasQueue = hasReaders),
