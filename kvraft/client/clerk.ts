@@ -45,7 +45,7 @@ import type {
 import { accepted, callOf, query, readOptionsOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./transactions/compare.js";
-import { Contention } from "./transactions/contention.js";
+import { SharedContention } from "./transactions/shared-contention.js";
 import { FinalCommits } from "./transactions/final-commits.js";
 import type { Clerk } from "./contract.js";
 import { exactSource, follow, isExact, type Followed, type FollowOptions } from "./watches/follow.js";
@@ -72,7 +72,8 @@ import { scan } from "./ranges/scan.js";
 import type { Transaction } from "./transactions/transaction.js";
 import { runTransaction, type TransactionContext } from "./transactions/transactor.js";
 import type { ContentionStore } from "./transactions/wait-queues.js";
-import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
+import { fromJson, toJson } from "./json.js";
+import { lifetimeOf, ownOf, putOf } from "./values.js";
 import { Watches, type WatchOptions } from "./watches/watch.js";
 
 /** In a query, this stands for the store's latest revision. */
@@ -303,7 +304,7 @@ export class PlainClerk implements Clerk {
       client: this.client,
       newLease: this.#newTtlLeaseId,
       finalCommits: new FinalCommits(this.client),
-      contention: new Contention(contentionStore),
+      contention: new SharedContention(contentionStore),
     };
   }
 

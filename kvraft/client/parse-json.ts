@@ -4,7 +4,7 @@ import { InvalidArgumentError, isBytes } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Entry } from "../entry.js";
 import { NotJsonError } from "../errors.js";
-import { fromJson } from "./values.js";
+import { fromJson } from "./json.js";
 
 const EMPTY_ADVICE =
   "it is empty, as after a list with keysOnly or a get of an absent key. Leave out keysOnly, or read the key with getJSON()";

@@ -18,7 +18,7 @@
 // Under overload, a waiting transaction that cannot commit in time is *shed*: it stops waiting in both places, and
 // fails at its timeout (load-shedding.ts).
 //
-// Each transaction has a `Contender`, and the contenders of a clerk share one `Contention`. For each attempt, the
+// Each transaction has a `Contender`, and the contenders of a clerk share one `SharedContention`. For each attempt, the
 // contender is called in this order:
 //
 //     onHeld, onRangeHeld     if a read is held
@@ -28,17 +28,15 @@
 //     onCommitAnswered
 //     beforeRetry or end
 
-import { KeySet, onAbort, type CallOptions, type Clock } from "../../../runtime/index.js";
+import { onAbort, type CallOptions, type Clock } from "../../../runtime/index.js";
 import type { Call } from "../../../service/internal.js";
 import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
-import { show } from "../../errors.js";
 import { Conflicts } from "./conflicts.js";
-import { HeldCommits } from "./held-commits.js";
-import { ContendedKeys, KeyWaiter, NOT_WAITING } from "./load-shedding.js";
+import { KeyWaiter, NOT_WAITING } from "./load-shedding.js";
 import { Locking, MAX_QUEUES } from "./locking.js";
-import { explainTimeout, RANGE_ADVICE, type WaitKind } from "./timeout-cause.js";
+import { WARN_AFTER_ATTEMPTS, type SharedContention } from "./shared-contention.js";
+import { explainTimeout, type WaitKind } from "./timeout-cause.js";
 import type { TransactionOrder } from "./transaction-order.js";
-import { WaitQueues, type ContentionStore } from "./wait-queues.js";
 
 /**
  * A *loss* is an attempt that fails although the transaction holds its locks. After this many, the transaction must be
@@ -46,44 +44,14 @@ import { WaitQueues, type ContentionStore } from "./wait-queues.js";
  */
 const HOPELESS_LOSSES = 8;
 const HOPELESS_BACKOFF_MS = 50;
-/** A transaction that has run this often causes a warning. A clerk gives one for each key, up to a maximum. */
-const WARN_AFTER_ATTEMPTS = 20;
-const MAX_WARNINGS = 10;
 /**
  * Running an attempt that discovers a wait queue, and then joining that queue, takes about as long as this many turns.
  */
 const TURNS_TO_LOCK = 2;
 
-/** The state that the transactions of one clerk share. */
-export class Contention {
-  readonly store: ContentionStore;
-  readonly heldCommits: HeldCommits = new HeldCommits();
-  readonly contendedKeys: ContendedKeys = new ContendedKeys();
-  readonly queues: WaitQueues;
-  readonly #warnedOf = new KeySet();
-
-  constructor(store: ContentionStore) {
-    this.store = store;
-    this.queues = new WaitQueues(store);
-  }
-
-  warnOfConflicts([key, field]: Condition | RangeCondition): void {
-    if (this.#warnedOf.has(key) || this.#warnedOf.size === MAX_WARNINGS) return;
-    this.#warnedOf.add(key);
-    const cause =
-      field === RANGE
-        ? `other writers keep changing the keys under ${show(key)}, which it lists. ${RANGE_ADVICE}`
-        : `${show(key)} keeps changing`;
-    this.store.runtime.warn?.(
-      `a transaction has run ${WARN_AFTER_ATTEMPTS} times and still retries, because ${cause}. ` +
-        "If its function writes there through a Clerk, it conflicts with itself; write through tx instead",
-    );
-  }
-}
-
 /** Decides when one transaction commits, queues and retries under contention. */
 export class Contender {
-  readonly #shared: Contention;
+  readonly #shared: SharedContention;
   readonly #order: TransactionOrder;
   readonly #beganAt: number;
   readonly #timeoutMs: number;
@@ -107,7 +75,7 @@ export class Contender {
   #hasWarned = false;
   #isOver = false;
 
-  constructor(shared: Contention, order: TransactionOrder, timeoutMs: number) {
+  constructor(shared: SharedContention, order: TransactionOrder, timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
     this.#shared = shared;
     this.#order = order;

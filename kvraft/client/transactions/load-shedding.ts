@@ -8,111 +8,22 @@
 // *shed* when it has too little time left for a turn: it leaves the queue, sends no further commit, and fails at its
 // timeout. The transactions that do commit keep their order.
 //
-// contention.ts creates a `KeyWaiter` for each transaction that has to wait. A key's waiters share a `ContendedKey`.
+// contention.ts creates a `KeyWaiter` for each transaction that has to wait. A key's waiters share a `ContendedKey`
+// (contended-keys.ts), which estimates how long a turn takes.
 
-import { KeyMap, type Clock, type TimerHandle } from "../../../runtime/index.js";
-import type { Condition, RangeCondition } from "../../commands.js";
+import type { Clock, TimerHandle } from "../../../runtime/index.js";
+import type { ContendedKey, ContendedKeys, LosingStreak } from "./contended-keys.js";
 
 /**
  * A key counts as overloaded for at least this long after the timeout of a transaction that had its turn or was shed.
  */
 const MIN_OVERLOAD_MS = 1000;
-/** The weight of a new sample in the moving averages of a turn's duration. */
-const SAMPLE_WEIGHT = 1 / 4;
 /**
  * A waiter's *reserve* is the time that it must have left in order not to be shed. The reserve is at most this share of
  * its timeout. Otherwise too high an estimate would shed every waiter, and no new sample would correct it.
  */
 const MAX_RESERVE_SHARE = 3 / 4;
 const TIMER_RESOLUTION_MS = 1;
-
-/**
- * The commits to a key that have failed since the last one succeeded. If a waiter times out, this explains why the
- * transactions ahead of it took so long (timeout-cause.ts).
- */
-export interface LosingStreak {
-  readonly commits: number;
-  /** The read that was last found to be outdated, if that is known. It may be of another key. */
-  readonly outdated: Condition | RangeCondition | undefined;
-}
-
-/** A key for which transactions wait, with an estimate of how long a turn on it takes. */
-class ContendedKey {
-  readonly key: string;
-  waiters = 0;
-  /** How many commits of its waiters have been answered. */
-  turns = 0;
-  /** When the last turn ended, and so the current one began. */
-  turnBeganAt = -Infinity;
-  overloadedUntil = -Infinity;
-  losingStreak: LosingStreak | undefined;
-  #meanMs = 0;
-  #deviationMs = 0;
-
-  constructor(key: string) {
-    this.key = key;
-  }
-
-  /** A duration that few turns exceed, estimated like TCP's retransmission timeout. */
-  get turnMs(): number {
-    return this.#meanMs + 4 * this.#deviationMs;
-  }
-
-  addSample(sampleMs: number): void {
-    // The first sample initializes the mean.
-    this.#meanMs ||= sampleMs;
-    // A single pause, such as an election, must not shed most of the queue.
-    const ms = Math.min(sampleMs, 2 * this.turnMs);
-    this.#deviationMs += SAMPLE_WEIGHT * (Math.abs(ms - this.#meanMs) - this.#deviationMs);
-    this.#meanMs += SAMPLE_WEIGHT * (ms - this.#meanMs);
-  }
-}
-
-/** The keys for which the transactions of one clerk wait. */
-export class ContendedKeys {
-  readonly #byKey = new KeyMap<ContendedKey>();
-  /**
-   * A key is forgotten when its last waiter leaves, except for the most recent overloaded one, which is kept here. If
-   * many clerks share the load on a hot key, each has waiters only now and then, and would keep forgetting the
-   * overload.
-   */
-  #lastOverloaded: ContendedKey | undefined;
-
-  join(key: string): ContendedKey {
-    const contended = this.#find(key) ?? new ContendedKey(key);
-    if (contended.waiters === 0) this.#byKey.set(key, contended);
-    contended.waiters++;
-    return contended;
-  }
-
-  #find(key: string): ContendedKey | undefined {
-    const contended = this.#byKey.get(key);
-    if (contended !== undefined) return contended;
-    return this.#lastOverloaded?.key === key ? this.#lastOverloaded : undefined;
-  }
-
-  leave(contended: ContendedKey, now: number): void {
-    contended.waiters--;
-    if (contended.waiters > 0) return;
-
-    this.#byKey.delete(contended.key);
-    contended.losingStreak = undefined;
-    if (now < contended.overloadedUntil) this.#lastOverloaded = contended;
-  }
-
-  /** Tells the waiters for `key` that a commit to it has failed, because the read `outdated` was changed. */
-  onCommitFailed(key: string, outdated: Condition | RangeCondition | undefined): void {
-    const contended = this.#byKey.get(key);
-    if (contended === undefined) return;
-    const streak = contended.losingStreak;
-    contended.losingStreak = { commits: (streak?.commits ?? 0) + 1, outdated: outdated ?? streak?.outdated };
-  }
-
-  onCommitted(key: string): void {
-    const contended = this.#byKey.get(key);
-    if (contended !== undefined) contended.losingStreak = undefined;
-  }
-}
 
 /** The result of `turnsNeeded` for a transaction that is not waiting, and so has the turn now. */
 export const NOT_WAITING = 0;

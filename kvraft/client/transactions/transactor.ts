@@ -18,7 +18,8 @@ import type { Compacted, Condition, EntryResult, ListResult, RangeCondition, Sim
 import { checkTransactionBytes } from "../request-size.js";
 import type { TransactionOptions } from "../call-options.js";
 import { accepted, onlyKeyOf, query, submit, type StoreClient } from "../calls.js";
-import { Contender, type Contention } from "./contention.js";
+import { Contender } from "./contention.js";
+import type { SharedContention } from "./shared-contention.js";
 import type { FinalCommits } from "./final-commits.js";
 import { listQueryOf, type Range } from "../ranges/ranges.js";
 import { StaleReads } from "./stale-reads.js";
@@ -30,7 +31,7 @@ import { warnOnce } from "../warn-once.js";
 /** The state that the transactions of one clerk share. */
 export interface TransactionContext {
   readonly client: StoreClient;
-  readonly contention: Contention;
+  readonly contention: SharedContention;
   readonly finalCommits: FinalCommits;
   readonly newLease: () => number;
 }

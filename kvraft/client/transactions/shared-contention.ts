@@ -1,0 +1,39 @@
+// The part of contention handling that all transactions of a clerk share. contention.ts has the part of each one.
+
+import { KeySet } from "../../../runtime/index.js";
+import { RANGE, type Condition, type RangeCondition } from "../../commands.js";
+import { show } from "../../errors.js";
+import { ContendedKeys } from "./contended-keys.js";
+import { HeldCommits } from "./held-commits.js";
+import { RANGE_ADVICE } from "./timeout-cause.js";
+import { WaitQueues, type ContentionStore } from "./wait-queues.js";
+
+/** A transaction that has run this often causes a warning. A clerk gives one for each key, up to a maximum. */
+export const WARN_AFTER_ATTEMPTS = 20;
+const MAX_WARNINGS = 10;
+
+export class SharedContention {
+  readonly store: ContentionStore;
+  readonly heldCommits: HeldCommits = new HeldCommits();
+  readonly contendedKeys: ContendedKeys = new ContendedKeys();
+  readonly queues: WaitQueues;
+  readonly #warnedOf = new KeySet();
+
+  constructor(store: ContentionStore) {
+    this.store = store;
+    this.queues = new WaitQueues(store);
+  }
+
+  warnOfConflicts([key, field]: Condition | RangeCondition): void {
+    if (this.#warnedOf.has(key) || this.#warnedOf.size === MAX_WARNINGS) return;
+    this.#warnedOf.add(key);
+    const cause =
+      field === RANGE
+        ? `other writers keep changing the keys under ${show(key)}, which it lists. ${RANGE_ADVICE}`
+        : `${show(key)} keeps changing`;
+    this.store.runtime.warn?.(
+      `a transaction has run ${WARN_AFTER_ATTEMPTS} times and still retries, because ${cause}. ` +
+        "If its function writes there through a Clerk, it conflicts with itself; write through tx instead",
+    );
+  }
+}
