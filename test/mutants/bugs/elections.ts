@@ -36,8 +36,8 @@ export const electionMutants: readonly Mutant[] = [
     edits: [
       [
         "raft/core/state.ts",
-        "    super(options, (snapshot) =>",
-        "    super({ ...options, stored: { ...options.stored, head: [entryOf(rows.at(-1) ?? [0, 0, new Uint8Array(0)]).term, null] } }, (snapshot) =>",
+        "super(options,",
+        "super({ ...options, stored: { ...options.stored, head: [entryOf(rows.at(-1) ?? [0, 0, new Uint8Array(0)]).term, null] } },",
       ],
     ],
     scripts: elections,

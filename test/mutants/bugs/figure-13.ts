@@ -9,13 +9,7 @@ export const figure13Mutants: readonly Mutant[] = [
   {
     name: "snapshot-sent-with-the-current-term",
     bug: "a leader sends its current term as lastIncludedTerm",
-    edits: [
-      [
-        LEADER,
-        "const chunk = { lastIncludedIndex, lastIncludedTerm,",
-        "const chunk = { lastIncludedIndex, lastIncludedTerm: term,",
-      ],
-    ],
+    edits: [[LEADER, "lastIncludedTerm: snapshot.term,", "lastIncludedTerm: term,"]],
   },
   {
     name: "term-of-snapshot-reply-ignored",
@@ -34,8 +28,8 @@ export const figure13Mutants: readonly Mutant[] = [
     edits: [
       [
         FOLLOWER,
-        "if (!state.followLeader(message.term, message.leader)) return replySnapshot(state, request, message, 0, false);",
-        "state.followLeader(message.term, message.leader);",
+        "if (!state.followLeader(message.term, message.leader)) {",
+        "state.followLeader(message.term, message.leader);\n  if (false) {",
       ],
     ],
   },
@@ -55,7 +49,11 @@ export const figure13Mutants: readonly Mutant[] = [
     name: "installed-snapshot-not-stored",
     bug: "an installed snapshot is not persisted",
     edits: [
-      [FOLLOWER, "state.persistSnapshot(snapshot, !extendsSnapshot, !extendsSnapshot);", "state.snapshot = snapshot;"],
+      [
+        FOLLOWER,
+        "state.persistSnapshot(snapshot, /* isInstalled */ replacesLog, /* truncates */ replacesLog);",
+        "state.snapshot = snapshot;",
+      ],
     ],
   },
   {

@@ -30,15 +30,11 @@ export const figure2Mutants: readonly Mutant[] = [
     bug: "a re-elected leader keeps the matchIndex of its earlier term",
     edits: [
       [STATE, "  readonly reads", "  former: readonly P[] = [];\n  readonly reads"],
-      [
-        STATE,
-        "    this.followers = this.voters = [];",
-        "    this.former = this.followers;\n    this.followers = this.voters = [];",
-      ],
+      [STATE, "    this.followers = [];", "    this.former = this.followers;\n    this.followers = [];"],
       [
         LEADER,
-        "state.voters, matchIndex);",
-        "state.voters, (each) =>\n    Math.max(each.matchIndex, state.former.find(({ id }) => id === each.id)?.matchIndex ?? 0));",
+        "otherVoters, matchIndex);",
+        "otherVoters, (each) =>\n    Math.max(each.matchIndex, state.former.find(({ id }) => id === each.id)?.matchIndex ?? 0));",
       ],
     ],
   },
@@ -50,7 +46,7 @@ export const figure2Mutants: readonly Mutant[] = [
   {
     name: "conflicts-not-noticed",
     bug: "a follower keeps its own entry at an index, whatever the term of the new one",
-    edits: [[FOLLOWER, "=== (entries[skip] as Entry).term) skip++;", "!== undefined) skip++;"]],
+    edits: [[FOLLOWER, "log.termAt(index) === entry.term", "log.termAt(index) !== undefined"]],
   },
   {
     name: "overlapping-append-dropped",
@@ -106,7 +102,7 @@ export const figure2Mutants: readonly Mutant[] = [
   {
     name: "no-election-timeout",
     bug: "the election timer starts no election",
-    edits: [[CORE, "      if (state.isVoter) return this.#protocol.handleElectionTimeout(state);\n", ""]],
+    edits: [[CORE, "if (state.isVoter) return this.#protocol.handleElectionTimeout(state);", ""]],
   },
   {
     name: "heartbeat-keeps-the-timer",
@@ -163,9 +159,7 @@ export const figure2Mutants: readonly Mutant[] = [
   {
     name: "idle-leader-is-silent",
     bug: "a leader sends nothing while it has no entries to send",
-    edits: [
-      [LEADER, "if (!sendAppends(state, progress)) sendHeartbeat(state, progress);", "sendAppends(state, progress);"],
-    ],
+    edits: [[LEADER, "if (!sent) sendHeartbeat(state, progress);", ""]],
   },
   {
     name: "start-returns-the-next-index",

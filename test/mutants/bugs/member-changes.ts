@@ -29,8 +29,8 @@ export const memberChangeMutants: readonly Mutant[] = [
     "changed.length > 1",
     "changed.length > 2",
   ]),
-  ofCore("change-removes-the-leader", "a leader removes itself", [CHANGES, "gone.id === leader", "false"]),
-  ofCore("change-demotes-a-voter", "a voter becomes a learner", [CHANGES, "!isNewStay(gone, learner)", "false"]),
+  ofCore("change-removes-the-leader", "a leader removes itself", [CHANGES, "departed.id === leader", "false"]),
+  ofCore("change-demotes-a-voter", "a voter becomes a learner", [CHANGES, "isReplacedBy(departed, learner)", "true"]),
   ofCore("change-to-an-older-generation", "the generation of the members decreases", [
     CHANGES,
     "next.generation < current.generation",
@@ -53,18 +53,18 @@ export const memberChangeMutants: readonly Mutant[] = [
   ]),
   ofDriver("unknown-sender-refused", "a server refuses a leader that is not among its peers", [
     "consensus/member-ends.ts",
-    "this.isOpen || this.#ends.has(id)",
+    "this.isDynamic || this.#ends.has(id)",
     "this.#ends.has(id)",
   ]),
   ofCore("learners-commit", "learners count for a commit", [
     "raft/core/leader.ts",
-    "state.voters, matchIndex",
+    "otherVoters, matchIndex",
     "state.followers, matchIndex",
   ]),
   ofCore("learners-confirm-reads", "learners count for a read", [
     LEADER_READS,
-    "state.voters, readContext",
-    "state.followers, readContext",
+    "state.voters, roundConfirmedBy",
+    "state.followers, roundConfirmedBy",
   ]),
   ofCore("learners-keep-a-leader", "learners count for check-quorum", [
     CORE,
@@ -73,8 +73,8 @@ export const memberChangeMutants: readonly Mutant[] = [
   ]),
   ofCore("learners-make-a-voter-spare", "learners count when the leader decides whom to defer", [
     "consensus/core/deferred-replication.ts",
-    "majority(own, voters,",
-    "majority(own, (leader as any).followers,",
+    "majority(leaderValue, leader.voters,",
+    "majority(leaderValue, (leader as any).followers,",
   ]),
   ofCore("transfer-to-a-learner", "leadership is transferred to a learner", [
     CORE,
@@ -98,12 +98,12 @@ export const memberChangeMutants: readonly Mutant[] = [
   ]),
   ofCore("installed-snapshot-loses-learners", "a received snapshot keeps only the ids of the voters", [
     "raft/core/follower.ts",
-    "{ members, ...(memberList && { memberList }) }",
-    "{ members }",
+    "memberList ? { ...snapshot, memberList } : snapshot",
+    "snapshot",
   ]),
   ofCore("removed-by-a-lagging-server", "a new member believes a server that has not heard of it yet", [
     HISTORY,
-    "index >= added.index && ",
+    "if (index < added.index) return false;",
     "",
   ]),
   ofDriver("removed-server-never-learns", "a removed server does not ask the others", [

@@ -47,27 +47,19 @@ export const pacingMutants: readonly Mutant[] = [
   {
     name: "needed-follower-rests-on",
     bug: "a follower stays deferred although every write waits for it",
-    edits: [
-      [
-        "consensus/core/server-core.ts",
-        " else if (follower.deferred !== null) {\n      this.#resume(follower);\n    }",
-        "",
-      ],
-    ],
+    edits: [["consensus/core/server-core.ts", "if (follower.deferred !== null) this.#endDeferral(follower);", ""]],
     scripts: ["test/raft/deferred-replication.test.ts"],
   },
   {
     name: "rest-ignores-the-leaders-disk",
     bug: "a follower is deferred although the leader's disk has stalled",
-    edits: [
-      ["consensus/core/deferred-replication.ts", "without(leader.durableIndex,", "without(leader.log.lastIndex,"],
-    ],
+    edits: [["consensus/core/deferred-replication.ts", "leader.durableIndex)", "leader.log.lastIndex)"]],
     scripts: ["test/raft/deferred-replication.test.ts"],
   },
   {
     name: "rest-ignores-reads",
     bug: "the only follower that confirms reads is deferred",
-    edits: [["consensus/core/deferred-replication.ts", ">= follower.readContext", ">= 0"]],
+    edits: [["consensus/core/deferred-replication.ts", ">= roundConfirmedByFollower", ">= 0"]],
     scripts: ["test/raft/deferred-replication.test.ts"],
   },
   {
@@ -79,7 +71,7 @@ export const pacingMutants: readonly Mutant[] = [
   {
     name: "rest-costs-a-snapshot",
     bug: "entries that a deferred follower lacks are compacted",
-    edits: [["consensus/core/server-core.ts", "    this.#sendBatches();\n    const { term }", "    const { term }"]],
+    edits: [["consensus/core/server-core.ts", "this.#sendDeferredBatches();\n\n", ""]],
     scripts: ["test/raft/deferred-replication.test.ts"],
   },
   {
@@ -88,7 +80,7 @@ export const pacingMutants: readonly Mutant[] = [
     edits: [
       [
         "consensus/core/server-core.ts",
-        "    this.#sendBatches();\n    this.#continueTransfer",
+        "    this.#sendDeferredBatches();\n    this.#continueTransfer",
         "    this.#continueTransfer",
       ],
     ],
@@ -127,7 +119,9 @@ export const pacingMutants: readonly Mutant[] = [
   {
     name: "former-leader-interrupts-its-successor",
     bug: "after a transfer among slow voters, the former leader campaigns before its successor can win",
-    edits: [["consensus/core/vote-timing.ts", "this.#allow(2 * voteMs);", "this.#allow(0 * voteMs);"]],
+    edits: [
+      ["consensus/core/vote-timing.ts", "this.#raiseAllowanceTo(2 * voteMs);", "this.#raiseAllowanceTo(0 * voteMs);"],
+    ],
     scripts: ["test/raft/transfer.test.ts"],
   },
   {
@@ -163,7 +157,7 @@ export const pacingMutants: readonly Mutant[] = [
   {
     name: "one-chunk-at-a-time",
     bug: "a snapshot's next chunk waits for the reply to the previous one, which leaves the link idle",
-    edits: [["consensus/core/window.ts", "      this.#isPipelining = true;\n", ""]],
+    edits: [["consensus/core/window.ts", "this.#isPipeliningChunks = true;", ""]],
     scripts: ["test/server/simulated/load.test.ts"],
   },
   {
@@ -172,7 +166,7 @@ export const pacingMutants: readonly Mutant[] = [
     edits: [
       [
         "raft/core/leader.ts",
-        "(progress.offset === 0 && progress.snapshot !== state.snapshot)",
+        "progress.offset === 0 && progress.snapshot !== state.snapshot",
         "progress.snapshot !== state.snapshot",
       ],
     ],
@@ -187,7 +181,7 @@ export const pacingMutants: readonly Mutant[] = [
   {
     name: "log-keeps-whole-arenas",
     bug: "each entry retains the whole buffer in which it was encoded",
-    edits: [["consensus/driver.ts", "this.#entryBytes.own(bytes)", "bytes"]],
+    edits: [["consensus/driver.ts", "this.#entryPool.own(bytes)", "bytes"]],
     scripts: ["test/consensus/driver-faults.test.ts"],
   },
   {

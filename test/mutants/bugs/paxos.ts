@@ -222,7 +222,7 @@ const learning: readonly Mutant[] = [
   {
     name: "paxos-snapshot-drops-votes",
     bug: "a snapshot also discards the votes after its index",
-    edits: [[CORE, "forSnapshot(index) }, false, false);", "forSnapshot(index) }, false, true);"]],
+    edits: [[CORE, "/* truncates */ false", "/* truncates */ true"]],
     scripts: acceptor,
     sweep: 200,
   },

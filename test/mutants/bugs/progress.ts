@@ -5,7 +5,7 @@ export const progressMutants: readonly Mutant[] = [
   {
     name: "slow-refusal-resets-the-timer",
     bug: "the slow sync of a refused candidate's term resets the election timer",
-    edits: [["consensus/core/server-state.ts", "    if (this.votedFor === null) return;\n", ""]],
+    edits: [["consensus/core/server-state.ts", "if (!hasVoted) return;", ""]],
     scripts: ["test/raft/slow-elections.test.ts"],
   },
   {
@@ -23,7 +23,7 @@ export const progressMutants: readonly Mutant[] = [
   {
     name: "slow-refusal-counts-as-split-vote",
     bug: "a server with a slow disk spreads its timeouts further with each candidate that it refuses",
-    edits: [["consensus/core/server-state.ts", "WrittenAt, this.votedFor !== null)", "WrittenAt, true)"]],
+    edits: [["consensus/core/server-state.ts", "PendingSince, hasVoted)", "PendingSince, true)"]],
     scripts: ["test/raft/slow-elections.test.ts"],
   },
   {

@@ -96,7 +96,13 @@ export const regressionMutants: readonly Mutant[] = [
   {
     name: "reverted-first-copy-timing",
     bug: "a leader times a follower's sync from the last copy of its entries, and gives a slow successor too little time",
-    edits: [["consensus/core/server-core.ts", "Math.min(follower.firstSentAt, oldestSentAt)", "oldestSentAt"]],
+    edits: [
+      [
+        "consensus/core/round-trips.ts",
+        "Math.min(follower.firstSentAt, follower.oldestSentAt)",
+        "follower.oldestSentAt",
+      ],
+    ],
     scripts: ["test/raft/transfer.test.ts"],
   },
   {

@@ -47,7 +47,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "log-not-stored",
     bug: "entries are not persisted",
-    edits: [[STATE, "truncates ? firstIndex : 0, firstIndex, entries)", "0, 0, NO_ENTRIES)"]],
+    edits: [[STATE, "cutFrom, firstIndex, entries)", "0, 0, NO_ENTRIES)"]],
     scripts: commits,
     sweep: 200,
     blackBox: 200,
@@ -190,8 +190,8 @@ export const logMutants: readonly Mutant[] = [
       [STATE, "  readonly reads", "  readonly formerMatch = new Map<number, number>();\n  readonly reads"],
       [
         STATE,
-        "    this.followers = this.voters = [];",
-        "    for (const { id, matchIndex } of this.followers) this.formerMatch.set(id, matchIndex);\n    this.followers = this.voters = [];",
+        "    this.followers = [];",
+        "    for (const { id, matchIndex } of this.followers) this.formerMatch.set(id, matchIndex);\n    this.followers = [];",
       ],
       [
         STATE,
@@ -222,12 +222,12 @@ export const logMutants: readonly Mutant[] = [
     bug: "a stale rejection moves nextIndex back",
     edits: [
       [LEADER, '  if (progress.state === "snapshot") return;\n', ""],
+      [LEADER, "return onReordered(progress, message);", "return progress.becomeProbe(message.index + 1);"],
       [
         LEADER,
-        "      if (progress.isInflight(message.seq)) progress.retreat();\n      return;\n",
-        "      return progress.becomeProbe(message.index + 1);\n",
+        'if (progress.state === "probe") return message.index !== progress.nextIndex - 1;',
+        'if (progress.state !== "replicate") return false;',
       ],
-      [LEADER, '  if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;\n', ""],
     ],
     scripts: replication,
     note: "harmless to the log: matchIndex bounds nextIndex, and committed entries are never truncated; it costs duplicate messages",
@@ -235,7 +235,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "refused-append-stays-in-flight",
     bug: "the leader keeps waiting for an append that overtook another one and was rejected",
-    edits: [[LEADER, "      if (progress.isInflight(message.seq)) progress.retreat();\n", ""]],
+    edits: [[LEADER, "if (progress.isInflight(message.seq)) progress.retreat();", ""]],
     scripts: ["test/raft/replication.test.ts"],
     sweep: 3000,
   },
@@ -255,7 +255,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "own-log-counts-before-stored",
     bug: "the leader counts its own entries before they are durable",
-    edits: [[LEADER, "state.members.majority(state.durableIndex,", "state.members.majority(state.log.lastIndex,"]],
+    edits: [[LEADER, "ownMatchIndex = state.durableIndex;", "ownMatchIndex = state.log.lastIndex;"]],
     scripts: commits,
     sweep: 200,
   },
@@ -269,20 +269,14 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "durable-index-survives-truncation",
     bug: "entries that replace durable ones count as durable at once",
-    edits: [[WRITES, "    if (this.index >= firstIndex) this.index = firstIndex - 1;\n", ""]],
+    edits: [[WRITES, "if (this.durableIndex >= firstIndex) this.durableIndex = firstIndex - 1;", ""]],
     scripts: commits,
     sweep: 100,
   },
   {
     name: "ack-before-commit",
     bug: "the leader commits what it alone has stored",
-    edits: [
-      [
-        LEADER,
-        "const index = state.members.majority(state.durableIndex, state.voters, matchIndex);",
-        "const index = state.durableIndex;",
-      ],
-    ],
+    edits: [[LEADER, "state.members.majority(ownMatchIndex, otherVoters, matchIndex)", "ownMatchIndex"]],
     scripts: commits,
     sweep: 200,
     blackBox: 200,
@@ -306,7 +300,7 @@ export const logMutants: readonly Mutant[] = [
     edits: [
       [
         LEADER,
-        "progress.becomeProbe(Math.min(match, message.hintIndex, message.index - 1) + 1);",
+        "progress.becomeProbe(nextIndexAfterRejection(state, message));",
         "progress.becomeProbe(message.index);",
       ],
     ],
@@ -330,7 +324,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "late-refusals-cause-copies",
     bug: "each late refusal makes the leader send the same large entries once more",
-    edits: [[LEADER, 'progress.state === "replicate" && !progress.isInflight(message.seq)', "false"]],
+    edits: [[LEADER, "progress.inflightBytes > CHEAP_COPY_BYTES", "false"]],
     scripts: replication,
   },
   {
@@ -349,7 +343,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "dead-server-stormed",
     bug: "a message without a reply is resent immediately, without backoff",
-    edits: [[CORE, "if (follower.failures++ > 0) return;", "follower.failures++;"]],
+    edits: [[CORE, "if (follower.failures > 1) return;", ""]],
     scripts: replication,
     note: "a silent server costs one message for each that the network gives up, which is far from a storm of events",
   },

@@ -88,8 +88,8 @@ export const readMutants: readonly Mutant[] = [
     edits: [
       [
         LEADER_READS,
-        "    for (const round of reads.confirm(context)) {",
-        "    const confirmed = reads.confirm(context);\n    if (confirmed.length > 0) reads.confirmedStart = state.now;\n    for (const round of confirmed) {",
+        "    for (const round of reads.confirm(confirmedRound)) {",
+        "    const confirmed = reads.confirm(confirmedRound);\n    if (confirmed.length > 0) reads.confirmedStart = state.now;\n    for (const round of confirmed) {",
       ],
     ],
     scripts: reads,

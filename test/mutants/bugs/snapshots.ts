@@ -14,13 +14,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "append-skips-one-behind-the-snapshot",
     bug: "an append that overlaps the snapshot loses the first entry after it",
-    edits: [
-      [
-        FOLLOWER,
-        "Math.max(0, log.lastIncludedIndex - prevLogIndex));",
-        "Math.max(0, log.lastIncludedIndex - prevLogIndex + 1));",
-      ],
-    ],
+    edits: [[FOLLOWER, "index <= log.lastIncludedIndex ||", "index <= log.lastIncludedIndex + 1 ||"]],
     scripts: snapshots,
     sweep: 200,
     blackBox: 200,
@@ -84,7 +78,7 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [
       [
         "consensus/core/window.ts",
-        "    if (this.#outOfOrder.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);\n",
+        "if (oldest !== undefined && this.#acknowledgedChunks.has(oldest.seq)) this.restartAt(offset);",
         "",
       ],
     ],

@@ -116,7 +116,7 @@ export const reconcilerMutants: readonly Mutant[] = [
   inStep(
     "hurries",
     "a step is taken before a majority stores the last one",
-    "!hasLivingMajority(present, view)",
+    "!hasReadyMajority(present, view)",
     "false",
   ),
   inStep("keeps-dead-voter", "an unwanted dead voter stays until its replacement votes", "dead !== undefined", "false"),
@@ -127,11 +127,11 @@ export const reconcilerMutants: readonly Mutant[] = [
     "Math.max(view.caughtUpIndex, view.lastChangeIndex)",
     "view.lastChangeIndex",
   ),
-  inStep("shrinks-first", "a living voter is removed before its replacement votes", "future.length > 0", "false"),
+  inStep("shrinks-first", "a living voter is removed before its replacement votes", "futureVoters.length > 0", "false"),
   inStep(
     "loses-majority",
     "a living voter is removed although the rest have no living majority",
-    "hasLivingMajority(without(member, present, desired), view)",
+    "hasReadyMajority(withVoterRemoved(member, present, desired), view)",
     "true",
   ),
   inStep("removes-leader", "an unwanted leader removes itself", "id !== view.leader", "true"),
