@@ -82,7 +82,10 @@ export interface LockStore extends KeepAliveStore {
    */
   awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null>;
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
-  /** Returns a unique name without a slash, for a key in a queue with this many permits. */
+  /**
+   * Returns a unique name without a slash, for a waiter's key. The name also records the queue's number of `permits`,
+   * so that the command line can show who holds a semaphore (claims.ts).
+   */
   unique(permits: number): string;
 }
 
@@ -158,8 +161,9 @@ export class LockQueue {
           if (!isOnlyLeaseLost) throw error;
         }
 
-        // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join
-        // again.
+        // This waiter has lost its lease, probably because this process was paused or partitioned. That shows in one of
+        // three ways: its key was deleted, `hold` found the lease expired, or the lease's signal ended the wait. Only a
+        // new waiter can try again.
         void waiter.release();
         if (wait === "untilLeaseIsLost") return null;
       }
@@ -182,9 +186,9 @@ export class LockQueue {
       // Start the next page after the keys of a nested lock (such as "a/b" under "a"), which do not count for this one.
       const { key } = entries.at(-1) as Entry;
       const slash = key.indexOf("/", this.#prefix.length);
-      // U+10FFFF is the last character, so it skips nearly all of those keys. Some may still sort after it, above all
-      // in an older cluster, which sorts by UTF-16 code units. They are read again, and the growing limit gets past
-      // them.
+      // Appending the highest character, U+10FFFF, skips nearly all of those keys. Skipping is only an optimization:
+      // keys that still sort after it are read and not counted, and the growing limit gets past them. (There are more
+      // such keys in an older cluster, which sorts by UTF-16 code units.)
       after = slash < 0 ? key : `${key.slice(0, slash)}/\u{10ffff}`;
     }
   }
@@ -258,8 +262,8 @@ export class Waiter extends LeaseKeepAlive implements Lock {
       ttlMs,
       // In a sharded store, the lease lives in the shard of its key.
       route: key,
-      // Deleting the key also ends its lease. `isDraining` means that the clerk has closed while a function was running
-      // under this lock. The clerk then refuses an ordinary delete.
+      // Deleting the key also ends its lease. A closed clerk refuses ordinary calls. But if a function was still
+      // running under this lock when the clerk closed (`isDraining`), the key can only be deleted after that.
       end: (options) => (this.isDraining ? store.deleteWhileClosing(key, options) : store.delete(key, options)),
       lostError: () => new LockLostError(key),
     });

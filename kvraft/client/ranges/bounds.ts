@@ -4,8 +4,8 @@
 // `before`. Among the keys 1 to 5, `{ from: "2", before: "4" }` selects 2 and 3. With `reverse`, `{ from: "4", before:
 // "2" }` selects 4 and 3.
 //
-// The result is a `Span`: `[prefix, from, to]`. It is always ascending, includes `from` and excludes `to`. An empty
-// string means that it has no bound on that side.
+// The result is a `Span`: `[prefix, lower, upper]`. It is always ascending, includes `lower` and excludes `upper`. An
+// empty string means that it has no bound on that side.
 //
 // A program may pass any object of its own as the options, such as a query builder with methods `from()` and `after()`.
 // Such members are not meant as bounds, so some checks below let them pass.
@@ -35,11 +35,11 @@ export interface ReadBounds {
  * ```
  */
 export function listOptions(
-  // This type is `ListOptions` with `| undefined` added to each option.
+  // This type is `ListOptions` with `| undefined` added to each option. `ListOptions` itself cannot allow undefined,
+  // because programs that pass it on to their own functions would no longer compile.
   options: { [Name in keyof Omit<ListOptions, keyof ReadBounds>]?: ListOptions[Name] | undefined } & ReadBounds,
 ): ListOptions {
   checkOptions("listOptions", options, Known.list);
-  // If `ListOptions` itself allowed undefined, programs that pass it on to their own functions would not compile.
   return options as ListOptions;
 }
 
@@ -60,7 +60,8 @@ export function boundsOfRead({ from, after, before }: RangeOptions): ReadBounds 
  * @throws InvalidArgumentError
  */
 export function spanOfBounds(prefix: string, bounds: ReadBounds, isReverse = false): Span {
-  // An empty `from` or `before` is no bound. But an empty `after` is one, because it excludes the empty key.
+  // For `from` and `before`, "" stands for a missing bound. `after` needs undefined for that, because `after: ""` is a
+  // real bound in an ascending call: it excludes the empty key.
   const from = bounds.from ?? "";
   const after = bounds.after ?? undefined;
   const before = bounds.before ?? "";
@@ -88,7 +89,8 @@ function upperBoundOf(from: string, after: string): string {
 
 /** Deletes are strict, because a bound that is lost by accident would widen them. @throws InvalidArgumentError */
 export function spanToDelete(runtime: Runtime, call: string, prefix: string, given: DeleteBounds): Span {
-  // An inherited method `after`, as in a query builder, is no bound.
+  // An inherited method `after`, as in a query builder, is no bound. Only `after` has this exception: a `from` or a
+  // `before` that is a method is rejected, like any other bound that is not a key.
   const hasMethod = typeof given.after === "function" && !Object.hasOwn(given, "after");
   const bounds: ReadBounds = { from: given.from, after: hasMethod ? undefined : given.after, before: given.before };
 

@@ -38,15 +38,17 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
   });
 }
 
-async function countPages(client: StoreClient, span: Span, call: () => ServiceCallOptions): Promise<number> {
+async function countPages(client: StoreClient, span: Span, nextOptions: () => ServiceCallOptions): Promise<number> {
   const range = { span, limit: 1, keysOnly: true, flags: 0 };
   let reader = new PageReader(client, LIST, range, undefined);
-  await reader.next(call());
+  await reader.next(nextOptions());
 
-  // A page of one key usually comes with the total. If not, read the range again without a limit (0). Servers up to
-  // release 0.7.0 report the total only with a page of the maximum size. In cluster version 1 no page has it, and the
-  // reader counts all keys.
+  // A page of one key usually comes with the total. If it does not, the server is old, so read the range again without
+  // a limit (0), until the total is known:
+  //
+  // - A server up to release 0.7.0 reports the total with a page of the maximum size.
+  // - In cluster version 1 no page has it, and the reader counts all keys itself.
   if (reader.total === undefined) reader = new PageReader(client, LIST, { ...range, limit: 0 }, undefined);
-  while (reader.total === undefined) await reader.next(call());
+  while (reader.total === undefined) await reader.next(nextOptions());
   return reader.total;
 }

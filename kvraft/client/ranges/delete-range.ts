@@ -52,6 +52,8 @@ export async function deleteRange(
   const [, revision, results] = accepted(name, prefix, result);
   const counts = results.map(Number);
 
+  // The part that starts at such a prefix holds only its keys. There is none if the range misses the prefix. Nor is
+  // there one if the range starts in the middle of those keys, which causes no warning.
   for (const [own, consequence] of OWN_KEYS) {
     const part = starts.indexOf(own);
     const hasDeletedOwnKeys = part >= 0 && (counts[part] ?? 0) !== 0;

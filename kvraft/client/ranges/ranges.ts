@@ -33,14 +33,15 @@ const LATEST_REVISION = 0;
 const MAX_RESTARTS = 3;
 
 /**
- * The errors that a real compaction has caused. A `CompactedError` is also thrown for two other reasons to start a read
- * over; see `hasOrderChanged` and `#checkRecall`.
+ * A read throws a `CompactedError` whenever it must start over: after a compaction, after a change of the key order,
+ * and (as the subclass `RecalledError`) after wrong data. Only after a compaction are the earlier pages still good.
+ * This set marks those errors, without adding a field that programs would see.
  */
-const compactions = new WeakSet<object>();
+const realCompactions = new WeakSet<object>();
 
 /** Whether a read has failed only for lack of history, so that another read can continue behind its last key. */
 export function isCompaction(error: unknown): error is CompactedError {
-  return error instanceof CompactedError && compactions.has(error);
+  return error instanceof CompactedError && realCompactions.has(error);
 }
 
 /** A validated range. A `limit` of 0 means none. */
@@ -117,11 +118,12 @@ export class PageReader {
   #lastReply: ListResult | undefined;
   /** The number of keys in the range, if it is known. */
   #total: number | undefined;
-  /** The key at the limit, if `countAhead` has stopped there. */
-  #lastKey: string | undefined;
+  /** The last key that the read must return, if `countAhead` has found that the limit ends it before the range does. */
+  #keyAtLimit: string | undefined;
   /** Set once the revision has been compacted, and thrown if a key turns out to have changed. */
   #compactedError: CompactedError | undefined;
-  #remaining: RemainingKeys | undefined;
+  /** Checks the pages of a scan for deleted keys, once the revision has been compacted. */
+  #deletionCheck: RemainingKeys | undefined;
 
   constructor(client: StoreClient, consumer: Consumer, range: Range, at: number | undefined) {
     this.#client = client;
@@ -169,12 +171,12 @@ export class PageReader {
     if (isReported && keysNow < keysLeft) throw this.#compactedError;
 
     const read = (part: Span): Promise<KeyPage> => this.#readKeys(part, call);
-    this.#remaining ??= new RemainingKeys(
-      { span, count: keysLeft, lastKey: this.#lastKey },
+    this.#deletionCheck ??= new RemainingKeys(
+      { span, count: keysLeft, lastKey: this.#keyAtLimit },
       read,
       this.#compactedError,
     );
-    await this.#remaining.check(rows);
+    await this.#deletionCheck.check(rows);
     return rows;
   }
 
@@ -199,7 +201,7 @@ export class PageReader {
     // A result of one element means that the revision is compacted. That element is the oldest available revision.
     if (result.length === 1) {
       this.#compactedError = new CompactedError(this.#consumer.name, at, result[0]);
-      compactions.add(this.#compactedError);
+      realCompactions.add(this.#compactedError);
       // Without the total, a deleted key could go unnoticed. With it, the next request reads the latest revision.
       if (this.#total === undefined) throw this.#compactedError;
       return [];
@@ -255,7 +257,7 @@ export class PageReader {
     let page: readonly TimedKeyValue[] = [];
     while (!ahead.isDone) page = await ahead.next(call);
     this.#total = this.#keysFound + ahead.#keysFound;
-    if (ahead.more) this.#lastKey = page.at(-1)?.[KeyValueAt.key];
+    if (ahead.more) this.#keyAtLimit = page.at(-1)?.[KeyValueAt.key];
   }
 
   /**
@@ -283,9 +285,10 @@ export class PageReader {
     this.#keysFound += found.length;
     if (rows.some((row) => row[KeyValueAt.modified] > this.revision)) throw error;
 
-    if (this.#lastKey !== undefined && rows.length === wanted) {
-      // The read has reached its limit. If a key had been deleted, it would end at a later key than `countAhead` did.
-      if (rows.at(-1)?.[KeyValueAt.key] !== this.#lastKey) throw error;
+    // A deleted key leaves no row, so it shows only where the read ends: at its limit, or at the end of the range.
+    if (this.#keyAtLimit !== undefined && rows.length === wanted) {
+      // If a key had been deleted, a later key would have moved up to the limit.
+      if (rows.at(-1)?.[KeyValueAt.key] !== this.#keyAtLimit) throw error;
     } else if (this.#isAtEnd && this.#keysFound !== this.#total) {
       // The range has ended with fewer keys than it had at the read's revision.
       throw error;

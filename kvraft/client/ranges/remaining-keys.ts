@@ -16,8 +16,11 @@ export interface KeyPage {
   readonly rest: Span | null;
 }
 
-/** At the scan's revision, the first `count` keys of `span` ended with `lastKey`, if that is known. */
-interface Checkpoint {
+/**
+ * Consecutive keys as they were at the scan's revision: the first `count` keys of `span`, which ended with `lastKey`,
+ * if that is known. It may describe one page, or the whole rest of the scan.
+ */
+interface KeyRun {
   readonly span: Span;
   readonly count: number;
   readonly lastKey: string | undefined;
@@ -31,7 +34,7 @@ export class RemainingKeys {
   #expected: string[] = [];
 
   /** `remainder` describes all keys that the scan has yet to yield. `read` fetches the first page of a span. */
-  constructor(remainder: Checkpoint, read: (span: Span) => Promise<KeyPage>, error: Error) {
+  constructor(remainder: KeyRun, read: (span: Span) => Promise<KeyPage>, error: Error) {
     this.#read = read;
     this.#error = error;
     this.#pages = this.#verifiedPages(remainder);
@@ -51,9 +54,9 @@ export class RemainingKeys {
   }
 
   /** Yields the remaining keys page by page, each page only once it is known to lack no key. */
-  async *#verifiedPages(remainder: Checkpoint): AsyncGenerator<readonly string[], undefined> {
+  async *#verifiedPages(remainder: KeyRun): AsyncGenerator<readonly string[], undefined> {
     // The first pass counts all keys, and keeps only a checkpoint for each page.
-    const checkpoints: Checkpoint[] = [];
+    const checkpoints: KeyRun[] = [];
     await this.#visit(remainder, (keys, span) => checkpoints.push({ span, count: keys.length, lastKey: keys.at(-1) }));
 
     // The second pass reads each page again when the scan needs it.
@@ -64,17 +67,17 @@ export class RemainingKeys {
     }
   }
 
-  /** Reads the keys of a checkpoint, and throws the error if one of them has been deleted. */
-  async #visit(checkpoint: Checkpoint, onKeys: (keys: readonly string[], span: Span) => void): Promise<void> {
-    let span: Span | null = checkpoint.span;
+  /** Reads the keys of a run, and throws the error if one of them has been deleted. */
+  async #visit(run: KeyRun, onKeys: (keys: readonly string[], span: Span) => void): Promise<void> {
+    let span: Span | null = run.span;
     let keys: readonly string[] = [];
-    for (let left = checkpoint.count; left > 0; left -= keys.length) {
+    for (let left = run.count; left > 0; left -= keys.length) {
       if (span === null) throw this.#error;
       const page: KeyPage = await this.#read(span);
       keys = page.keys.slice(0, left);
       if (keys.length > 0) onKeys(keys, span);
       span = page.rest;
     }
-    if (checkpoint.lastKey !== undefined && keys.at(-1) !== checkpoint.lastKey) throw this.#error;
+    if (run.lastKey !== undefined && keys.at(-1) !== run.lastKey) throw this.#error;
   }
 }

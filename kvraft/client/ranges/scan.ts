@@ -51,9 +51,11 @@ function howToContinue({ at, limit }: ListOptions, lastKey: string | undefined, 
   if (lastKey === undefined) {
     return `no key has been yielded. To read the latest revision, scan again${at === undefined ? "" : " without at"}`;
   }
-  const isQuoted = lastKey.length <= MAX_QUOTED_LENGTH;
-  const shown = isQuoted ? visibleJson(lastKey) : show(lastKey);
-  const changes = [`after: ${isQuoted ? shown : "<that whole key>"}`];
+
+  // Both functions quote the key, but `show` also shortens it, so that it cannot be pasted.
+  const fitsInFull = lastKey.length <= MAX_QUOTED_LENGTH;
+  const shown = fitsInFull ? visibleJson(lastKey) : show(lastKey);
+  const changes = [`after: ${fitsInFull ? shown : "<that whole key>"}`];
   if (limit && limit !== Infinity) changes.push(`limit: ${limit - count}`);
   return (
     `the last key yielded was ${shown}. To go on at the latest revision, keep the other options, and ` +
@@ -62,9 +64,9 @@ function howToContinue({ at, limit }: ListOptions, lastKey: string | undefined, 
 }
 
 /**
- * The message of a `CompactedError` (errors.ts) advises to "list the keys again", which is wrong for a scan. This
- * replaces those words. It also changes the stack, which repeats the message, and is what Node prints for an uncaught
- * error.
+ * Every `CompactedError` (errors.ts) advises to "list the keys again". A scan needs other advice, which depends on the
+ * keys yielded so far, and the `PageReader` that throws does not know those. So the words are replaced afterwards. The
+ * stack changes too, because it repeats the message, and is what Node prints for an uncaught error.
  */
 function replaceAdvice(error: CompactedError, advice: string): void {
   const { message, stack = "" } = error;

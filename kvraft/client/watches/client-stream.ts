@@ -1,5 +1,6 @@
 // The client's side of a watch stream, which multiplexes watches and lock waiters over one long poll
-// (kvraft/stream-protocol.ts). The clerks of one `Clerks` (clerks.ts) all share the same stream.
+// (kvraft/stream-protocol.ts). A clerk has its own stream, unless it comes from a pool (clerks.ts), whose clerks share
+// one.
 //
 // The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every
 // subscription is sent again from its current position, a limited number at a time, so that other calls are not held
@@ -120,7 +121,12 @@ export class ClientStream {
     this.#clock = runtime.clock;
   }
 
-  /** Whether it is time for a *probe*: a query (`Watches.probe`) that asks whether the cluster supports streams. */
+  // ---- whether the cluster supports streams -------------------------------------------------------------------------
+  //
+  // A watch finds that out with a query called a *probe* (`Watches.probe` in watch.ts). The answer is kept here, so
+  // that all watches share it.
+
+  /** Whether support is still in question, and the last probe is old. */
   get needsProbe(): boolean {
     return !this.isSupported && this.#clock.now() - this.#probedAt >= PROBE_INTERVAL_MS;
   }
@@ -135,15 +141,19 @@ export class ClientStream {
     return true;
   }
 
+  /** Records the answer to a probe. */
   onProbe(isSupported: boolean): void {
     this.isSupported ||= isSupported;
     this.#probedAt = this.#clock.now();
   }
 
+  /** Called after the cluster was restored from a backup, which may have an older cluster version. */
   forgetSupport(): void {
     this.isSupported = false;
     this.#probedAt = -Infinity;
   }
+
+  // ---- subscriptions ------------------------------------------------------------------------------------------------
 
   /** Adds a subscription, and returns its id for `unsubscribe`. */
   subscribe(listener: StreamListener): number {
@@ -207,11 +217,11 @@ export class ClientStream {
   }
 
   /** Sends a query on one leader's stream (`session`). Neither callback is called after that stream has ended. */
-  #send(
+  #send<Result>(
     session: Session,
     query: StreamQuery,
     options: InternalCallOptions,
-    onResult: (result: never) => void,
+    onResult: (result: Result) => void,
     onError: (error: Error) => void,
   ): void {
     let sent: Call | undefined;
@@ -224,7 +234,7 @@ export class ClientStream {
     this.#client.query(query, routed).then(
       (result) => {
         session.calls.delete(sent as Call);
-        if (session === this.#session) onResult(result as never);
+        if (session === this.#session) onResult(result as Result);
       },
       (error: Error) => {
         session.calls.delete(sent as Call);
@@ -310,6 +320,8 @@ export class ClientStream {
     };
     this.#send(session, [StreamKind.unsubscribe, session.token, ids], {}, onDone, onDone);
   }
+
+  // ---- events -------------------------------------------------------------------------------------------------------
 
   /** Sends the next long poll. `received` counts the session's events so far, and acknowledges them to the leader. */
   #poll(session: Session, received: number): void {

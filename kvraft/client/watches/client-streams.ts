@@ -6,8 +6,8 @@ import type { StreamQuery } from "../../stream-protocol.js";
 /** A client's watch streams: one, or in a sharded store one per shard, because each shard counts its own revisions. */
 export class ClientStreams {
   /**
-   * The stream of a store without shards. It also records whether the cluster version allows streams, which a watch
-   * asks before it subscribes.
+   * The stream of a store without shards. Only such a store can be too old for streams, so the answers to probes for
+   * stream support are recorded here.
    */
   readonly plain: ClientStream;
   /**

@@ -68,10 +68,10 @@ export interface FollowOptions {
   // oxlint-disable-next-line typescript/no-explicit-any -- a program's subtype may declare `exact` with any type
   readonly exact?: any;
   /**
-   * An AbortSignal that ends the loop with an AbortError. Under `exactOptionalPropertyTypes`, no stricter type lets
-   * callers pass `undefined` and also lets wrappers pass these options on to other calls.
+   * An AbortSignal that ends the loop with an AbortError, or `undefined`.
    */
-  // eslint-disable-next-line typescript/no-explicit-any -- see above
+  // With `| undefined`, these options could not be passed on to other calls under `exactOptionalPropertyTypes`.
+  // eslint-disable-next-line typescript/no-explicit-any -- only `any` allows both that and `signal: undefined`
   readonly signal?: any;
 }
 
