@@ -25,7 +25,8 @@ export function claimSuffix(runtime: Runtime, permits: number): string {
   if (!hostname) return "";
   // A slash would move the key into another queue.
   const host = hostname.slice(0, MAX_HOST_LENGTH).replace(/[^\w.-]/g, "_");
-  return `@${host}:${pid}:${timeOfDay(runtime)}${permits === 1 ? "" : `:${permits}`}`;
+  const claim = `@${host}:${pid}:${timeOfDay(runtime)}`;
+  return permits === 1 ? claim : `${claim}:${permits}`;
 }
 
 /** Returns null for a key without a claim, such as one of release 0.2.0 or of an etcd client. */

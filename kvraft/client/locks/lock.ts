@@ -128,7 +128,11 @@ export class LockQueue {
     const store = this.#store;
 
     const joinAndWait = async (callOptions: CallOptions): Promise<Waiter | null> => {
-      if (wait === "never" && (await this.#isFull(callOptions).catch(ignoreDenial))) return null;
+      if (wait === "never") {
+        // Look first, so that an attempt on a lock that is taken writes nothing.
+        const isFull = await this.#isFull(callOptions).catch(ignoreDenial);
+        if (isFull) return null;
+      }
 
       for (;;) {
         const key = `${this.#prefix}${store.unique(this.#permits)}`;
@@ -234,22 +238,30 @@ export async function runLocked<T>(
   signal: AbortSignal | undefined,
   work: (lock: HeldLock) => T | Promise<T>,
 ): Promise<T> {
-  // `combined` follows both signals. Without a signal from the caller it stays unused, and `work` gets the lock's own.
+  const combined = signal ? combineSignals(lock.signal, signal) : undefined;
+  try {
+    return await lock.protect(() => work({ token: lock.token, signal: combined?.signal ?? lock.signal }));
+  } finally {
+    combined?.stopFollowing();
+    await lock.release();
+  }
+}
+
+/** Like `AbortSignal.any`, but the result is right even after the event loop was blocked, as a lock's signal is. */
+function combineSignals(...sources: AbortSignal[]): { signal: AbortSignal; stopFollowing: () => void } {
   const combined = new AbortController();
-  const sources = signal ? [lock.signal, signal] : [];
   const removers = sources.map((source) => onAbort(source, () => combined.abort(source.reason)));
   for (const source of sources) if (source.aborted) combined.abort(source.reason);
 
-  // Reading `lock.signal.aborted` checks the clock, and aborts that signal if the lease may have expired. Pass each
-  // read on, so that the combined signal too is right after the event loop was blocked.
-  if (signal) checkOnRead(combined.signal, () => sources.some(({ aborted }) => aborted));
+  // A lock's signal checks the clock whenever it is read, and aborts if the lease may have expired. So each read of the
+  // combined signal first reads the sources, only to trigger that check.
+  const triggerChecks = (): boolean => sources.some(({ aborted }) => aborted);
+  checkOnRead(combined.signal, triggerChecks);
 
-  try {
-    return await lock.protect(() => work({ token: lock.token, signal: signal ? combined.signal : lock.signal }));
-  } finally {
+  const stopFollowing = (): void => {
     for (const remove of removers) remove();
-    await lock.release();
-  }
+  };
+  return { signal: combined.signal, stopFollowing };
 }
 
 /** A key in a wait queue. It stays there as long as its lease is renewed. */

@@ -3,7 +3,7 @@
 import { abortingOnReturn, KeyMap } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
 import { isInQueue } from "../../commands.js";
-import { listAndWatch } from "../watches/follow.js";
+import { listAndWatch } from "../watches/list-and-watch.js";
 import type { LockStore } from "./lock.js";
 
 /** The leader of an election, or the holder of a lock. */
@@ -33,8 +33,7 @@ export function observe(
 async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGenerator<Holder | null> {
   // The map keeps the order of the queue, because a new key has the highest creation revision.
   const queue = new KeyMap<Entry>();
-  let seen: Holder | undefined;
-  let seenModified: number | undefined;
+  let previous: Head | null | undefined;
   for await (const { changes } of items) {
     for (const change of changes) {
       if (change.type === "delete") {
@@ -44,18 +43,31 @@ async function* headsOf(prefix: string, items: AsyncIterable<Changes>): AsyncGen
       }
     }
 
-    // An empty queue counts as a holder with token 0, which no key has. It is only compared, and is yielded as null.
-    const [head = null] = queue.values();
-    const holder = { token: head?.created ?? 0, value: String(head?.value) };
-
-    // A bug or damaged data can make a replica diverge from the others, and the watch then lists the queue again. If
-    // the value now differs at the same revision, the earlier value was wrong. So the holder is reported again.
-    const isCorrected = seenModified === head?.modified && seen?.value !== holder.value;
-    const isNew = seen?.token !== holder.token;
-    seen = holder;
-    seenModified = head?.modified;
-    if (isNew || isCorrected) yield head === null ? null : { ...holder };
+    const [first] = queue.values();
+    const head = first === undefined ? null : headOf(first);
+    const mustYield = previous === undefined || isNews(previous, head);
+    previous = head;
+    if (mustYield) yield head === null ? null : { token: head.token, value: head.value };
   }
+}
+
+/** The first key of a wait queue, with the revision of its last change. */
+interface Head extends Holder {
+  readonly modified: number;
+}
+
+function headOf({ created, value, modified }: Entry): Head {
+  return { token: created, value: String(value), modified };
+}
+
+/** Whether the observer must be told of `head`. Null stands for an empty queue. */
+function isNews(previous: Head | null, head: Head | null): boolean {
+  if (previous === null || head === null) return previous !== head;
+  if (previous.token !== head.token) return true;
+
+  // A bug or damaged data can make a replica diverge from the others, and the watch then lists the queue again. If the
+  // value now differs at the same revision, the earlier value was wrong. So the same holder is reported again.
+  return previous.modified === head.modified && previous.value !== head.value;
 }
 
 /**

@@ -129,8 +129,10 @@ export function warnOfBounds(
   if (bounds.reverse === true) warnIfAscending(runtime, call, bounds);
 
   // Warn of a `from` that `boundsOfRead` ignores, such as a number. A method of that name was never meant as a bound.
-  const type = typeof (bounds.from ?? "");
-  if (type !== "string" && type !== "function") {
+  const { from } = bounds;
+  const type = typeof from;
+  const isMissing = from === undefined || from === null;
+  if (!isMissing && type !== "string" && type !== "function") {
     warnOnce(
       runtime,
       `the from of ${call}`,

@@ -100,7 +100,9 @@ export const LIST: Consumer = { name: "list", isStreaming: false };
 export const SCAN: Consumer = { name: "scan", isStreaming: true };
 
 export class PageReader {
-  /** The revision that all pages show, or 0 before the first page of a read at the latest revision. */
+  /**
+   * The revision that all pages show. If the caller has asked for none, it is `LATEST_REVISION` until the first page.
+   */
   revision: number;
   readonly #client: StoreClient;
   readonly #consumer: Consumer;
@@ -132,7 +134,7 @@ export class PageReader {
     this.#rest = range.span;
     this.#limit = range.limit || Infinity;
     this.#requestedRevision = at;
-    this.revision = at === undefined ? 0 : at;
+    this.revision = at === undefined ? LATEST_REVISION : at;
     checkCount("at", this.revision);
   }
 
@@ -157,7 +159,8 @@ export class PageReader {
   /** Reads the next page. It may be empty although more follow. */
   async next(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
     const span = this.#rest;
-    const keysLeft = (this.#total ?? 0) - this.#keysFound;
+    // At the read's revision, `span` had this many keys.
+    const expectedCount = (this.#total ?? 0) - this.#keysFound;
     const rows = await this.#readPage(call);
 
     // Only a scan whose revision has been compacted must check the page for deleted keys. At the end of the range, the
@@ -165,14 +168,13 @@ export class PageReader {
     if (this.#compactedError === undefined || !this.#consumer.isStreaming) return rows;
     if (this.#isAtEnd || rows.length === 0) return rows;
 
-    // The server may have reported how many keys the span has now. If those are too few, there is no need to read them.
-    const keysNow = this.#lastReply?.[ListResultAt.total] ?? 0;
-    const isReported = keysNow > 0;
-    if (isReported && keysNow < keysLeft) throw this.#compactedError;
+    // A shortcut: if the server says that `span` has fewer keys now, one was deleted. It says 0 if it has not counted.
+    const presentCount = this.#lastReply?.[ListResultAt.total] ?? 0;
+    if (presentCount > 0 && presentCount < expectedCount) throw this.#compactedError;
 
     const read = (part: Span): Promise<KeyPage> => this.#readKeys(part, call);
     this.#deletionCheck ??= new RemainingKeys(
-      { span, count: keysLeft, lastKey: this.#keyAtLimit },
+      { span, count: expectedCount, lastKey: this.#keyAtLimit },
       read,
       this.#compactedError,
     );
@@ -190,24 +192,42 @@ export class PageReader {
   }
 
   async #readPage(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
-    const { flags } = this.#range;
     const at = this.#compactedError === undefined ? this.revision : LATEST_REVISION;
     const wanted = Math.max(0, this.#limit - this.#keysFound);
-    // The server's limit would count the keys that were created since, too.
-    const limit = wanted === Infinity || this.#compactedError !== undefined ? NO_LIMIT : wanted;
-    const keysOnly = this.#range.keysOnly || wanted === 0;
-    const [, from, to] = this.#rest;
-    const result = await query(this.#client, listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at), call);
+    const result = await query(this.#client, listQueryOf(this.#rangeOfNextPage(wanted), at), call);
+
     // A result of one element means that the revision is compacted. That element is the oldest available revision.
     if (result.length === 1) {
-      this.#compactedError = new CompactedError(this.#consumer.name, at, result[0]);
-      realCompactions.add(this.#compactedError);
-      // Without the total, a deleted key could go unnoticed. With it, the next request reads the latest revision.
-      if (this.#total === undefined) throw this.#compactedError;
+      this.#onCompacted(at, result[0]);
       return [];
     }
 
-    const [revision, page, more, total] = result;
+    this.#checkReply(result);
+    this.#lastReply = result;
+    return this.#takeRows(result, wanted);
+  }
+
+  /**
+   * `wanted` is the number of keys that the caller still lacks. If it is 0, the page is read only to count its keys.
+   */
+  #rangeOfNextPage(wanted: number): Range {
+    // After a compaction, the server's limit would count the keys that were created since, too.
+    const limit = wanted === Infinity || this.#compactedError !== undefined ? NO_LIMIT : wanted;
+    const keysOnly = this.#range.keysOnly || wanted === 0;
+    return { span: this.#rest, limit, keysOnly, flags: this.#range.flags };
+  }
+
+  /** Makes the next requests read the latest revision. Throws if a deleted key could then go unnoticed. */
+  #onCompacted(revision: number, oldestRevision: number): void {
+    this.#compactedError = new CompactedError(this.#consumer.name, revision, oldestRevision);
+    realCompactions.add(this.#compactedError);
+    if (this.#total === undefined) throw this.#compactedError;
+  }
+
+  /** Throws if a page cannot continue the earlier ones, or the store has not reached the read's revision. */
+  #checkReply(result: ListResult): void {
+    const [revision] = result;
+    const [, from, to] = this.#rest;
     this.#checkRecall(result);
     if (revision < this.revision) {
       throw new InvalidArgumentError(
@@ -218,20 +238,24 @@ export class PageReader {
       // The cure is the same as after a compaction: read again. So report it as if just this revision were compacted.
       throw new CompactedError(this.#consumer.name, this.revision, this.revision + 1);
     }
-    this.#lastReply = result;
+  }
 
-    // If the caller has asked for revision 0, it means the empty store. But in the query, 0 meant the latest revision.
-    this.#isAtEnd = !more || this.#requestedRevision === 0;
-    if (this.#requestedRevision === 0) return [];
+  /** Moves on behind a page, and returns its rows as they were at the read's revision. */
+  #takeRows([revision, page, more, total]: ListResult, wanted: number): readonly TimedKeyValue[] {
+    // A store has no keys at revision 0. A query cannot ask for that revision, so the rows of this reply do not apply.
+    const wantsEmptyStore = this.#requestedRevision === 0;
+    this.#isAtEnd = !more || wantsEmptyStore;
+    if (wantsEmptyStore) return [];
 
     // The first page fixes the revision. Its `total` is 0 or missing if the server has not counted the range.
-    if (this.#keysFound === 0) {
+    const isFirstPage = this.#keysFound === 0;
+    if (isFirstPage) {
       this.revision = revision;
       this.#total = total || undefined;
     }
     if (more) {
       const [last] = page.at(-1) as TimedKeyValue;
-      this.#rest = restOf(this.#rest, flags, last);
+      this.#rest = restOf(this.#rest, this.#range.flags, last);
     }
 
     if (this.#compactedError !== undefined) return this.#unchangedRows(page, wanted, this.#compactedError);

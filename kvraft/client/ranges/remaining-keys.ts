@@ -71,11 +71,13 @@ export class RemainingKeys {
   async #visit(run: KeyRun, onKeys: (keys: readonly string[], span: Span) => void): Promise<void> {
     let span: Span | null = run.span;
     let keys: readonly string[] = [];
-    for (let left = run.count; left > 0; left -= keys.length) {
+    let left = run.count;
+    while (left > 0) {
       if (span === null) throw this.#error;
       const page: KeyPage = await this.#read(span);
       keys = page.keys.slice(0, left);
       if (keys.length > 0) onKeys(keys, span);
+      left -= keys.length;
       span = page.rest;
     }
     if (run.lastKey !== undefined && keys.at(-1) !== run.lastKey) throw this.#error;

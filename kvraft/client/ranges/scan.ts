@@ -31,9 +31,8 @@ async function* entriesOf(pages: AsyncIterable<readonly TimedKeyValue[]>, option
   try {
     for await (const rows of pages) {
       for (const row of rows) {
-        // An abort takes effect within a page too. `refusal` builds the error for a call whose signal has aborted.
-        const abortError = options.signal?.aborted === true ? refusal("scan", options) : undefined;
-        if (abortError !== undefined) throw abortError;
+        // An abort takes effect within a page too. For an aborted signal, `refusal` always returns the error to throw.
+        if (options.signal?.aborted === true) throw refusal("scan", options) as Error;
 
         [lastKey] = row;
         count++;
@@ -119,6 +118,11 @@ class Cursor {
     return this.#rows[this.#index] as TimedKeyValue;
   }
 
+  /** False before the first page, and at the end of the shard. */
+  get hasRow(): boolean {
+    return this.#index >= 0 && this.#index < this.#rows.length;
+  }
+
   /** Moves to the next row of the page. Returns false if there is none. */
   advance(): boolean {
     this.#index++;
@@ -144,21 +148,25 @@ async function* merge(
   options: ListOptions,
   limits: CallOptions,
 ): AsyncGenerator<readonly TimedKeyValue[]> {
+  const knownShardCount = (): number => client[Internal.router]?.shardCount ?? 1;
   const all: Cursor[] = [];
-  const hasRows: boolean[] = [];
+
   // Open a cursor in each shard, and read its first page. A client that has not read the shard map yet knows only shard
   // 0, and learns the number of shards with that shard's first page. A second round then opens the others.
-  while (all.length < (client[Internal.router]?.shardCount ?? 1)) {
-    const opened = all.length;
-    for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++) {
-      all.push(new Cursor(new PageReader(client, SCAN, rangeOf(prefix, options), undefined), shard, limits));
+  while (all.length < knownShardCount()) {
+    const opened: Cursor[] = [];
+    for (let shard = all.length; shard < knownShardCount(); shard++) {
+      const reader = new PageReader(client, SCAN, rangeOf(prefix, options), undefined);
+      opened.push(new Cursor(reader, shard, limits));
     }
-    hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
+    all.push(...opened);
+    await Promise.all(opened.map((cursor) => cursor.turnPage()));
   }
 
+  // The cursors are kept in the opposite order of the scan, so that `pop` returns the one whose key comes next.
   const precedes = (a: Cursor, b: Cursor): boolean => (options.reverse === true ? a.key > b.key : a.key < b.key);
-  // The cursor whose key comes next is the last one.
-  const cursors = all.filter((_, shard) => hasRows[shard]).sort((a, b) => (precedes(a, b) ? 1 : -1));
+  const laterFirst = (a: Cursor, b: Cursor): number => (precedes(a, b) ? 1 : -1);
+  const cursors = all.filter((cursor) => cursor.hasRow).sort(laterFirst);
 
   let left = options.limit || Infinity;
   let rows: TimedKeyValue[] = [];
@@ -180,7 +188,7 @@ async function* merge(
   yield rows;
 }
 
-/** Inserts a cursor into a list that is sorted so that the cursor whose key comes next is the last one. */
+/** Inserts a cursor behind all those whose keys come later in the scan. */
 function insertSorted(cursors: Cursor[], cursor: Cursor, precedes: (a: Cursor, b: Cursor) => boolean): void {
   const lastLater = cursors.findLastIndex((other) => precedes(cursor, other));
   cursors.splice(lastLater + 1, 0, cursor);

@@ -50,10 +50,10 @@ export interface StreamListener {
   /** Called after an error has removed the subscription from the stream. */
   onError(error: Error): void;
   /**
-   * Called when the stream is lost, before its position (`ClientStream.next`) is reset, so that a watch can resume from
-   * there.
+   * Called when the stream is lost, before its position (`ClientStream.nextRevision`) is reset, so that a watch can
+   * resume from there.
    */
-  onReset?(): void;
+  onStreamLost?(): void;
   /** Called every few seconds if `wantsProgress` is set. */
   onProgress?(): void;
   readonly wantsProgress?: boolean;
@@ -99,7 +99,7 @@ export class ClientStream {
    */
   isSupported = false;
   /** Each synced (caught-up) watch has received all its changes before this revision. */
-  next = 0;
+  nextRevision = 0;
   /** The shard that the stream follows, or undefined in a store without shards. */
   readonly #shard: number | undefined;
   readonly #client: Client<never, unknown, StreamQuery>;
@@ -198,7 +198,7 @@ export class ClientStream {
 
   #endSession(session: Session): void {
     this.#session = undefined;
-    this.next = 0;
+    this.nextRevision = 0;
     const ended = new ClosedError();
     for (const call of session.calls) if (!call.isOver) endEarly(call, () => ended);
 
@@ -209,7 +209,7 @@ export class ClientStream {
 
   /** Replaces a stream that the leader no longer has, and sends all subscriptions again. */
   #reset(lost: Session): void {
-    for (const listener of this.#listeners.values()) listener.onReset?.();
+    for (const listener of this.#listeners.values()) listener.onStreamLost?.();
     this.#endSession(lost);
     const session = (this.#session = this.#newSession());
     for (const [id, listener] of this.#listeners) enqueue(session, id, listener);
@@ -336,7 +336,7 @@ export class ClientStream {
       }
       if (session !== this.#session) return;
 
-      this.next = Math.max(this.next, next);
+      this.nextRevision = Math.max(this.nextRevision, next);
       this.#reportProgress();
       this.#poll(session, received + events.length);
     };
@@ -377,7 +377,11 @@ function enqueue({ unsent }: Session, id: number, { isWaiter }: StreamListener):
 function expandRepeated(event: StreamEvent, events: readonly StreamEvent[]): StreamEvent {
   if (event[EVENT_KIND_AT] !== EventKind.repeated) return event;
   const original = events[event[RepeatedEventAt.position]] as StreamEvent;
-  const [revision, ...rows] = original[ChangesEventAt.changes] as RevisionRow;
-  const copies = rows.map((row) => row.map((cell) => (cell instanceof Uint8Array ? cell.slice() : cell)));
-  return [event[StreamEventAt.id], EventKind.changes, [revision, ...(copies as unknown as typeof rows)]];
+  const [revision, ...changes] = original[ChangesEventAt.changes] as RevisionRow;
+  return [event[StreamEventAt.id], EventKind.changes, [revision, ...changes.map(copyOfChange)]];
+}
+
+/** A change is a tuple of its key, its value and so on. `map` loses the tuple's type, which the cast restores. */
+function copyOfChange<Change extends readonly unknown[]>(change: Change): Change {
+  return change.map((field) => (field instanceof Uint8Array ? field.slice() : field)) as unknown as Change;
 }

@@ -415,7 +415,9 @@ class Watch implements StreamListener {
    * so the stream's own position may be further on than `#nextRevision`.
    */
   get #position(): number {
-    return this.#subscription === "synced" ? Math.max(this.#nextRevision, this.#stream.next) : this.#nextRevision;
+    return this.#subscription === "synced"
+      ? Math.max(this.#nextRevision, this.#stream.nextRevision)
+      : this.#nextRevision;
   }
 
   query(token: string, id: number, isResumed: boolean): SubscribeQuery {
@@ -450,14 +452,15 @@ class Watch implements StreamListener {
     }
   }
 
-  onReset(): void {
+  /** The stream is about to subscribe the watch again, so the watch notes where it must continue. */
+  onStreamLost(): void {
     this.#nextRevision = this.#position;
     this.#subscription = "catchingUp";
   }
 
   /** Called every few seconds. Buffers a progress notification if the watch has had no item since the previous call. */
   onProgress(): void {
-    const { next } = this.#stream;
+    const next = this.#stream.nextRevision;
     const isUpToDate = this.#subscription === "synced" && next >= this.#nextRevision;
     const isIdle = this.#isQuiet && this.#unread.length === 0;
     if (isUpToDate && isIdle) this.#putProgress(next - 1);
