@@ -216,12 +216,15 @@ export class ClientStream {
     this.#sendSubscriptions(session);
   }
 
-  /** Sends a query on one leader's stream (`session`). Neither callback is called after that stream has ended. */
-  #send<Result>(
+  /**
+   * Sends a query on one leader's stream (`session`). Neither callback is called after that stream has ended. The
+   * result's type depends on the query, so `never` lets each `onResult` declare the type that it expects.
+   */
+  #send(
     session: Session,
     query: StreamQuery,
     options: InternalCallOptions,
-    onResult: (result: Result) => void,
+    onResult: (result: never) => void,
     onError: (error: Error) => void,
   ): void {
     let sent: Call | undefined;
@@ -234,7 +237,7 @@ export class ClientStream {
     this.#client.query(query, routed).then(
       (result) => {
         session.calls.delete(sent as Call);
-        if (session === this.#session) onResult(result as Result);
+        if (session === this.#session) onResult(result as never);
       },
       (error: Error) => {
         session.calls.delete(sent as Call);
