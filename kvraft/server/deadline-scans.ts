@@ -1,5 +1,8 @@
 // The passes over all leases by which a leader sets their deadlines: when its term begins, and when it finds more time
 // without a leader (downtime). A store may have millions of leases, so term-expiry.ts runs each pass in slices.
+//
+// The store keeps leases in two places. `ttls` packs the TTLs of single keys into pages, and orders them by their end
+// itself. `objects` has all other leases, whose deadlines the leader must set one by one.
 
 import type { Int64 } from "../etcd-commands.js";
 import type { Granted } from "../store/leases/leases.js";
@@ -28,9 +31,9 @@ export class DeadlineScans {
    * Some TTLs may seem to start in the future, because they have lost their clock (see `LeaderTime.startsInFuture`).
    * The pass adds their ids to `renewals`, since a logged renewal makes a lease count by the lease clock instead. It
    * finds them itself among the lease objects, and the caller passes those among the TTLs of keys as
-   * `ttlsWithLostClock`.
+   * `ttlsStartingInFuture`.
    */
-  *inherit(time: LeaderTime, ttlsWithLostClock: Iterable<Granted>, renewals: Set<Int64>): Scan {
+  *inherit(time: LeaderTime, ttlsStartingInFuture: Iterable<Granted>, renewals: Set<Int64>): Scan {
     for (const lease of this.#options.leases().objects.slice()) {
       if (this.#isLive(lease) && this.#deadlines.get(lease) === undefined) {
         const latest = this.#options.clock.now() + (this.#options.maxRemainingMs?.(lease) ?? Infinity);
@@ -40,7 +43,7 @@ export class DeadlineScans {
       yield 1;
     }
 
-    for (const { id } of ttlsWithLostClock) {
+    for (const { id } of ttlsStartingInFuture) {
       renewals.add(id);
       yield 1;
     }
@@ -59,7 +62,10 @@ export class DeadlineScans {
     yield* this.#reorderTtls();
   }
 
-  /** Downtime may shorten some TTLs more than others, so the store must sort its queue of TTLs again. */
+  /**
+   * Lets the store sort its TTLs again. Each TTL's downtime follows from the wall-clock time of its own write, so some
+   * may have lost more time than others.
+   */
   *#reorderTtls(): Scan {
     for (const _ of this.#options.leases().ttls.reorder()) yield PAGE_LEASES;
   }

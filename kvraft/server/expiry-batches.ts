@@ -2,6 +2,9 @@
 //
 // Due leases are proposed in batches, with a short delay between batches and a bound on those in flight. So a million
 // equal TTLs delay neither heartbeats nor clients. If that makes expiry late, new TTLs are throttled (ttl-throttle.ts).
+//
+// A batch is measured in keys, because deleting them is the work. A lease counts as at least one key, and most leases
+// have exactly one, so a limit of keys also limits the leases.
 
 /** One batch expires about this many keys, unless batches have had to grow. */
 export const BATCH_KEYS = 1000;

@@ -21,8 +21,8 @@ export interface LeaseExpiryOptions {
   readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
   /**
    * Whether this leader is *fenced*: once it has passed its read barrier, an expiry that an earlier leader has proposed
-   * can no longer take effect. Raft guarantees that, but Paxos may still choose such an entry later. It is called once
-   * a leader has leases. Default: false.
+   * can no longer take effect. Raft guarantees that. But the store can also run on Paxos, which may commit such an
+   * entry late. Default: false.
    */
   readonly isFenced?: () => boolean;
   /**
@@ -30,11 +30,14 @@ export interface LeaseExpiryOptions {
    * missing and yet return with a rollback. So expiry waits until no entry is half applied.
    */
   readonly replica: ReadableState;
-  /** Undefined if the store has no users. */
+  /** The users that may write; see orphan-leases.ts. Undefined if the store has no users. */
   readonly writers?: Writers | undefined;
   /** Undefined if this server does not count downtime. */
   readonly wallClocks?: WallClocks | undefined;
   readonly throttle?: TtlThrottle;
-  /** Returns an upper bound for what an inherited lease has left, from a source outside the log. */
+  /**
+   * Returns an upper bound for the time that an inherited lease has left. Processes that share a data directory know
+   * one, because they record their keep-alives there (`RenewalRecord` in lease-expiry.ts).
+   */
   readonly maxRemainingMs?: (lease: Granted) => number;
 }

@@ -2,7 +2,8 @@
 //
 // Such a list must skip the keys that were created after its revision, and any number of those may precede its first
 // row. The server cannot reply before it has that row, because the client continues behind the last row of a page. So
-// `StoreHost.prepare` calls `seek` in one turn of the event loop after another, and then answers the query `restOf`.
+// `StoreHost.prepare` calls `seek` once in each turn of the event loop until the list is ready. The host
+// then runs the narrowed query that `restOf` returns.
 
 import { SLICE_WORK, workDone } from "../../runtime/index.js";
 import { QueryKind, type ListQuery, type Query } from "../commands.js";
@@ -33,6 +34,7 @@ export class ListSeeker {
       if (workDone() >= maxWork) return false;
 
       const rest = this.restOf(query);
+      // This is null if the first row is near, so that the query needs no more narrowing.
       const narrowed = skipNewerKeys(this.#store.view, rest);
       const isReady = narrowed === null;
       this.#progress.set(query, { rest: narrowed ?? rest, isReady });

@@ -1,12 +1,14 @@
 // Ends the watches and lists that may have got wrong data from a diverged replica.
 //
-// A replica that finds that its state differs from the others' issues a *recall*. A watch that it has fed may continue
-// on a healthy leader, which then ends the watch as "compacted", so that its client lists the keys again. The leader
-// can tell such a watch only by the revision `from` at which it continues:
+// A replica that finds that its state differs from the others' issues a *recall*. A watch that has got changes from it
+// may continue on a healthy leader, which then ends the watch as "compacted", so that its client lists the keys again.
 //
-//     from ≤ revision                  It is ended.
-//     revision < from ≤ served + 1     It may have been fed, but a client that has just listed the keys starts here too.
-//     served + 1 < from                It is safe.
+// The leader sees only the revision `from` at which a watch continues. Say that the healthy store was at revision 100
+// at the recall (`revision`), and the diverged replica may have served up to revision 105 (`served`):
+//
+//     from ≤ 100     The watch is older than the recall, and is ended.
+//     101 to 106     The *doubtful range*. The watch may come from the diverged replica, or may have just begun here.
+//     from ≥ 107     The watch cannot come straight from the diverged replica, and goes on.
 
 import type { Clock } from "../../runtime/index.js";
 import type { Compacted, ListResult } from "../commands.js";
@@ -32,10 +34,12 @@ const RECALL_MS = 3000;
  * resumed watch is ended, because a new one has got no data yet.
  */
 export function recallEventFor(recall: Recall, id: number, from: number, isResumed: boolean): StreamEvent | undefined {
+  // The fields of the event are: the watch, the kind, the revision that cannot be delivered, and the first that can.
   const oldest = recall.revision + 1;
   if (from < oldest) return [id, EventKind.compacted, from, oldest];
 
-  // This event names the recall, so a client whose watch began after the recall can subscribe it again as a new one.
+  // This event also names the recall. If the client knows that its watch began after that recall, it ignores the event
+  // and subscribes again with `isResumed` false.
   if (isResumed && from <= recall.served + 1) return [id, EventKind.compacted, recall.revision, oldest, recall.index];
   return undefined;
 }
@@ -58,6 +62,8 @@ export function recalledPoll(recall: Recall, from: number, clock: Clock): Compac
 /** Adds the last recall to a page of a list, so that the client notices a recall between two pages. */
 export function withRecall(page: ListResult, recall: Recall): ListResult {
   const [revision, rows, hasMore, total = 0] = page;
+  // The recall is the tuple's last field, so those before it must be filled in. Only cluster versions that sort keys by
+  // their bytes have recalls.
   const isByteOrder = true;
   return [revision, rows, hasMore, total, isByteOrder, [recall.index, recall.served]];
 }

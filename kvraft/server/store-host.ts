@@ -6,10 +6,10 @@
 //     writes:   throttle → admit → annotate → the log
 //     queries:  read barrier → prepare → answer → `KvStore.query`
 //
-// A query can wait in two places. If `prepare` returns a promise, the whole request waits. If `answer` does, only that
-// query waits, because the client resends it as a long poll. For example, a request gets "config" and "session", whose
-// expiry is stuck on a stalled disk. The reply has the value of "config", and the poll for "session" ends when that key
-// is deleted.
+// A request holds several queries, and can wait in two places:
+// - If `prepare` returns a promise, the whole request waits.
+// - If `answer` returns a promise, the other queries get their reply at once. The client then sends the unanswered
+//   query again as a long poll. So a read that waits for its key's overdue expiry does not delay reads of other keys.
 
 import { Internal, TimeSlicer, turnsOf, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
@@ -103,7 +103,10 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     store.leases.listener = this.#expiry;
     this.#expiry.startOrStop();
 
+    // `store.watchers` holds the long polls of watches without a stream, and reports when it is no longer empty.
     store.watchers.onFirst = () => this.#startIdleTimer();
+
+    // Streams must not read a half-applied entry, and miss changes if a snapshot replaces the state.
     streams.replica = context.replica;
     store[Internal.hooks].onRestore = () => streams.reset();
 
@@ -150,8 +153,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.#slicer.clear();
   }
 
+  // ---- answering queries --------------------------------------------------------------------------------------------
+
   /** `mayHold` says whether the read of one key may wait for that key's expiry. An older client does not allow it. */
   answer(query: Query | StreamQuery, caller: Caller | undefined, mayHold = true): QueryResult | Promise<QueryResult> {
+    // A string is a get of that key.
     if (typeof query === "string") {
       const held = mayHold ? this.#awaitExpiry(query, () => null) : null;
       return held ?? this.store.query(query);
@@ -185,7 +191,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   #list(query: ListQuery): QueryResult {
     const page = this.store.query(this.#seeker.restOf(query)) as ListResult | Compacted;
-    // The further fields of a page came with streams, in cluster version 2.
+    // Cluster version 1, which has no streams, also lacks the fields that `#completePage` adds.
     return supports(this.context.clusterVersion(), "streams") ? this.#completePage(page, query) : page;
   }
 
@@ -239,13 +245,19 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     });
   }
 
+  // ---- keep-alives --------------------------------------------------------------------------------------------------
+
+  /** Keep-alives go ahead of other queries, because a late one can lose a lock. */
   isUrgent(query: Query): boolean {
     return query[0] === QueryKind.renewLease;
   }
 
   /**
-   * Serves a keep-alive while entries wait to be applied, and otherwise returns undefined. If a waiting entry ends the
-   * lease, this leader has not acknowledged that entry yet, so the keep-alive may take effect before it.
+   * The service calls this while entries wait to be applied. It serves a keep-alive, and returns the lease's TTL, or 0
+   * if the lease is expiring. Undefined means that the query has to wait for those entries.
+   *
+   * If a waiting entry ends the lease, this leader has not acknowledged that entry yet, so the keep-alive may take
+   * effect before it.
    */
   answerEarly(query: Query): number | undefined {
     if (typeof query === "string" || query[0] !== QueryKind.renewLease) return undefined;
@@ -268,6 +280,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return this.#completePage(page as ListResult | Compacted, query);
   }
 
+  // ---- what queries wait for ----------------------------------------------------------------------------------------
+
+  /** Whether a query needs no read barrier, like a read at an earlier revision. */
   isHistorical(query: Query | StreamQuery): boolean {
     return hasStreamKind(query) ? this.streams.isHistorical(query) : this.store.isHistorical(query);
   }
@@ -311,6 +326,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return areListsReady ? null : this.context.clock.sleep(0);
   }
 
+  // ---- writes -------------------------------------------------------------------------------------------------------
+
   /** Backpressure: returns a promise if writes that add TTLs have to wait, because expiry is late (ttl-throttle.ts). */
   throttle(ops: readonly (WriteOp | null)[]): Promise<Permit> | null {
     return this.context.throttle.admit(ops);
@@ -352,6 +369,8 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const lease = this.store.leaseOf(id);
     return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
   }
+
+  // ---- background work ----------------------------------------------------------------------------------------------
 
   #indexHistory(): Promise<void> {
     return new Promise((resolve) => {

@@ -5,7 +5,9 @@
 // yields to the event loop after each slice. One timer answers idle polls and closes the streams that no client polls
 // any more.
 //
-// server-stream.ts has one stream and its watches, and lock-waiters.ts has its lock waiters.
+// A stream's *subscriptions* are watches (server-stream.ts) and lock waiters (lock-waiters.ts). A lock waiter has put
+// its key into a lock's wait queue, and subscribes with the query `awaitPermit` to learn when its turn has come. A
+// subscription is first among the stream's `newcomers`, then `lagging` until it has caught up with the store.
 
 import {
   fitsReserve,
@@ -46,7 +48,9 @@ import {
 import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
 
 const DEFAULT_MAX_WATCHES = 250_000;
-/** A watch takes about 600 bytes, so by default all of them take at most a seventh of the heap. */
+/**
+ * By default, one watch is allowed for this much heap. As a watch takes about 600 bytes, all take a seventh at most.
+ */
 const HEAP_BYTES_PER_WATCH = 4096;
 /**
  * Maximum open streams, because each timer tick visits them all. A small heap allows fewer, as each takes about 2 KB.
@@ -164,8 +168,9 @@ export class StreamHub implements StreamHost {
   }
 
   /**
-   * Whether a query needs no read barrier. A stream reports only what this server has applied, but a lock waiter needs
-   * the barrier until its key is applied, or the key would be reported as deleted.
+   * Whether a query needs no read barrier. Most need none, because a stream only reports what this server has applied.
+   * But if this server has not yet applied the revision that created a lock waiter's key, it would report that key as
+   * deleted.
    */
   isHistorical(query: StreamQuery): boolean {
     return query[0] !== StreamKind.awaitPermit || query[AwaitPermitQueryAt.created] <= this.store.revision;
@@ -291,11 +296,11 @@ export class StreamHub implements StreamHost {
     const max = this.#maxWatches;
     if (watches.total + weight <= (isResumed ? 2 * max : max)) return true;
 
-    // Any client can claim to be resuming, so resumed subscriptions must not use up the reserve. Leaving out their
-    // extra `max` means that only the watches beyond twice the limit count against it.
-    const totalWithoutResumed = watches.total - max;
+    // The reserve is a quarter of `max`, and whatever a total has beyond `max` uses it up. But any client can claim to
+    // be resuming, so the second `max`, which resumed subscriptions may fill, is left out of that total.
+    const totalForReserve = watches.total - max;
     const heldByUser = watches.heldBy(user);
-    return fitsReserve(max, totalWithoutResumed, heldByUser, weight);
+    return fitsReserve(max, totalForReserve, heldByUser, weight);
   }
 
   #newEpoch(): number {
@@ -325,6 +330,8 @@ export class StreamHub implements StreamHost {
 
     // A stream has at most one long poll, so a client's retry completes the earlier one with an empty reply.
     this.#polls.get(stream)?.resolve([NO_PROGRESS, []]);
+
+    // Only a tick notices that a poll is due, so it is due one tick before `#holdMs` is over.
     return new Promise((resolve) => {
       this.#polls.set(stream, { resolve, caller, dueAt: stream.usedAt + this.#holdMs - TICK_MS });
       if (stream.hasEvents || stream.isBehind) this.onReady(stream);
@@ -435,6 +442,7 @@ export class StreamHub implements StreamHost {
 
   #reply(stream: ServerStream, poll: Poll): void {
     // The client may have lost its rights since it subscribed, so each event is checked like a new watch of its prefix.
+    // `question` is the guard's permission check for a query.
     const checkRead = (prefix: string): string | null => {
       if (poll.caller === undefined) return null;
       return this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null;
@@ -454,7 +462,6 @@ export class StreamHub implements StreamHost {
  * none, because the hub checks each event when it sends it.
  */
 export function withStreams(guard: KvGuard): KvGuard {
-  // `Guard.question` is the permission check for a query.
   const checkStream = (caller: Caller, query: StreamQuery): string | null =>
     query[0] === StreamKind.poll || query[0] === StreamKind.unsubscribe
       ? null

@@ -29,8 +29,9 @@ export interface EventOwner {
   readonly id: number;
   /** The subscription's events are sent only to a caller that may read this prefix. */
   readonly prefix: string;
-  /** The bytes of its events that are not acknowledged, and of those that are in no reply yet. */
+  /** The bytes of its events that are not acknowledged. */
   queuedBytes: number;
+  /** The part of `queuedBytes` that is in no reply yet. */
   unsentBytes: number;
   /** Whether its last event has gone into the backlog. */
   isBacklogged: boolean;
@@ -43,7 +44,7 @@ interface QueuedEvent {
   readonly event: StoredEvent;
   readonly subscription: EventOwner;
   readonly bytes: number;
-  /** The first revision that the store had not yet handed to all watches when the event was queued. */
+  /** Each watch that keeps up with the store had queued all its changes before this revision ahead of this event. */
   readonly nextRevision: number;
   /** The number of events that were queued before this one. */
   readonly serial: number;
@@ -62,8 +63,9 @@ export class StreamOutbox {
   readonly #fresh: Lane = new Queue();
   readonly #backlog: Lane = new Queue();
   readonly #lanes = [this.#permits, this.#fresh, this.#backlog];
-  /** The events of the last reply, and the bytes that it counts as. */
+  /** The events of the last reply. */
   readonly #currentReply: Lane = new Queue();
+  /** The bytes that the last reply counts as. */
   #replyBytes = 0;
   #pushed = 0;
   #acknowledged = 0;
@@ -83,8 +85,8 @@ export class StreamOutbox {
   }
 
   /**
-   * A revision such that all earlier changes of synced watches have entered a reply. It is undefined if no event is
-   * waiting for a reply.
+   * How far the replies have got: the watches that keep up with the store have been sent all changes before this
+   * revision. The oldest event that still waits for a reply decides that. If none waits, it is undefined.
    */
   get nextRevision(): number | undefined {
     return this.#oldestLane()?.at(0)?.nextRevision;

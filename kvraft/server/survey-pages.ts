@@ -1,5 +1,5 @@
 // Answers the queries `sizes` and `leases` (kvraft/survey.ts), with which the command line shows what a store holds.
-// Each page is bounded in bytes and in work.
+// A page is `[next cursor, rows]`, and the last page has the cursor null. Each page is bounded in bytes and in work.
 
 import type { Caller } from "../../labrpc/internal.js";
 import { charge, SLICE_WORK, workDone } from "../../runtime/index.js";
@@ -19,9 +19,9 @@ const ROW_BYTES = 128;
 
 export function sizesPage(view: StoreView, prefix: string, cursor: string): SurveyPage<SizeRow> {
   return keysPage(view, prefix, cursor, (item) => {
+    // The store's memory estimate is a basic cost for each item, plus surcharges for some kinds of value and for a
+    // lease.
     const surcharge = surchargeOf(item.value, item.bytes) + (item.lease === 0 ? 0 : Surcharge.leasedKey);
-    // The first size is that of the key and the value. The second is the memory that counts toward the store's limit:
-    // the basic cost of an item, plus the surcharges for its kind of value and for a lease.
     return [fromByteString(item.key), item.key.length + item.bytes, costOf(item) + surcharge];
   });
 }
@@ -66,6 +66,7 @@ export function leasesPage(
   const end = prefixEnd(start);
   return keysPage(view, prefix, cursor, ({ key, lease: id }) => {
     const lease = id === 0 ? undefined : leases.get(id);
+    // `isOwn` means dedicated to one key, and has nothing to do with the lease's owner.
     const isShared = lease !== undefined && !lease.isOwn;
     if (!isShared) return null;
     const firstKeyWithPrefix = lease.keyFrom(start);
@@ -101,8 +102,8 @@ function keysPage<Row>(
 }
 
 /**
- * Walks the lease table from its end. A removal moves the last lease into the gap, which a forward walk would then
- * miss.
+ * Walks the lease table, `leases.objects`, from its end. A removal moves the last lease into the gap, which a forward
+ * walk would then miss. The cursor is the position at which the page ends, and at first lies beyond the table's end.
  */
 function tablePage<Row>(view: StoreView, cursor: number, rowOf: (lease: Granted) => Row | null): SurveyPage<Row> {
   const end = Math.min(cursor, view.leases.objects.length);

@@ -64,7 +64,11 @@ const READ_GRACE_MS = 2000;
 
 export class TermExpiry {
   readonly term: number;
-  /** The deadline of each lease. `deadlines.ending` has the leases whose expiry has been proposed. */
+  /**
+   * The deadline of each lease, on the monotonic clock. `deadlines.ending` has the leases whose expiry has been
+   * proposed. The store queues the TTLs of keys itself (`ttls`), by the TTL clock, and `#ttlOrigin` converts those
+   * times.
+   */
   readonly deadlines = new Deadlines(
     () => this.#options.leases().ttls,
     () => this.#ttlOrigin,
@@ -86,12 +90,15 @@ export class TermExpiry {
 
   // Checkpoints.
   /**
-   * Only one checkpoint may be in flight. store/leases/leases.ts relies on that, so that no TTL starts before its
-   * grant.
+   * Only one checkpoint may be in flight. The store relies on that: it starts a new lease's TTL at the second
+   * checkpoint after the grant, which must therefore have read the clock after the grant.
    */
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;
-  /** If false, an earlier leader's expiry can undo a keep-alive until this term's first checkpoint is applied. */
+  /**
+   * Whether this leader has been *fenced* from the start, which means that no expiry proposed by an earlier leader can
+   * still end its leases. With Raft it always has. With Paxos it may be fenced only by its first checkpoint.
+   */
   readonly #beganFenced: boolean;
   /** The leases whose renewal is not applied yet, oldest first. Each checkpoint carries the first `#maxRenewals`. */
   readonly #renewals = new Set<Int64>();
@@ -99,9 +106,9 @@ export class TermExpiry {
   readonly #renewalWaiters: (() => void)[] = [];
 
   // Catching up, in the three steps that the header describes.
-  /** Step 1: whether the deadlines of all inherited leases are set, and include the latest count of downtime. */
+  /** Step 1: whether the deadlines of all inherited leases are set, and include all downtime found so far. */
   #areDeadlinesSet = false;
-  /** Step 2: whether a checkpoint has committed the latest count of downtime. */
+  /** Step 2: whether a checkpoint has committed all downtime found so far. */
   #isDowntimeCommitted = false;
   /** Step 3: whether the overdue keys are gone too, so that reads and writes need not wait. */
   isCaughtUp = false;
@@ -159,6 +166,8 @@ export class TermExpiry {
     const majorityWallMs = hasPolled ? (wallClocks as WallClocks).earliestMs() : 0;
     const time = new LeaderTime(leases, wallClocks, this.#startTime(), majorityWallMs);
     this.#time = time;
+
+    // This selects only the TTLs that start after the given reading. Normally there are none; see `DeadlineScans`.
     const ttlsStartingInFuture = leases.ttls.all(time.ttlClockAtStart);
     this.#runScan(this.#scans.inherit(time, ttlsStartingInFuture, this.#renewals));
   }
@@ -186,10 +195,10 @@ export class TermExpiry {
     if (this.#time === null || this.deadlines.ending.has(lease.id)) return;
     this.#deadlinesSet++;
 
-    // A write that was in flight during a suspend has already used some of its TTL, and may even be overdue. For any
-    // other lease, this is Infinity.
+    // If the write was in flight during a suspend, that time has shortened its TTL. Otherwise this is Infinity.
     const shortenedDeadline = this.#time.shortenedDeadlineOf(lease);
     this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, shortenedDeadline));
+    // If it even ran out before the process resumed, calls must wait until the key is deleted.
     if (shortenedDeadline <= this.#resumedAt) this.#holdIfOverdue();
     this.#armTimer();
   }
@@ -420,12 +429,12 @@ export class TermExpiry {
     this.#isCheckpointing = true;
     const op: LeaderOp = [OpKind.checkpoint, this.term, time.leaseClockAt(nowMs), renewed];
     const stamp = this.#checkpointStamp(time);
-    const proposedCount = time.wallOffset;
+    const proposedOffset = time.wallOffset;
     try {
       await this.#propose(stamp === undefined ? op : withStamp(op, stamp));
-      // If the leader has counted downtime again meanwhile, the new count needs another checkpoint.
-      const isLatestCount = proposedCount === time.wallOffset;
-      if (stamp !== undefined && isLatestCount) this.#isDowntimeCommitted = true;
+      // If the leader has measured downtime again meanwhile, the new result needs another checkpoint.
+      const isStillCurrent = proposedOffset === time.wallOffset;
+      if (stamp !== undefined && isStillCurrent) this.#isDowntimeCommitted = true;
       for (const id of renewed) this.#renewals.delete(id);
     } catch (error) {
       ignoreExpected(error);
@@ -490,8 +499,10 @@ export class TermExpiry {
   }
 
   /**
-   * Starts to catch up again after a pause, if the machine was suspended, or if wall clocks that were behind have been
-   * corrected.
+   * Starts to catch up again if any of these has happened:
+   * - The process was paused, and leases became due meanwhile.
+   * - The machine was suspended.
+   * - Wall clocks that were behind have been corrected.
    */
   checkClocks(): void {
     this.#checkPause();

@@ -20,8 +20,8 @@ interface Waiter {
   readonly ttls: number;
   /** The virtual time at which its request would end. */
   readonly finish: number;
-  /** Lets the request go. The `Permit` is a callback, which the request calls once it has its reply. */
-  readonly resolve: (permit: Permit) => void;
+  /** Lets the request go. The request calls `onReplied` once it has its reply. */
+  readonly resolve: (onReplied: Permit) => void;
 }
 
 export class TtlThrottle {
