@@ -28,16 +28,16 @@ export class DeadlineScans {
   /**
    * Sets the deadlines of the leases from earlier terms.
    *
-   * Some TTLs may seem to start in the future, because they have lost their clock (see `LeaderTime.startsInFuture`).
-   * The pass adds their ids to `renewals`, since a logged renewal makes a lease count by the lease clock instead. It
-   * finds them itself among the lease objects, and the caller passes those among the TTLs of keys as
-   * `ttlsStartingInFuture`.
+   * A TTL that has come from another Raft group may start in this group's future (`LeaderTime.startsInFuture`). The
+   * pass adds such leases to `renewals`, because a logged renewal gives a lease a new start, on the lease clock. The
+   * caller has already found those that are in `ttls`.
    */
   *inherit(time: LeaderTime, ttlsStartingInFuture: Iterable<Granted>, renewals: Set<Int64>): Scan {
     for (const lease of this.#options.leases().objects.slice()) {
       if (this.#isLive(lease) && this.#deadlines.get(lease) === undefined) {
-        const latest = this.#options.clock.now() + (this.#options.maxRemainingMs?.(lease) ?? Infinity);
-        this.#deadlines.set(lease, Math.min(time.inheritedDeadlineOf(lease), latest));
+        const nowMs = this.#options.clock.now();
+        const maxRemainingMs = this.#options.maxRemainingMs?.(lease) ?? Infinity;
+        this.#deadlines.set(lease, Math.min(time.inheritedDeadlineOf(lease), nowMs + maxRemainingMs));
         if (time.startsInFuture(lease)) renewals.add(lease.id);
       }
       yield 1;

@@ -17,6 +17,7 @@ import { ASK_AGAIN, supports, type Host, type Permit } from "../../service/inter
 import { hasSmallResult, setsTtl } from "../command-table.js";
 import {
   ChangesQueryAt,
+  ChangesResultAt,
   EntryQueryAt,
   LeaseTtlQueryAt,
   ListQueryAt,
@@ -195,6 +196,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return supports(this.context.clusterVersion(), "streams") ? this.#completePage(page, query) : page;
   }
 
+  /** Answers a list with a page of about `maxPageBytes` at most. */
+  listPage(query: ListQuery, maxPageBytes: number): QueryResult {
+    const page = list(this.store.view, this.#seeker.restOf(query), maxPageBytes);
+    return this.#completePage(page as ListResult | Compacted, query);
+  }
+
   /** Adds the fields by which a client notices that the order of keys has changed, or a recall (recalls.ts). */
   #completePage(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
     if (isCompacted(page)) return page;
@@ -237,12 +244,21 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (!hasTtl || !this.#expiry.isOverdue(lease)) return null;
 
     const watch = this.store.query([QueryKind.changes, key, revision + 1]) as Promise<ChangesResult | Compacted>;
-    return watch.then(([, changes = []]) => {
-      for (const [changedAt, ...rows] of changes) {
-        if (rows.some(([changed, value]) => changed === key && value === undefined)) return missingAt(changedAt);
-      }
-      return ASK_AGAIN as never;
+    return watch.then((result) => {
+      const deletedAt = revisionOfDelete(result, key);
+      return deletedAt === undefined ? (ASK_AGAIN as never) : missingAt(deletedAt);
     });
+  }
+
+  #survey([kind, prefix, cursor]: SurveyQuery, caller: Caller | undefined): SurveyPage<unknown> {
+    const { view } = this.store;
+    if (kind === QueryKind.sizes) return sizesPage(view, prefix, cursor);
+    return leasesPage(view, prefix, cursor, { caller, remainingMs: (lease) => this.#expiry.remainingMs(lease) });
+  }
+
+  #timeToLive(id: Int64): LeaseTtlResult {
+    const lease = this.store.leaseOf(id);
+    return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
   }
 
   // ---- keep-alives --------------------------------------------------------------------------------------------------
@@ -274,17 +290,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return leases.keep(lease.id);
   }
 
-  /** Answers a list with a page of about `maxPageBytes` at most. */
-  listPage(query: ListQuery, maxPageBytes: number): QueryResult {
-    const page = list(this.store.view, this.#seeker.restOf(query), maxPageBytes);
-    return this.#completePage(page as ListResult | Compacted, query);
-  }
-
   // ---- what queries wait for ----------------------------------------------------------------------------------------
 
   /** Whether a query needs no read barrier, like a read at an earlier revision. */
   isHistorical(query: Query | StreamQuery): boolean {
-    return hasStreamKind(query) ? this.streams.isHistorical(query) : this.store.isHistorical(query);
+    return hasStreamKind(query) ? this.streams.needsNoBarrier(query) : this.store.isHistorical(query);
   }
 
   /**
@@ -315,10 +325,14 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
     if (oldest === Infinity) return renewing;
 
-    // Reads at earlier revisions wait for the history's index, and lists also for the search for their first row.
-    const isIndexed = this.store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
-    if (renewing !== null) return renewing;
-    if (!isIndexed) {
+    const unindexedChanges = this.store.history.unindexedFor(oldest);
+    return renewing ?? this.#prepareHistory(queries, unindexedChanges);
+  }
+
+  /** Reads at earlier revisions wait for the history's index, and lists also for the search for their first row. */
+  #prepareHistory(queries: readonly Query[], unindexedChanges: number): Promise<unknown> | null {
+    // A read indexes a few changes by itself, but many would block the event loop.
+    if (unindexedChanges > MAX_INDEXED_AT_ONCE) {
       this.#indexing ??= this.#indexHistory();
       return this.#indexing;
     }
@@ -357,17 +371,6 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Returns the write with the leader's timestamp, if it sets a TTL. `admit` must have just returned null for it. */
   stamped<T extends WriteOp | null>(op: T): T {
     return this.#expiry.stamped(op);
-  }
-
-  #survey([kind, prefix, cursor]: SurveyQuery, caller: Caller | undefined): SurveyPage<unknown> {
-    const { view } = this.store;
-    if (kind === QueryKind.sizes) return sizesPage(view, prefix, cursor);
-    return leasesPage(view, prefix, cursor, { caller, remainingMs: (lease) => this.#expiry.remainingMs(lease) });
-  }
-
-  #timeToLive(id: Int64): LeaseTtlResult {
-    const lease = this.store.leaseOf(id);
-    return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
   }
 
   // ---- background work ----------------------------------------------------------------------------------------------
@@ -435,8 +438,18 @@ function withOrder(page: ListResult, query: ListQuery): ListResult {
   return bounds.some(dependsOnOrder) ? [revision, rows, hasMore, total ?? 0, isByteOrder] : page;
 }
 
+/** Returns the first revision in a page of changes that deletes `key`, if there is one. */
+function revisionOfDelete(page: ChangesResult | Compacted, key: string): number | undefined {
+  if (isCompacted(page)) return undefined;
+  for (const [revision, ...rows] of page[ChangesResultAt.changes]) {
+    // The row of a delete has no value.
+    if (rows.some(([changedKey, value]) => changedKey === key && value === undefined)) return revision;
+  }
+  return undefined;
+}
+
 /** The result for a compacted revision has only one element: the oldest revision that is available. */
-function isCompacted(page: ListResult | Compacted): page is Compacted {
+function isCompacted(page: ListResult | ChangesResult | Compacted): page is Compacted {
   return page.length === 1;
 }
 

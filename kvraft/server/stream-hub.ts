@@ -71,6 +71,9 @@ export const STREAM_TIMEOUT_MS = 10_000;
  * The work that streams may do before yielding to the event loop, counted as bytes of events: about ten milliseconds.
  */
 const SLICE_BYTES = 1 << 20;
+/** The estimated work of detaching a subscription, and of sending a reply apart from its events. */
+const DETACH_WORK = 2 * EVENT_BYTES;
+const REPLY_WORK = 10 * EVENT_BYTES;
 /** The most bytes that an event `compacted` takes in a reply. */
 const COMPACTED_EVENT_BYTES = 32;
 
@@ -172,7 +175,7 @@ export class StreamHub implements StreamHost {
    * But if this server has not yet applied the revision that created a lock waiter's key, it would report that key as
    * deleted.
    */
-  isHistorical(query: StreamQuery): boolean {
+  needsNoBarrier(query: StreamQuery): boolean {
     return query[0] !== StreamKind.awaitPermit || query[AwaitPermitQueryAt.created] <= this.store.revision;
   }
 
@@ -207,12 +210,13 @@ export class StreamHub implements StreamHost {
    * a reply holds. Returns the results of those polls.
    */
   endWatches(): object[] {
-    const { revision, view } = this.store;
+    const { revision: lostRevision, view } = this.store;
+    const oldestAvailable = lostRevision + 1;
     const results = Array.from(this.#polls, ([stream, poll]) => {
       const events = [...stream.subscriptions.values()]
         .filter((subscription) => subscription instanceof StreamWatch)
         .slice(0, pageBytesOf(view.maxReplyBytes) / COMPACTED_EVENT_BYTES)
-        .map(({ id }): StreamEvent => [id, EventKind.compacted, revision, revision + 1]);
+        .map(({ id }): StreamEvent => [id, EventKind.compacted, lostRevision, oldestAvailable]);
       const result = [NO_PROGRESS, events] as const;
       poll.resolve(result);
       return result;
@@ -409,7 +413,7 @@ export class StreamHub implements StreamHost {
     for (let stream = this.#closed.at(0); stream !== undefined; stream = this.#closed.at(0)) {
       for (const subscription of stream.subscriptions.values()) {
         if (this.#slicer.isSpent) return;
-        this.#slicer.spend(2 * EVENT_BYTES);
+        this.#slicer.spend(DETACH_WORK);
         this.onEnded(stream, subscription);
       }
       this.#closed.shift();
@@ -450,8 +454,7 @@ export class StreamHub implements StreamHost {
     const { events, next, bytes } = stream.reply(pageBytesOf(this.store.view.maxReplyBytes), checkRead);
 
     this.#polls.delete(stream);
-    // Sending a reply costs as much as some ten events.
-    this.#slicer.spend(bytes + 10 * EVENT_BYTES);
+    this.#slicer.spend(bytes + REPLY_WORK);
     stream.usedAt = this.#clock.now();
     poll.resolve([next, events]);
   }

@@ -146,12 +146,13 @@ export class StreamOutbox {
 
   #beginReply(maxBytes: number): void {
     const oldest = this.#oldestLane()?.at(0);
-    const dedupKeys = new Set<string | undefined>();
+    const dedupKeys = new Set<string>();
     this.#replyBytes = 0;
     for (let lane = this.#nextLane(); lane !== undefined; lane = this.#nextLane()) {
       const queued = lane.at(0) as QueuedEvent;
       const dedupKey = this.#dedupKeyOf(queued);
-      const bytes = dedupKeys.has(dedupKey) ? queued.bytes * REPEATED_FRACTION : queued.bytes;
+      const isRepeated = dedupKey !== undefined && dedupKeys.has(dedupKey);
+      const bytes = isRepeated ? queued.bytes * REPEATED_FRACTION : queued.bytes;
       if (this.#currentReply.length > 0 && this.#replyBytes + bytes > maxBytes) break;
 
       if (dedupKey !== undefined) dedupKeys.add(dedupKey);

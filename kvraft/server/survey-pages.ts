@@ -19,10 +19,13 @@ const ROW_BYTES = 128;
 
 export function sizesPage(view: StoreView, prefix: string, cursor: string): SurveyPage<SizeRow> {
   return keysPage(view, prefix, cursor, (item) => {
-    // The store's memory estimate is a basic cost for each item, plus surcharges for some kinds of value and for a
-    // lease.
-    const surcharge = surchargeOf(item.value, item.bytes) + (item.lease === 0 ? 0 : Surcharge.leasedKey);
-    return [fromByteString(item.key), item.key.length + item.bytes, costOf(item) + surcharge];
+    const bytes = item.key.length + item.bytes;
+
+    // The store's memory estimate is a basic cost for each item, plus extras for some kinds of value and for a lease.
+    const valueExtra = surchargeOf(item.value, item.bytes);
+    const leaseExtra = item.lease === 0 ? 0 : Surcharge.leasedKey;
+    const memoryBytes = costOf(item) + valueExtra + leaseExtra;
+    return [fromByteString(item.key), bytes, memoryBytes];
   });
 }
 
@@ -53,7 +56,9 @@ export function leasesPage(
   const isOwnedByCaller = ({ owner }: Granted): boolean => owner !== undefined && owner === caller?.name;
   const rowOf = (lease: Granted, keys: number, firstKey: string | null): SharedLeaseRow => {
     // An ordinary client must not learn the names of other users. Operators, nodes and this process itself may.
-    const owner = caller?.role !== "client" || isOwnedByCaller(lease) ? lease.owner : undefined;
+    const isOrdinaryClient = caller?.role === "client";
+    const hidesOwner = isOrdinaryClient && !isOwnedByCaller(lease);
+    const owner = hidesOwner ? undefined : lease.owner;
     return [lease.id, lease.ttlMs, Math.ceil(remainingMs(lease)), keys, firstKey, owner ?? null];
   };
 

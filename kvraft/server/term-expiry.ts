@@ -61,6 +61,8 @@ const CLOCK_CHECK_MS = 1000;
 const PAUSE_MS = 1000;
 /** A key can be read for this long after its deadline, so that an ordinary expiry delays no read. */
 const READ_GRACE_MS = 2000;
+/** The wall-clock time of a leader that has not asked for it. */
+const UNKNOWN_WALL_MS = 0;
 
 export class TermExpiry {
   readonly term: number;
@@ -137,11 +139,9 @@ export class TermExpiry {
     options.readBarrier().then(() => this.#begin(), ignoreExpected);
   }
 
-  /**
-   * Reads the clocks, and starts to set the deadlines. `hasPolled` says whether it has just asked for the wall clocks.
-   */
+  /** Starts the work of this term. `hasPolled` says whether the leader has just asked for the wall clocks. */
   #begin(hasPolled = false): void {
-    const { clusterVersion, replica, wallClocks, writers } = this.#options;
+    const { clusterVersion, replica, wallClocks } = this.#options;
     if (this.#isClosed) return;
     if (!replica.isReadable) {
       replica.whenReadable(() => this.#begin(hasPolled));
@@ -149,21 +149,28 @@ export class TermExpiry {
     }
 
     // If any TTL counts downtime, first ask the other servers for their wall clocks, and then start over.
-    const leases = this.#options.leases();
-    const mustCountDowntime = leases.ttlClock.leases > 0 && supports(clusterVersion(), "ttlDowntime");
+    const mustCountDowntime = this.#isTtlClockInUse && supports(clusterVersion(), "ttlDowntime");
     if (mustCountDowntime && wallClocks !== undefined && !hasPolled) {
       void wallClocks.poll().then(() => this.#begin(true));
       return;
     }
 
-    // For the rest of the term, a background task ends the leases without keys whose owners may no longer write.
-    if (writers !== undefined) {
-      const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
-      void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
-    }
+    this.#startEndingOrphans();
+    this.#inheritLeases(hasPolled ? (wallClocks as WallClocks).earliestMs() : UNKNOWN_WALL_MS);
+  }
 
-    // A majority's wall clocks have reached this time. 0 means that it is unknown.
-    const majorityWallMs = hasPolled ? (wallClocks as WallClocks).earliestMs() : 0;
+  /** For the rest of the term, a background task ends the leases without keys whose owners may no longer write. */
+  #startEndingOrphans(): void {
+    const { writers } = this.#options;
+    if (writers === undefined) return;
+    const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
+    void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
+  }
+
+  /** Starts this leader's clocks, and sets the deadlines. A majority's wall clocks have reached `majorityWallMs`. */
+  #inheritLeases(majorityWallMs: number): void {
+    const { wallClocks } = this.#options;
+    const leases = this.#options.leases();
     const time = new LeaderTime(leases, wallClocks, this.#startTime(), majorityWallMs);
     this.#time = time;
 
@@ -217,6 +224,22 @@ export class TermExpiry {
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
     this.#catchUpWait?.resolve();
+  }
+
+  /** Whether any lease counts by the TTL clock. */
+  get #isTtlClockInUse(): boolean {
+    const leaseCount = this.#options.leases().ttlClock.leases;
+    return leaseCount > 0;
+  }
+
+  /** When the TTL clock showed 0 on the monotonic clock, or Infinity while that is unknown. */
+  get #ttlOrigin(): number {
+    return this.#time === null ? Infinity : this.#time.ttlOrigin - this.#fakeRoundingMs;
+  }
+
+  /** The term of the last checkpoint that the store has applied. */
+  get #lastCheckpointTerm(): number {
+    return this.#options.leases().term;
   }
 
   /** The most lease ids that one log entry may name. */
@@ -381,7 +404,7 @@ export class TermExpiry {
     // - The next leader would give these leases their full TTL, even if the checkpoint in flight commits.
     const keepFullTtl = leases.every((lease) => this.#options.leases().keepsFullTtl(lease, this.term));
     // - No earlier leader's expiry can still end them. The store ignores those once it has a checkpoint of this term.
-    const isFenced = this.#beganFenced || this.#options.leases().term === this.term;
+    const isFenced = this.#beganFenced || this.#lastCheckpointTerm === this.term;
     // - The next checkpoint has room for all waiting renewals.
     const fitNextCheckpoint = this.#renewals.size <= this.#maxRenewals;
     if (keepFullTtl && isFenced && fitNextCheckpoint) return null;
@@ -404,7 +427,7 @@ export class TermExpiry {
       return Math.max(this.#checkpointedAt, this.#time.startedAt) + MAX_CHECKPOINT_MS;
     }
 
-    const isFirstOfTerm = leases.term < this.term;
+    const isFirstOfTerm = this.#lastCheckpointTerm < this.term;
     if (isFirstOfTerm) return nowMs;
     // If all leases are being renewed, the next leader gives them their full TTL, whatever the lease clock says.
     if (!leases.needsClock) return Infinity;
@@ -450,20 +473,21 @@ export class TermExpiry {
    * Returns the stamp of a checkpoint. It needs one if any TTL counts by the TTL clock, or if catching up waits for it.
    */
   #checkpointStamp(time: LeaderTime): Stamp | undefined {
-    const { clock, clusterVersion, leases, wallClocks } = this.#options;
+    const { clock, clusterVersion, wallClocks } = this.#options;
     const isAwaited = this.#catchUpWait !== undefined && !this.#isDowntimeCommitted;
-    const isNeeded = leases().ttlClock.leases > 0 || isAwaited;
+    const isNeeded = this.#isTtlClockInUse || isAwaited;
     if (!isNeeded || !supports(clusterVersion(), "ttlDowntime")) return undefined;
 
     const stamp = time.stamp(this.term, clock.now());
-    if (this.#isDowntimeCommitted || !this.#supportsRecount) return stamp;
+    const mustReportDowntime = !this.#isDowntimeCommitted && this.#supportsRecount;
+    if (!mustReportDowntime) return stamp;
 
-    // The first stamp after a count of downtime also carries the result. Null tells the store that this leader ignores
-    // downtime. Undefined means that the wall clocks gave no result, so there is nothing to add.
-    const confirmed = wallClocks === undefined ? null : time.wallOffset;
-    if (confirmed === undefined) return stamp;
     const [term, clockMs, wallMs] = stamp;
-    return [term, clockMs, wallMs, confirmed];
+    // Null tells the store that this leader ignores downtime.
+    if (wallClocks === undefined) return [term, clockMs, wallMs, null];
+    // If the wall clocks gave no result, there is nothing to report.
+    if (time.wallOffset === undefined) return stamp;
+    return [term, clockMs, wallMs, time.wallOffset];
   }
 
   // ---- catching up --------------------------------------------------------------------------------------------------
@@ -561,8 +585,7 @@ export class TermExpiry {
 
   /** Returns when to look for a suspend or corrected wall clocks next, or Infinity if no TTL depends on that. */
   #clockCheckAt(nowMs: number): number {
-    const { leases, wallClocks } = this.#options;
-    const isNeeded = wallClocks !== undefined && leases().ttlClock.leases > 0 && this.#supportsRecount;
+    const isNeeded = this.#options.wallClocks !== undefined && this.#isTtlClockInUse && this.#supportsRecount;
     return isNeeded ? nowMs + CLOCK_CHECK_MS : Infinity;
   }
 
@@ -596,12 +619,11 @@ export class TermExpiry {
   }
 
   /**
-   * When the TTL clock showed 0 on the monotonic clock, or Infinity while that is unknown. A stamp is rounded up by a
-   * millisecond, but a test that advances its fake timers by exactly the TTL expects the key to be gone.
+   * A stamp is rounded up by a millisecond. This undoes that for a test, which expects a key to be gone once it has
+   * advanced its fake timers by exactly the TTL.
    */
-  get #ttlOrigin(): number {
-    const roundingMs = this.#hasFakeTimers ? 1 : 0;
-    return this.#time === null ? Infinity : this.#time.ttlOrigin - roundingMs;
+  get #fakeRoundingMs(): number {
+    return this.#hasFakeTimers ? 1 : 0;
   }
 
   /** Fake time stands still during expiry, so it would never reach the end of a delay. */

@@ -76,7 +76,13 @@ export class TtlThrottle {
     } else {
       this.#late.delete(expiry);
     }
-    this.#credit = this.#late.size === 0 ? 0 : Math.min(this.#credit + expired * TTLS_PER_EXPIRY, this.#window);
+
+    if (this.#late.size === 0) {
+      this.#credit = 0;
+    } else {
+      const earned = expired * TTLS_PER_EXPIRY;
+      this.#credit = Math.min(this.#credit + earned, this.#window);
+    }
     this.#release();
   }
 
