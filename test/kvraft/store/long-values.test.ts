@@ -84,7 +84,7 @@ describe("long text", () => {
     const late = watch();
     expect(decode).not.toHaveBeenCalled();
     for (const stream of [synced, late]) {
-      expect(stream.peek(Infinity, () => null).events).toContainEqual([
+      expect(stream.reply(Infinity, () => null).events).toContainEqual([
         1,
         EventKind.changes,
         [1, ["key", text, 1, 1, 1]],
