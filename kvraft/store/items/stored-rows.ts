@@ -15,7 +15,7 @@ export type StoredRevision = readonly [revision: number, ...changes: StoredRow[]
 
 /**
  * Returns an item's row, without decoding the value. A key that release 0.1 wrote has 0 for its revisions, and the row
- * shows `unknownRevision` in their place.
+ * shows the number `unknownRevision`, which is 0 or 1, in their place.
  */
 export function storedRowOf(
   { key, value, version, created, modified }: Item,
@@ -28,7 +28,7 @@ export function storedRowOf(
 const hasLongText = (row: number | StoredRow): boolean =>
   typeof row !== "number" && row[KeyValueAt.value] instanceof LongText;
 
-/** Returns a revision's changes as a client gets them. */
+/** Returns a revision's changes as a client gets them. By default `LongText.toString` decodes the UTF-8. */
 export function decodedRevision(changes: StoredRevision, decode: (text: LongText) => string = String): RevisionRow {
   if (!changes.some(hasLongText)) return changes as RevisionRow;
   const decodedRow = (row: StoredRow): ChangeRow =>

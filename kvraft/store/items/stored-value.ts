@@ -21,6 +21,7 @@ const GROWTH_FACTOR = 9 / 8;
  * on it may leave out the last characters (https://github.com/nodejs/node/issues/65994).
  */
 function writeUtf8(text: string, target: Uint8Array): void {
+  // `asPageBytes` gives any bytes the fast UTF-8 methods of Node's Buffer.
   asPageBytes(target).utf8Write(text, 0);
 }
 
@@ -54,6 +55,7 @@ export class LongText {
       // The new text takes over the spare bytes. Another append to this text must not overwrite them, and so will copy.
       this.#spareBytes = 0;
     } else {
+      // Report the CPU work of the copy, so that a long command knows when to pause.
       chargeBytes(this.byteLength);
       capacity = Math.ceil(bytes * GROWTH_FACTOR);
       buffer = BytePool.allocate(capacity).buffer;
@@ -93,6 +95,7 @@ export class LongText {
  */
 export function toStored(value: StoredValue, bytes: number): StoredValue {
   if (typeof value !== "string") return value instanceof LongText ? value : BytePool.copy(value);
+  // UTF-8 cannot encode a lone surrogate, so text that has one stays a string.
   if (bytes < LONG_TEXT_BYTES || !isWellFormed(value)) return value;
   const utf8 = BytePool.allocate(bytes);
   writeUtf8(value, utf8);

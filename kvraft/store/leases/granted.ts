@@ -34,7 +34,7 @@ const ATTACHED_RECORD: RecordFormat<AttachedKey> = {
 /** A tree takes as much heap as an array of this many keys. It becomes an array again at half of that. */
 const MAX_ARRAY_KEYS = 16;
 
-/** A key, or a pointer to a long one. */
+/** A key, or in place of a long key a `KeyPointer`, which has the fields of an `AttachedKey`. */
 type HeldKey = string | AttachedKey;
 const keyOf = (held: HeldKey): string => (typeof held === "string" ? held : held.key);
 
@@ -53,8 +53,7 @@ export class Granted {
   readonly id: Int64;
   readonly ttlMs: number;
   /**
-   * Whether this is a key's own lease: it is dedicated to one key, and ends when that key is detached. This is
-   * unrelated to `owner`.
+   * Whether the lease is dedicated to one key, as the lease behind a key's TTL is. It ends when that key is detached.
    */
   readonly isOwn: boolean;
   /** The user that created the lease, if the leader recorded one. */
@@ -68,9 +67,9 @@ export class Granted {
   heapIndex = -1;
   readonly #lookup: Lookup;
   /**
-   * The attached keys. Most leases have one key, which is kept without an array. The accessor `#keys` hides that case.
+   * The attached keys. Most leases have one key, which is kept without an array. The accessor `#held` hides that case.
    */
-  #keyOrKeys: Keys | HeldKey = NO_KEYS;
+  #heldOneOrMany: Keys | HeldKey = NO_KEYS;
 
   constructor(
     terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">,
@@ -84,17 +83,17 @@ export class Granted {
     this.owner = terms.owner;
     this.epoch = epoch;
     this.#lookup = lookup;
-    this.#keys = keys;
+    this.#held = keys;
   }
 
-  get #keys(): Keys {
-    const stored = this.#keyOrKeys;
+  get #held(): Keys {
+    const stored = this.#heldOneOrMany;
     // A single key is a string, or a pointer with the property `key`. Neither an array nor a tree has that property.
     return typeof stored === "string" || "key" in stored ? [stored] : stored;
   }
 
-  set #keys(keys: Keys) {
-    this.#keyOrKeys = keys instanceof SortedList || keys.length !== 1 ? keys : (keys[0] as HeldKey);
+  set #held(keys: Keys) {
+    this.#heldOneOrMany = keys instanceof SortedList || keys.length !== 1 ? keys : (keys[0] as HeldKey);
   }
 
   /** A sorted copy of the attached keys, as text. */
@@ -117,16 +116,16 @@ export class Granted {
 
   /** @internal The tree of the attached keys, not a copy. Undefined if the lease has few. */
   get keyList(): SortedList<AttachedKey> | undefined {
-    return this.#keys instanceof SortedList ? this.#keys : undefined;
+    return this.#held instanceof SortedList ? this.#held : undefined;
   }
 
   get keyCount(): number {
-    return this.#keys instanceof SortedList ? this.#keys.size : this.#keys.length;
+    return this.#held instanceof SortedList ? this.#held.size : this.#held.length;
   }
 
   /** @internal Counts the attached keys in [from, to). An empty `to` means unbounded. */
   countIn(from: string, to: string): number {
-    const keys = this.#keys;
+    const keys = this.#held;
     return keys instanceof SortedList
       ? keys.countIn(from, to)
       : keys.filter((held) => isIn(keyOf(held), from, to)).length;
@@ -134,7 +133,7 @@ export class Granted {
 
   /** Returns the first attached key that is not less than `from`. */
   keyFrom(from: string): string | undefined {
-    const keys = this.#keys;
+    const keys = this.#held;
     if (!(keys instanceof SortedList)) return keys.map(keyOf).find((key) => key >= from);
     const first = keys.from(from).next();
     return first.done === true ? undefined : first.value.key;
@@ -142,7 +141,7 @@ export class Granted {
 
   /** @internal Yields the attached keys that are not less than `from`. They must not change meanwhile. */
   *keysFrom(from: string): Generator<string> {
-    const keys = this.#keys;
+    const keys = this.#held;
     if (keys instanceof SortedList) {
       for (const { key } of keys.from(from)) yield key;
     } else {
@@ -156,15 +155,15 @@ export class Granted {
   attach(item: Item, pointer: AttachedKey | undefined): void;
   attach(item: Item, pointer?: AttachedKey): void {
     this.detach(item.key);
-    const keys = this.#keys;
+    const keys = this.#held;
     if (keys instanceof SortedList) {
       this.#addToTree(pointer ?? item);
     } else if (keys.length < MAX_ARRAY_KEYS) {
       const sortedIndex = keys.findLastIndex((held) => keyOf(held) < item.key) + 1;
-      this.#keys = keys.toSpliced(sortedIndex, 0, pointer ?? item.key);
+      this.#held = keys.toSpliced(sortedIndex, 0, pointer ?? item.key);
     } else {
       // The array is full, so move its keys into a tree.
-      this.#keys = new SortedList(ATTACHED_RECORD);
+      this.#held = new SortedList(ATTACHED_RECORD);
       for (const held of keys) this.#addToTree(typeof held === "string" ? this.#itemOf(held) : held);
       this.#addToTree(pointer ?? item);
     }
@@ -175,31 +174,31 @@ export class Granted {
   /** @internal */
   update(item: Item, pointer: AttachedKey | undefined): void;
   update(item: Item, pointer?: AttachedKey): void {
-    const keys = this.#keys;
+    const keys = this.#held;
     if (keys instanceof SortedList) {
       if (keys.find(item.key) !== undefined) this.#addToTree(pointer ?? item);
     } else if (pointer !== undefined) {
       // A pointer belongs to one version of the item, so it is replaced. A plain key in the array stays valid as it is.
-      this.#keys = keys.map((held) => (keyOf(held) === item.key ? pointer : held));
+      this.#held = keys.map((held) => (keyOf(held) === item.key ? pointer : held));
     }
   }
 
   detach(key: string): void {
-    const keys = this.#keys;
+    const keys = this.#held;
     if (keys instanceof SortedList) {
       keys.deleteKey(key);
     } else {
       const index = keys.findIndex((held) => keyOf(held) === key);
-      if (index >= 0) this.#keys = keys.toSpliced(index, 1);
+      if (index >= 0) this.#held = keys.toSpliced(index, 1);
     }
     this.#convertToArrayIfFew();
   }
 
   /** Detaches the keys in [from, to) in O(log n). */
   detachRange(from: string, to: string): void {
-    const keys = this.#keys;
+    const keys = this.#held;
     if (!(keys instanceof SortedList)) {
-      this.#keys = keys.filter((held) => !isIn(keyOf(held), from, to));
+      this.#held = keys.filter((held) => !isIn(keyOf(held), from, to));
     } else if (keys.countIn(from, to) > 0) {
       keys.cut(from, to);
     }
@@ -208,9 +207,10 @@ export class Granted {
 
   /** Returns a copy of this lease, with the same keys, whose TTL counts from the start of `epoch`. */
   movedTo(epoch: Epoch): Granted {
-    return new Granted(this, epoch, this.#lookup, this.#keys);
+    return new Granted(this, epoch, this.#lookup, this.#held);
   }
 
+  /** The keys must be in a tree already. */
   #addToTree(attached: AttachedKey): void {
     if (attached instanceof KeyPointer) {
       this.keyList?.add(attached);
@@ -228,7 +228,7 @@ export class Granted {
   #convertToArrayIfFew(): void {
     const list = this.keyList;
     if (list === undefined || list.size > MAX_ARRAY_KEYS / 2) return;
-    this.#keys = Array.from(list.from(""), (attached) => (attached instanceof KeyPointer ? attached : attached.key));
+    this.#held = Array.from(list.from(""), (attached) => (attached instanceof KeyPointer ? attached : attached.key));
   }
 }
 

@@ -21,9 +21,10 @@
 // leader gives the lock 6 s.
 //
 // From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime
-// (ttl-clock.ts). Those leases are packed into pages (ttl-leases.ts), and all others are objects (`Granted`).
+// (ttl-clock.ts). Such a *TTL lease* (`isTtlLease`) is packed into a page of `ttls`. All other leases are objects.
 //
-// A lease is *dedicated* (`isOwn`) if it belongs to one key and ends with it, and *shared* otherwise.
+// A lease is *dedicated* if it belongs to one key and ends with it, and *shared* otherwise. The flag for that is
+// `isOwn`, as in "the key's own lease". A lease's `owner` is something else: the user who created it.
 //
 // The store can run on Paxos as well as on Raft. Paxos may commit an earlier leader's entry after those of a later
 // leader, which is why checkpoints carry their term.
@@ -76,7 +77,7 @@ export type TimedLeaseRow = readonly [...LeaseRow, startMs: number, owner: strin
 
 export class Leases {
   listener: LeaseListener | undefined;
-  /** @internal Converts the Clerk's text to a stored key, which depends on the cluster version. */
+  /** @internal Converts a key from a client's text to its stored form, which depends on the cluster version. */
   encodeKey: KeyEncoder = toVersion1Key;
   /** The lease clock, and the term of the leader that advanced it last. */
   clockMs = 0;
@@ -102,7 +103,7 @@ export class Leases {
   readonly #owners = new Map<string, number>();
   /**
    * The epochs that have not started. `#fresh` takes new leases, and the next checkpoint moves it to `#closing`, whose
-   * epochs start at the checkpoint after that. `#renewing` has the leases that their owners renew.
+   * epochs start at the checkpoint after that. `#renewing` has the leases that get keep-alives.
    */
   #fresh: Epoch = { startMs: Pending.fresh };
   #closing: Epoch[] = [{ startMs: Pending.closing }];
@@ -146,7 +147,10 @@ export class Leases {
     return this.#owners.keys();
   }
 
-  /** Whether the remaining time of any lease depends on the lease clock. */
+  /**
+   * Whether the leader must keep writing checkpoints, which advance both clocks. It need not if all leases get
+   * keep-alives, because the next leader gives those their full TTL anyway.
+   */
   get needsClock(): boolean {
     return this.size > this.#renewingCount;
   }
@@ -160,7 +164,7 @@ export class Leases {
     return this.#byId.get(id);
   }
 
-  /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
+  /** Grants a lease, or returns false if the id is in use. `isRenewed` is true if keep-alives will follow. */
   grant(id: Int64, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
 
@@ -187,7 +191,7 @@ export class Leases {
     return lease.ttlMs;
   }
 
-  /** Like `take`, but returns the ended lease's keys, as text and in order. */
+  /** Ends a lease, and returns its keys as text, in order. Returns undefined if there is no such lease. */
   end(id: Int64): readonly string[] | undefined {
     const lease = this.take(id);
     return lease && Array.from(lease.keysFrom(""), fromByteString);
@@ -277,6 +281,8 @@ export class Leases {
     return undefined;
   }
 
+  // ---- listing all leases: `each` iterates, and the others are copies in different shapes ---------------------------
+
   /** Returns all leases with their ids. An id beyond 2^53 is rounded here, and exact in `lease.id`. */
   all(): Iterable<readonly [id: number, lease: Granted]> {
     return this.list().map((lease) => [Number(lease.id), lease]);
@@ -298,6 +304,8 @@ export class Leases {
   each(): Generator<Granted> {
     return concat(this.#table.slice(), this.ttls.all());
   }
+
+  // ---- the tables ---------------------------------------------------------------------------------------------------
 
   #insert(lease: Granted): void {
     if (isTtlLease(lease)) {
@@ -414,10 +422,13 @@ export class Leases {
     return lease.epoch === this.#renewing && this.term === term;
   }
 
-  /** @internal Whether the next leader would give a lease its full TTL, even after one more checkpoint of this term. */
+  /**
+   * @internal Whether a lease would still have its full TTL if the leader of `term` failed now. If so, that leader may
+   * confirm a keep-alive before it is in the log. The answer allows for one checkpoint that is still in flight.
+   */
   keepsFullTtl({ epoch }: Granted, term: number): boolean {
-    // Until this term has a checkpoint, Paxos may still commit an earlier leader's checkpoint. That would start the
-    // TTLs of the `closing` epochs.
+    // A closing epoch is safe only once this term has a checkpoint. Until then, Paxos may still commit an earlier
+    // leader's checkpoint, which would start the epoch's TTLs too early.
     return epoch === this.#renewing || (epoch.startMs === Pending.closing && this.term === term);
   }
 

@@ -54,24 +54,28 @@ export class TtlClock {
   wallMs = 0;
   /** The number of leases that count by this clock. */
   leases = 0;
+
+  // The store calls `advance` at the start of each command. That sets the next two fields, which hold for that command.
   /** The epoch of the TTLs that the current command sets, or undefined if they count by the lease clock. */
   epoch: Epoch | undefined;
   /** The wall-clock time minus the TTL clock in the current command's stamp, or Infinity if that is unknown. */
   #offsetMs = Infinity;
+
   /** Undefined until the first stamp of cluster version 4. */
   #deadlines: WallDeadlines | undefined;
 
   /**
-   * Advances the clock to the stamp of the current command, and sets `epoch`. If the command has no stamp, or one of
-   * another term than `term`, which is that of the last checkpoint, `epoch` becomes undefined and the clock stays. Such
-   * a stamp can occur on Paxos, which may commit an earlier leader's entry after those of a later leader.
+   * Advances the clock to the stamp of the current command, and sets `epoch`. `term` is that of the last checkpoint.
+   *
+   * If the command has no stamp, or one of another term, the clock stays and `epoch` becomes undefined. Another term
+   * can occur on Paxos, which may commit an earlier leader's entry after those of a later leader.
    */
-  advance(stamp: Stamp | undefined, term: number, hasDeadlines: boolean): void {
+  advance(stamp: Stamp | undefined, term: number, isVersion4OrLater: boolean): void {
     this.epoch = undefined;
     if (stamp?.[StampAt.term] !== term) return;
 
     const [, clockMs, wallMs] = stamp;
-    if (hasDeadlines) this.#deadlines ??= this.#deriveDeadlines();
+    if (isVersion4OrLater) this.#deadlines ??= this.#deriveDeadlines();
     this.#offsetMs = offsetOf(clockMs, wallMs);
     this.epoch = ttlEpochAt(clockMs);
 
@@ -116,8 +120,8 @@ export class TtlClock {
   }
 
   /**
-   * Returns the extra downtime of a TTL that started at `startMs`. `confirmed` is downtime that the leader has counted,
-   * but may not have logged yet.
+   * Returns the extra downtime of a TTL that started at `startMs`. `confirmed` is what the leader has learned from the
+   * servers' wall clocks (stamps.ts), but may not have logged yet.
    */
   extraMs(startMs: number, confirmed?: ConfirmedTime): number {
     return this.#deadlinesFor(confirmed)?.extraMs(startMs, confirmed) ?? 0;
@@ -129,14 +133,15 @@ export class TtlClock {
   }
 
   /**
-   * Returns the deadlines from which `extraMs` is computed. Before the first stamp of cluster version 4 there are
-   * none. Extra downtime can then arise only if the leader has counted downtime since the last stamp, so only in that
-   * case are they derived.
+   * Returns the deadlines from which `extraMs` is computed, or undefined if no TTL can have extra downtime.
    */
   #deadlinesFor(confirmed: ConfirmedTime | undefined): WallDeadlines | undefined {
     if (this.#deadlines !== undefined || confirmed === undefined) return this.#deadlines;
-    const [, upToMs] = confirmed;
-    return this.ms > upToMs ? undefined : this.#deriveDeadlines();
+
+    // The clock has had no stamp of cluster version 4 yet, so all TTLs form one cohort, which reaches up to `this.ms`.
+    // Confirmed downtime applies only to the TTLs that started by a certain time, and must cover the whole cohort.
+    const [, appliesUpToMs] = confirmed;
+    return this.ms > appliesUpToMs ? undefined : this.#deriveDeadlines();
   }
 
   save(): SavedTtlClock {
@@ -151,13 +156,13 @@ export class TtlClock {
   }
 
   /**
-   * Returns the reading with which a new leader starts, if the wall clocks show at least `earliestMs`. That is 0 if the
-   * leader does not know the wall-clock time, and then no downtime is added. The reading never goes back.
+   * Returns the reading at which a new leader resumes the clock: the last reading plus the downtime since then.
+   * `minWallMs` is a lower bound of the present wall-clock time. If it is 0, for unknown, no downtime is added.
    */
-  readAt(earliestMs: number): number {
-    if (earliestMs === 0) return this.ms;
+  readAt(minWallMs: number): number {
+    if (minWallMs === 0) return this.ms;
     const deadlines = this.#deadlines ?? this.#deriveDeadlines();
-    return this.ms + deadlines.commonDowntimeMs(this.ms, earliestMs);
+    return this.ms + deadlines.commonDowntimeMs(this.ms, minWallMs);
   }
 }
 

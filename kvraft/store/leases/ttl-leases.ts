@@ -78,8 +78,11 @@ const TTL_RECORD: RecordFormat<TtlRecord> = {
 };
 
 /**
- * Whether a lease belongs in `TtlLeases`. The answer never changes for one `Granted`, because a renewal replaces that
- * object. `isOwn` means dedicated to one key.
+ * Whether a lease belongs in `TtlLeases`, which it does if a record can describe it. A record has no field for an owner
+ * or for `isOwn`, and holds only non-negative integers. So the lease must be dedicated to one key, have no owner, and
+ * count by the TTL clock, in whole milliseconds.
+ *
+ * The answer never changes for one `Granted`, because a renewal replaces that object.
  */
 export function isTtlLease({ id, isOwn, owner, epoch, ttlMs }: Granted): boolean {
   const hasWholeTimes = Number.isSafeInteger(ttlStartOf(epoch)) && Number.isSafeInteger(ttlMs) && ttlMs >= 0;
@@ -90,6 +93,7 @@ export class TtlLeases {
   readonly #clock: TtlClock;
   readonly #lookup: Lookup;
   readonly #keyRefs: KeyRefs | undefined;
+  /** The tree computes a record's weight from its `version` and `modified`, which here are the TTL and its start. */
   readonly #records = new PriorityList(TTL_RECORD, (ttlMs, startMs) => -this.#endOf(startMs, ttlMs));
   /** The rare leases to which a client has attached further keys. */
   readonly #withSeveralKeys = new Map<Int64, Granted>();
@@ -190,8 +194,8 @@ export class TtlLeases {
 
   /**
    * Calls `take` for leases that have ended by `clockMs`. One call covers only one leaf of the tree: the leaf with the
-   * lease that ends first. If `take` returns true, the lease leaves the queue but still exists. It may be offered again
-   * later.
+   * lease that ends first. If `take` returns true, the lease no longer counts for `nextEndMs`. But it
+   * exists until its expiry is applied, so a later call that visits the same leaf offers it again.
    */
   takeEnded(clockMs: number, take: (lease: Granted) => boolean): void {
     this.#records.takeHeaviest(-clockMs, (record) => take(this.leaseOf(record)));

@@ -11,10 +11,12 @@
 // 12:00:40 with corrected clocks. The downtime is 30 s by A's offset, and an hour more by B's. The TTL clock gains the
 // 30 s that both have in common. The hour becomes the `extraMs` of B's cohort, so it does not shorten A's TTL.
 //
-// A leader counts downtime by asking a majority for their wall clocks. The result is a `ConfirmedTime`: the wall clocks
-// are at least this far ahead of the TTL clock, which applies to the TTLs that started up to a given time.
+// A leader counts downtime by asking a majority for their wall clocks. The result is a `ConfirmedTime`, which has two
+// parts. The first is a lower bound of the present offset. The second is a time on the TTL clock: the downtime counts
+// only for the TTLs that started by then.
 //
-// A deadline can be late by 100 ms plus a round trip, or more if the wall clocks have jumped over a thousand times.
+// A deadline can be late by `TOLERANCE_MS` plus a round trip. It can be later if the wall clocks jump so often that
+// there would be more than `MAX_COHORTS`.
 //
 // An upgrade from cluster version 3 derives the deadlines from the leader's last reading of the clocks. A shard that
 // moves to a group at version 3 loses them, so its keys can regain time.
@@ -73,10 +75,10 @@ export class WallDeadlines {
     const index = this.#indexAt(startMs);
     const cohort = this.#cohorts[index];
 
-    // The TTL joins the cohort if their offsets are close. If it starts within the cohort's range, it must join
-    // whatever its offset is, because cohorts may not overlap.
-    const hasSimilarOffset = cohort?.extraMs === 0 && spreadOf(cohort, added) <= TOLERANCE_MS;
-    if (cohort !== undefined && (hasSimilarOffset || startMs <= cohort.toMs)) return merge(cohort, added);
+    // The TTL joins the cohort if their offsets are close, unless the cohort has extra downtime, which the new TTL has
+    // not been through. If it starts within the cohort's range, it must join anyway, because cohorts may not overlap.
+    const fitsCohort = cohort?.extraMs === 0 && spreadOf(cohort, added) <= TOLERANCE_MS;
+    if (cohort !== undefined && (fitsCohort || startMs <= cohort.toMs)) return merge(cohort, added);
 
     this.#cohorts.splice(index + 1, 0, added);
     if (this.#cohorts.length > MAX_COHORTS) this.#shrink(startMs);
@@ -112,7 +114,10 @@ export class WallDeadlines {
     for (const cohort of this.#cohorts) cohort.extraMs = extraOf(cohort, confirmed);
   }
 
-  /** Makes all deadlines unknown, so that the downtime until the next `refresh` never counts. */
+  /**
+   * Makes all deadlines unknown. This is for a leader that is configured to ignore downtime: without the old deadlines,
+   * no later leader can count that downtime either.
+   */
   forget(): void {
     for (const cohort of this.#cohorts) cohort.minOffsetMs = cohort.maxOffsetMs = Infinity;
   }

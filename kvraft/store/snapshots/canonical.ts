@@ -19,7 +19,10 @@ const ROWS_PER_CHUNK = CHUNK_BYTES / ITEM_BYTES;
 /** An empty chunk lets the reader pause, and adds nothing to the bytes. */
 const PAUSE = new Uint8Array(0);
 
-/** Captures the state at the time of the call, and encodes it lazily. */
+/**
+ * Captures the state at the time of the call, and encodes it lazily. `encodeBriefly` reuses its buffer, so each chunk
+ * is valid only until the next.
+ */
 export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion: number): Iterable<Uint8Array> {
   // The history is left out, so its oldest revision is given as the one after the newest.
   const header = headerOf(keys, revision, revision + 1, clusterVersion);
@@ -31,7 +34,7 @@ export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion
   return (function* () {
     yield encodeBriefly(header);
     yield* itemChunks(items, leasesWithKeys);
-    yield* leaseChunks(leases, leasesWithKeys);
+    yield* checksumOfLeases(leases, leasesWithKeys);
   })();
 }
 
@@ -60,8 +63,8 @@ function* itemChunks(items: Iterable<Item | null>, leasesWithKeys: PackedMap | n
   yield encodeBriefly(cells);
 }
 
-/** Adds up the checksums of the leases, because a sum does not depend on their order. */
-function* leaseChunks(leases: Iterable<TimedLeaseRow>, leasesWithKeys: PackedMap | null): Generator<Uint8Array> {
+/** Yields pauses, and then one chunk with the sum of the leases' checksums. A sum does not depend on their order. */
+function* checksumOfLeases(leases: Iterable<TimedLeaseRow>, leasesWithKeys: PackedMap | null): Generator<Uint8Array> {
   let sum = 0;
   let rows = 0;
   for (const row of leases) {

@@ -50,7 +50,7 @@ export const oldFormat: OldFormat<WriteOp> = {
     type State = [
       format: number,
       revision: number,
-      sessions: [id: number, last: number, ...(number | null)[]][],
+      sessions: [id: number, lastSeq: number, ...cachedResults: (number | null)[]][],
       items: (string | number)[],
     ];
     const [format, revision, sessions, items] = decode(snapshot) as State;
@@ -58,10 +58,10 @@ export const oldFormat: OldFormat<WriteOp> = {
       throw new InvariantError(`the snapshot is damaged or of another version: format ${String(format)}`);
     }
     return {
-      sessions: sessions.map(([id, last, ...results]): SessionRow => [
+      sessions: sessions.map(([id, lastSeq, ...results]): SessionRow => [
         id,
         NO_TOKEN,
-        last,
+        lastSeq,
         /* usedAtMs */ 0,
         ...results,
       ]),

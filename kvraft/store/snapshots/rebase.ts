@@ -28,6 +28,7 @@ function headerOf(store: KvStore): SnapshotHeader {
 export function highestNumberOf(store: KvStore): number {
   const [, revision, deletedVersion] = headerOf(store);
   let highest = Math.max(revision, deletedVersion);
+  // This visits all items. The lazy view leaves their values undecoded.
   for (const { version } of store.view.items.lazy().from()) highest = Math.max(highest, version);
   return highest;
 }
@@ -62,8 +63,7 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
   const header = rebasedHeaderOf(store, floor);
   function* items(): Generator<Item> {
     for (const item of store.view.items.from()) {
-      // An empty Set is not searched, because Node 26 interns each key that is looked up
-      // (runtime/collections/key-map.ts).
+      // The check of the size avoids a lookup, which is costly on Node 26 (runtime/collections/key-map.ts).
       if (dropped.size === 0 || !dropped.has(fromByteString(item.key))) {
         // etcd's clients see `version - base` as the key's version. The new base keeps that difference.
         yield { ...item, version: floor, base: floor - (item.version - item.base) };

@@ -35,7 +35,9 @@ function keyOfCell(cell: Value, clusterVersion: number): string {
 }
 
 /**
- * Reads the item whose cells begin at `at`. From cluster version 2 on, a row has one more cell, the base (`Item.base`).
+ * Reads the item whose cells begin at `at`. From cluster version 2 on, a row has one more cell, the *base*: the number
+ * that is subtracted from the key's version for etcd's clients.
+ *
  * The cells are read in place, because a snapshot may have millions of rows, and copying each would be slow.
  */
 function itemAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVersion: number): Item {
@@ -55,7 +57,10 @@ function itemAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVer
   };
 }
 
-/** Reads a row of the history: a revision, and then the key's item before that revision. Version 0 means "absent". */
+/**
+ * Reads a row of the history as the undo record (`Past`) of one change. The row has a revision, and then the key's item
+ * before that revision. Version 0 means "absent".
+ */
 function changeAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVersion: number): Past {
   const item = itemAt(cells, at + 1, hasBase, clusterVersion);
   const cell = cells[at + 1 + ItemAt.value];
@@ -133,7 +138,10 @@ export class RestoredState {
   /** Whether the history may be decoded after the restore. The server then calls `History.decodeSaved`. */
   mayDeferHistory = false;
   hasDeferredHistory = false;
-  /** The number of keys if the snapshot has them all in rows, which load four times as slowly as pages. Otherwise 0. */
+  /**
+   * The number of keys if the snapshot has them all in rows, and otherwise 0. Rows load four times as slowly as pages,
+   * so the server uses this to decide whether to replace the snapshot early.
+   */
   unpagedKeys = 0;
   #hasItemPages = false;
 
@@ -183,6 +191,7 @@ export class RestoredState {
 
   /** Checks that the header allows pages. Only cluster version 4 writes them, so a page also reveals that version. */
   #expectPages(): void {
+    // `#addHeader` has upgraded the keyspace if it has read a header of cluster version 2 or later.
     if (!this.keyspace.isUpgraded) throw damagedPage("the snapshot's header is missing or too old for it");
     this.clusterVersion = SINCE.packedPages;
   }
@@ -246,6 +255,7 @@ export class RestoredState {
   get #maxHistoryBytes(): number {
     const { history, keyspace, retention } = this;
     if (retention === undefined) return Infinity;
+    // A snapshot does not reveal its exact cluster version, so the keys are measured as version 4 does.
     return retention.historyBytes + spareBytes(retention, keyspace, SINCE.packedPages, history);
   }
 
@@ -258,7 +268,8 @@ export class RestoredState {
   finish(): boolean {
     const { leases } = this.keyspace;
     if (!supports(this.clusterVersion, "leaseClock")) return false;
-    // A snapshot with pages needs no check, because pages are saved only while there is no garbage.
+    // Pages are saved only while there is no garbage. So a snapshot with pages of TTL leases needs no check, which
+    // saves visiting those many leases.
     this.#leasesToCheck ??= this.#hasTtlPages ? [].values() : leases.each();
     for (let left = SLICE_LEASES; left > 0; left--) {
       const lease = this.#leasesToCheck.next().value;

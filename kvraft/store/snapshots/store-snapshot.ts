@@ -50,6 +50,7 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   const { compacted, deletedVersion, floor, leases } = keys;
   const common = [FORMAT, revision, deletedVersion, revision + 1 - oldest] as const;
   const timed = [...common, leases.clockMs, leases.term] as const;
+  // The lease clock came with cluster version 2, as "byteKeys" did. A restore infers the form of the keys from it.
   if (!supports(clusterVersion, "byteKeys")) return common;
   if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, ...leases.ttlClock.save()];
   if (compacted >= 0) return [...timed, floor, compacted];
@@ -75,7 +76,7 @@ export const ChunkKind = {
 
 /** The target size of a chunk. A single large item can exceed it. */
 export const CHUNK_BYTES = 256 << 10;
-/** The encoder would allocate a new buffer for each page of more than this. */
+/** The target size of a chunk with a page. It is small enough for the buffer that `encodeBriefly` reuses. */
 const PAGE_CHUNK_BYTES = 224 << 10;
 
 /** The positions of an item's cells. A history row has its revision in front of them. */
@@ -117,10 +118,10 @@ export function* encodeChunks(
 ): Generator<Uint8Array> {
   yield encodeBriefly(header);
   // The header of cluster version 1 has only four fields.
-  const isVersion2 = header.length > 4;
-  yield* leaseRows(leases, isVersion2);
-  yield* itemRows(items, isVersion2);
-  yield* historyRows(history, isVersion2);
+  const isVersion2OrLater = header.length > 4;
+  yield* leaseRows(leases, isVersion2OrLater);
+  yield* itemRows(items, isVersion2OrLater);
+  yield* historyRows(history, isVersion2OrLater);
 }
 
 /** Like `encodeChunks`, with pages. It captures the keys at the time of the call, which must have no garbage. */
@@ -129,9 +130,10 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   // The leases of TTLs are saved as pages, unless `leaves` returns null because they do not all fit that form.
   const ttlLeaves = leases.ttls.leaves();
   const otherLeases = ttlLeaves === null ? leases.snapshot() : leases.rowsOf(leases.objects.slice());
+  // `all` would include deleted items that await collection, but there are none.
   const itemLeaves = keys.items.copy().all.leaves();
-  // The saved TTL of a long key does not name the key. So that item is saved as a row, which a restore attaches to its
-  // lease.
+  // A lease refers to a long key by its place in memory, which cannot be saved (key-refs.ts). So such items are taken
+  // out of their page and saved as rows, because a restore attaches each row to its lease again.
   const unpack = keys.items.keyRefs.size > 0 ? withLongKeysUnpacked : undefined;
   return (function* () {
     yield encodeBriefly(header);
@@ -151,29 +153,29 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   })();
 }
 
-// Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. `isVersion2`
-// chooses the rows of cluster version 2 and later.
+// Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. Without
+// `isVersion2OrLater`, the rows have the shorter form of cluster version 1.
 
-function leaseRows(leases: Iterable<TimedLeaseRow>, isVersion2 = true): Generator<Uint8Array> {
-  if (isVersion2) return pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
+function leaseRows(leases: Iterable<TimedLeaseRow>, isVersion2OrLater = true): Generator<Uint8Array> {
+  if (isVersion2OrLater) return pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
   return pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
 }
 
-function itemRows(items: Iterable<Item | null>, isVersion2 = true): Generator<Uint8Array> {
-  return pack(isVersion2 ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
-    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item, isVersion2), costOf(item)],
+function itemRows(items: Iterable<Item | null>, isVersion2OrLater = true): Generator<Uint8Array> {
+  return pack(isVersion2OrLater ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
+    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item, isVersion2OrLater), costOf(item)],
   );
 }
 
-function historyRows(history: Iterable<Past>, isVersion2 = true): Generator<Uint8Array> {
-  return pack(isVersion2 ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
-    withBase(pastCellsOf(past), past.before, isVersion2),
+function historyRows(history: Iterable<Past>, isVersion2OrLater = true): Generator<Uint8Array> {
+  return pack(isVersion2OrLater ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
+    withBase(pastCellsOf(past), past.before, isVersion2OrLater),
     past.bytes,
   ]);
 }
 
-function withBase(cells: Cell[], item: Item | null, isVersion2: boolean): Cell[] {
-  if (isVersion2) cells.push(item?.base ?? 0);
+function withBase(cells: Cell[], item: Item | null, isVersion2OrLater: boolean): Cell[] {
+  if (isVersion2OrLater) cells.push(item?.base ?? 0);
   return cells;
 }
 
