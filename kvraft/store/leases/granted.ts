@@ -212,10 +212,11 @@ export class Granted {
 
   /** The keys must be in a tree already. */
   #addToTree(attached: AttachedKey): void {
+    const tree = this.#held as SortedList<AttachedKey>;
     if (attached instanceof KeyPointer) {
-      this.keyList?.add(attached);
+      tree.add(attached);
     } else {
-      this.keyList?.add({ key: attached.key, version: attached.version, modified: attached.modified });
+      tree.add({ key: attached.key, version: attached.version, modified: attached.modified });
     }
   }
 

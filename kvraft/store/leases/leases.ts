@@ -462,8 +462,11 @@ export class Leases {
     // and the copy being kept.
     for (const id of renewed) {
       if (mustPause()) yield;
-      const moved = this.take(id)?.movedTo(this.#renewing);
-      if (moved === undefined) continue;
+      const lease = this.get(id);
+      if (lease === undefined) continue;
+
+      this.#endLease(lease);
+      const moved = lease.movedTo(this.#renewing);
       this.#insert(moved);
       this.listener?.onKept(id, moved.ttlMs, moved);
     }

@@ -102,10 +102,10 @@ export class TtlClock {
     // Without an epoch, `advance` has ignored the stamp.
     if (stamp === undefined || this.epoch === undefined) return;
 
-    // `confirmed` is the downtime that the leader has just counted. It is null if the leader is set to ignore downtime,
-    // and undefined if there is nothing to report.
+    // `confirmed` is what the leader has just learned from the servers' wall clocks, if anything.
     const confirmed = stamp[StampAt.confirmed];
-    if (confirmed === null) {
+    const leaderIgnoresDowntime = confirmed === null;
+    if (leaderIgnoresDowntime) {
       this.#deadlines?.forget();
     } else if (confirmed !== undefined) {
       this.#deadlines?.confirm(confirmed);

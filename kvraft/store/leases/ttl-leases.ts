@@ -94,7 +94,7 @@ export class TtlLeases {
   readonly #lookup: Lookup;
   readonly #keyRefs: KeyRefs | undefined;
   /** The tree computes a record's weight from its `version` and `modified`, which here are the TTL and its start. */
-  readonly #records = new PriorityList(TTL_RECORD, (ttlMs, startMs) => -this.#endOf(startMs, ttlMs));
+  readonly #records = new PriorityList(TTL_RECORD, (ttlMs, startMs) => -this.#endOf(ttlMs, startMs));
   /** The rare leases to which a client has attached further keys. */
   readonly #withSeveralKeys = new Map<Int64, Granted>();
   /** The downtime that this replica has counted as the leader. It affects only the queue. */
@@ -145,14 +145,16 @@ export class TtlLeases {
     }
 
     this.#keyRefs?.delete(id);
-    const itemKey = keyCount === 1 ? (lease.keyFrom("") as string) : null;
-    // `keyRefs` accepts only a long key, which the record then need not copy.
-    let attached = itemKey;
-    if (itemKey !== null) {
-      const hasRef = this.#keyRefs?.add(id, itemKey);
-      if (hasRef === true) attached = null;
-    }
+    const attached = keyCount === 1 ? this.#copyOrReferTo(id, lease.keyFrom("") as string) : null;
     this.#records.add({ key: keyOfId(id as number), version: ttlMs, modified: ttlStartOf(epoch) as number, attached });
+  }
+
+  /**
+   * Returns the key for the lease's record. If the key is long, `keyRefs` refers to it instead, and this returns null.
+   */
+  #copyOrReferTo(id: Int64, itemKey: string): string | null {
+    const hasRef = this.#keyRefs?.add(id, itemKey) ?? false;
+    return hasRef ? null : itemKey;
   }
 
   delete({ id }: Granted): void {
@@ -185,10 +187,10 @@ export class TtlLeases {
   }
 
   endOf({ epoch, ttlMs }: Granted): number {
-    return this.#endOf(ttlStartOf(epoch) as number, ttlMs);
+    return this.#endOf(ttlMs, ttlStartOf(epoch) as number);
   }
 
-  #endOf(startMs: number, ttlMs: number): number {
+  #endOf(ttlMs: number, startMs: number): number {
     return startMs + ttlMs - this.#clock.extraMs(startMs, this.confirmed);
   }
 

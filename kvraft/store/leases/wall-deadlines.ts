@@ -119,7 +119,7 @@ export class WallDeadlines {
    * no later leader can count that downtime either.
    */
   forget(): void {
-    for (const cohort of this.#cohorts) cohort.minOffsetMs = cohort.maxOffsetMs = Infinity;
+    for (const cohort of this.#cohorts) setOffset(cohort, Infinity);
   }
 
   /**
@@ -128,7 +128,8 @@ export class WallDeadlines {
   refresh(clockMs: number, offsetMs: number): void {
     this.#cohorts = this.#cohorts.filter(({ endMs }) => endMs > clockMs);
     for (const cohort of this.#cohorts) {
-      if (cohort.maxOffsetMs === Infinity) cohort.minOffsetMs = cohort.maxOffsetMs = offsetMs - cohort.extraMs;
+      // A cohort's extra is the present offset minus its own (`extraOf`), so this choice preserves the extra.
+      if (cohort.maxOffsetMs === Infinity) setOffset(cohort, offsetMs - cohort.extraMs);
     }
   }
 
@@ -151,6 +152,11 @@ export class WallDeadlines {
     const [removed] = cohorts.splice(index + 1, 1);
     merge(cohorts[index] as Cohort, removed as Cohort);
   }
+}
+
+function setOffset(cohort: Cohort, offsetMs: number): void {
+  cohort.minOffsetMs = offsetMs;
+  cohort.maxOffsetMs = offsetMs;
 }
 
 function hasEnded({ endMs, extraMs }: Cohort, clockMs: number): boolean {

@@ -14,6 +14,7 @@ type OldEntry =
   | readonly [request: 2, session: number, firstSeq: number, slots: readonly (WriteOp | readonly [read: 0] | null)[]]
   | readonly [read: 3];
 
+const OldKind = { register: 0, end: 1, request: 2, read: 3 } as const;
 const OldRegisterAt = { maxSessions: 1 } as const;
 const OldEndAt = { session: 1 } as const;
 const OldRequestAt = { session: 1, firstSeq: 2, slots: 3 } as const;
@@ -28,11 +29,11 @@ export const oldFormat: OldFormat<WriteOp> = {
   entry: (written) => {
     const entry = written as OldEntry;
     switch (entry[0]) {
-      case 0:
+      case OldKind.register:
         return [EntryKind.open, NO_TOKEN, entry[OldRegisterAt.maxSessions]];
-      case 1:
+      case OldKind.end:
         return [EntryKind.end, entry[OldEndAt.session], NO_TOKEN];
-      case 2: {
+      case OldKind.request: {
         // Drop the reads, whose kind is 0. A null stands for a cancelled write, and stays because it has a sequence
         // number.
         const writes = entry[OldRequestAt.slots].filter(
@@ -40,7 +41,7 @@ export const oldFormat: OldFormat<WriteOp> = {
         );
         return [EntryKind.batch, entry[OldRequestAt.session], NO_TOKEN, entry[OldRequestAt.firstSeq], writes];
       }
-      case 3:
+      case OldKind.read:
         return [EntryKind.pass];
       default:
         throw new InvariantError("the log holds an entry that version 0.1 did not write");
@@ -76,6 +77,8 @@ export const oldFormat: OldFormat<WriteOp> = {
 /** Converts the items of release 0.1 (key, value, version). Their revisions are unknown, and become 0. */
 function cellsOf(items: readonly (string | number)[]): (string | number)[] {
   const cells: (string | number)[] = [];
-  for (let i = 0; i < items.length; i += 3) cells.push(...items.slice(i, i + 3), 0, 0, 0);
+  for (let i = 0; i < items.length; i += 3) {
+    cells.push(...items.slice(i, i + 3), /* created */ 0, /* modified */ 0, /* lease */ 0);
+  }
   return cells;
 }

@@ -11,7 +11,7 @@ import { decodePooled, InvariantError, KeySet, runToEnd } from "../../../runtime
 import { SINCE, supports } from "../../../service/internal.js";
 import type { Value } from "../../commands.js";
 import { toVersion1Key, utf8Of } from "../../keys.js";
-import { pastOf, type Past } from "../history/change-log.js";
+import { pastOf, WHOLE_VALUE, type Past } from "../history/change-log.js";
 import { History, MAX_UNPACKED_BYTES } from "../history/history.js";
 import { sizeOf, type Item } from "../items/items.js";
 import { Keyspace } from "../keyspace.js";
@@ -64,8 +64,8 @@ function itemAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVer
 function changeAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterVersion: number): Past {
   const item = itemAt(cells, at + 1, hasBase, clusterVersion);
   const cell = cells[at + 1 + ItemAt.value];
-  // For an append, the value's cell has the length of the old text. -1 says that the change is no append.
-  const appendedAt = typeof cell === "number" ? cell : -1;
+  // For an append, the value's cell has the length of the old text.
+  const appendedAt = typeof cell === "number" ? cell : WHOLE_VALUE;
   return pastOf(cells[at] as number, item.key, item.version === 0 ? null : item, appendedAt);
 }
 
@@ -78,17 +78,18 @@ function changeAt(cells: readonly Cell[], at: number, hasBase: boolean, clusterV
  *   3 to 6   the length of the page
  *   from 7   the page
  */
-const PAGE_PREFIX = { array: 0x92, bin32: 0xc6, bytes: 7 } as const;
+const PAGE_PREFIX = { array: 0x92, bin32: 0xc6, kindAt: 1, lengthAt: 3, bytes: 7 } as const;
 
 /** Like `decode`, but a long page is a view of the chunk, which saves a seventh of a restore's time. */
 function decodeChunk(bytes: Uint8Array): readonly Cell[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const page = bytes.subarray(PAGE_PREFIX.bytes);
   const [array, , type] = bytes;
-  const isPage = array === PAGE_PREFIX.array && type === PAGE_PREFIX.bin32 && page.length > 0;
-  return isPage && view.getUint32(3) === page.length
-    ? [view.getInt8(1), page]
-    : (decodePooled(bytes) as readonly Cell[]);
+
+  const hasPagePrefix = array === PAGE_PREFIX.array && type === PAGE_PREFIX.bin32 && page.length > 0;
+  const isPage = hasPagePrefix && view.getUint32(PAGE_PREFIX.lengthAt) === page.length;
+  if (isPage) return [view.getInt8(PAGE_PREFIX.kindAt), page];
+  return decodePooled(bytes) as readonly Cell[];
 }
 
 /**
@@ -98,7 +99,7 @@ function decodeChunk(bytes: Uint8Array): readonly Cell[] {
  *   1 to 2   the number of cells, including the kind
  *   byte 3   the kind
  */
-const ROWS_PREFIX = { array16: 0xdc, bytes: 4 } as const;
+const ROWS_PREFIX = { array16: 0xdc, cellCountAt: 1, kindAt: 3, bytes: 4 } as const;
 /** The widths of the rows that have a base. */
 const BASED_ITEM_CELLS = ITEM_CELLS + 1;
 const BASED_PAST_CELLS = PAST_CELLS + 1;
@@ -109,8 +110,8 @@ const MIN_DEFERRED_CHANGES = 256;
 function countChanges(bytes: Uint8Array): number {
   if (bytes.length < ROWS_PREFIX.bytes || bytes[0] !== ROWS_PREFIX.array16) return 0;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  const count = (view.getUint16(1) - 1) / BASED_PAST_CELLS;
-  return view.getInt8(3) === ChunkKind.basedHistory && Number.isInteger(count) ? count : 0;
+  const count = (view.getUint16(ROWS_PREFIX.cellCountAt) - 1) / BASED_PAST_CELLS;
+  return view.getInt8(ROWS_PREFIX.kindAt) === ChunkKind.basedHistory && Number.isInteger(count) ? count : 0;
 }
 
 function* changesIn(bytes: Uint8Array, clusterVersion: number): Generator<Past> {
@@ -224,7 +225,11 @@ export class RestoredState {
     if (count < MIN_DEFERRED_CHANGES) return false;
     if (retention === undefined || retention.lastsUntilCompacted) return false;
     if (history.bytes >= Math.min(retention.historyBytes, MAX_UNPACKED_BYTES)) return false;
-    history.reserveSaved(changesIn(bytes, this.clusterVersion), count, CHUNK_BYTES, this.#maxHistoryBytes);
+
+    // The generator decodes the chunk only when the history first asks for a change.
+    const lazyChanges = changesIn(bytes, this.clusterVersion);
+    const estimatedBytes = CHUNK_BYTES;
+    history.reserveSaved(lazyChanges, count, estimatedBytes, this.#maxHistoryBytes);
     this.hasDeferredHistory = true;
     return true;
   }
@@ -232,15 +237,17 @@ export class RestoredState {
   #addHistory(chunk: readonly Cell[], hasBase: boolean): void {
     const { history, retention } = this;
     const maxBytes = this.#maxHistoryBytes;
-    // A history with a high limit packs its changes into buffers, and one with a low limit keeps them as objects. The
-    // limit during a restore may be higher than afterwards, so the history is also told the limit that it will usually
-    // have.
-    const usualBytes = retention?.lastsUntilCompacted === false ? retention.historyBytes : maxBytes;
+    // The history decides by its usual limit whether to pack its changes. During a restore it may borrow spare memory,
+    // but afterwards only if it is kept until etcd's Compact.
+    const borrowsOnlyForRestore = retention !== undefined && !retention.lastsUntilCompacted;
+    const usualBytes = borrowsOnlyForRestore ? retention.historyBytes : maxBytes;
 
     const rowCells = hasBase ? BASED_PAST_CELLS : PAST_CELLS;
+    // Only a snapshot of cluster version 1, whose rows have no base, can have several rows for a key in one revision.
+    const mayRepeatKeys = !hasBase;
     for (let at = 1; at < chunk.length; at += rowCells) {
       const past = changeAt(chunk, at, hasBase, this.clusterVersion);
-      if (hasBase || this.#isFirstOfKey(past)) history.add(past, maxBytes, usualBytes);
+      if (!mayRepeatKeys || this.#isFirstOfKey(past)) history.add(past, maxBytes, usualBytes);
     }
   }
 

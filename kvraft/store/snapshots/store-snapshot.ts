@@ -8,7 +8,7 @@ import { encodeBriefly } from "../../../runtime/index.js";
 import { supports } from "../../../service/internal.js";
 import type { Value } from "../../commands.js";
 import { decodeUtf8, isAscii } from "../../keys.js";
-import type { Past } from "../history/change-log.js";
+import { isAppend, type Past } from "../history/change-log.js";
 import { costOf, ITEM_BYTES, type Item } from "../items/items.js";
 import { withLongKeysUnpacked } from "../key-refs.js";
 import type { Keyspace } from "../keyspace.js";
@@ -162,16 +162,21 @@ function leaseRows(leases: Iterable<TimedLeaseRow>, isVersion2OrLater = true): G
 }
 
 function itemRows(items: Iterable<Item | null>, isVersion2OrLater = true): Generator<Uint8Array> {
-  return pack(isVersion2OrLater ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
-    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item, isVersion2OrLater), costOf(item)],
-  );
+  const kind = isVersion2OrLater ? ChunkKind.basedItems : ChunkKind.items;
+  return pack(kind, items, (item) => {
+    // A tombstone has no cells, but counts toward the chunk's size.
+    if (item === null) return [[], ITEM_BYTES];
+    const cells = withBase(cellsOf(item), item, isVersion2OrLater);
+    return [cells, costOf(item)];
+  });
 }
 
 function historyRows(history: Iterable<Past>, isVersion2OrLater = true): Generator<Uint8Array> {
-  return pack(isVersion2OrLater ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
-    withBase(pastCellsOf(past), past.before, isVersion2OrLater),
-    past.bytes,
-  ]);
+  const kind = isVersion2OrLater ? ChunkKind.basedHistory : ChunkKind.history;
+  return pack(kind, history, (past) => {
+    const cells = withBase(pastCellsOf(past), past.before, isVersion2OrLater);
+    return [cells, past.bytes];
+  });
 }
 
 function withBase(cells: Cell[], item: Item | null, isVersion2OrLater: boolean): Cell[] {
@@ -182,7 +187,7 @@ function withBase(cells: Cell[], item: Item | null, isVersion2OrLater: boolean):
 function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
   if (before === null) return [revision, cellOfKey(key), "", 0, 0, 0, 0];
   const cells = [revision, ...cellsOf(before)];
-  return appendedAt < 0 ? cells : cells.with(PAST_VALUE_AT, appendedAt);
+  return isAppend(appendedAt) ? cells.with(PAST_VALUE_AT, appendedAt) : cells;
 }
 
 /** Groups rows into chunks of about `CHUNK_BYTES`. `write` returns a row's cells and its estimated size. */
