@@ -160,7 +160,7 @@ export class Writer {
   /** Applies a write for which `isQuick` is true, without a pause. */
   applyQuickly(op: QuickWrite, context: WriteContext): WriteResult {
     this.#advanceTtlClock(op, context);
-    // All writes of etcd's API are logged as an `etcdTxn`. One that is quick consists of a single put.
+    // A put through etcd's API is logged as an `etcdTxn`. No other `etcdTxn` than a single put is quick.
     const result =
       op[0] === OpKind.etcdTxn
         ? applyEtcdPut(op, context, this.#beginEtcdCommand())

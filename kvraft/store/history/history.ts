@@ -222,7 +222,7 @@ export class History {
     for (const end = Math.min(position, reserved.last); reserved.next <= end; reserved.next++) {
       charge(1);
       const past = reserved.takeNext();
-      // A restore defers chunks only for a history that is small enough to stay unpacked.
+      // A snapshot's chunks stay unpacked, because a restore defers only about `MAX_UNPACKED_BYTES` of them.
       const packs = isBulkDelete(reserved) && this.#maxBytes > MAX_UNPACKED_BYTES;
       this.#changes.set(reserved.next, past, packs);
       this.#addToSize(summaryOf(past), 1);

@@ -28,7 +28,7 @@ export class SnapshotDigest {
   add(chunk: Uint8Array): void {
     const cells = decode(chunk) as readonly unknown[];
     const [kind] = cells;
-    // Only the header begins with `FORMAT`. Its length of the history is left out.
+    // Only the header begins with `FORMAT`. Replicas differ in its count of the history's revisions, so that is zeroed.
     if (kind === FORMAT) return this.#addRow(cells.with(HISTORY_REVISIONS_AT, 0));
     const width = CELLS_PER_ROW.get(kind);
     // Any other chunk holds history, which is left out. Pages do not occur, because a shard always moves as rows.
