@@ -6,8 +6,9 @@
 // must not change:
 // - `Internal.bufferIncrement` takes `[key, by, atLeast, atMost]`, with null for no bound, and a TTL.
 // - `Internal.bufferRangeDelete` takes a prefix and `DeleteBounds`.
-// Each returns false if `this` is only a wrapper of a `tx`. A new kind of write, or a new option, needs a new method,
-// so that its absence from an older `tx` can be detected.
+// A new kind of write, or a new option, needs a new method, so that its absence from an older `tx` can be detected.
+//
+// A program may pass its own wrapper of the `tx`, such as a proxy. Both methods then return false, and the call throws.
 
 import { Internal, InvalidArgumentError, mustBe, visibleJson } from "../../../runtime/index.js";
 import { checkSurplus } from "../../surplus-arguments.js";
@@ -33,7 +34,8 @@ const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (key
  * Adds `by` to a key's integer when the transaction commits, as `Clerk.increment` would. It reads nothing, so any
  * number of transactions can increment one key without a conflict. It needs the rights to read and to write the key.
  *
- * A transaction's writes apply in their order, and each increment counts as one. If the function reads the key, it gets
+ * A transaction's writes apply in their order. Each increment counts as one write towards the limit on a transaction's
+ * size. If the function reads the key, it gets
  * the sum so far, and conflicts with other writers as after any read. Steady increments can then starve it.
  *
  * Transactions of one Clerk that only increment a key do not wait for each other on that key. A later transaction may
@@ -68,7 +70,7 @@ export function incrementOnCommit(
     atLeast = -Infinity,
     atMost = Infinity,
     ttlMs,
-  } = knownOptions(NAME, options ?? {}, OPTIONS, "{ atLeast: 0 }");
+  } = knownOptions(NAME, options ?? {}, OPTIONS, /* example: */ "{ atLeast: 0 }");
   if (ttlMs !== undefined) checkTtl(ttlMs);
   const bounds = [boundOf("atLeast", atLeast, -Infinity), boundOf("atMost", atMost, Infinity)] as const;
   if (atLeast > atMost) {
@@ -82,11 +84,12 @@ export function incrementOnCommit(
 
 /**
  * Deletes the keys that start with `prefix` when the transaction commits, as `Clerk.deleteRange` would, with the same
- * bounds and rights. It counts as one write, however many keys it deletes. It reads nothing, so a concurrent change in
- * the range causes no conflict, and a key that is added there before the commit is deleted too.
+ * bounds and rights. It counts as one write towards the limit on a transaction's size, however many keys it deletes. It
+ * reads nothing, so a concurrent change in the range causes no conflict, and a key that is added there before the
+ * commit is deleted too.
  *
- * The transaction's later reads and lists do not see those keys, and its later writes stay. A list still reads
- * past the keys, so it takes as long as before, and conflicts with changes among them.
+ * The transaction's later reads and lists do not see those keys, and its later writes stay. A list still fetches
+ * the deleted keys and then drops them. So it takes as long as before, and conflicts with changes among them.
  * @throws InvalidArgumentError for an unknown option, or if `tx` is not the object that a Clerk has passed.
  *
  * @example
@@ -107,7 +110,7 @@ export function deleteRangeOnCommit(
 ): void {
   const name = "deleteRangeOnCommit";
   checkSurplus(name, surplus);
-  const bounds = knownOptions(name, options ?? {}, BOUNDS, '{ before: "logs/2026" }');
+  const bounds = knownOptions(name, options ?? {}, BOUNDS, /* example: */ '{ before: "logs/2026" }');
 
   const bufferRangeDelete = prototypeOf(tx)?.[Internal.bufferRangeDelete];
   const isBuffered = bufferRangeDelete?.call(tx, prefix, bounds);
@@ -122,8 +125,9 @@ function notATransaction(call: string): Error {
 }
 
 /**
- * The hidden methods are looked up on the prototype and not on `tx` itself. If `tx` is a program's proxy, it could
- * otherwise supply a method of its own, or bind ours to the real `tx`, and so go unnoticed.
+ * A wrapper of `tx` is refused, because the hidden write would bypass whatever the wrapper does with writes. So the
+ * hidden methods are looked up on the prototype. Through `tx` itself, a proxy could supply a method of its own, or bind
+ * ours to the real `tx`, and so pass for that.
  */
 function prototypeOf(tx: unknown): Partial<Attempt> | null {
   return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;

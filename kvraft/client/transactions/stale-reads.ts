@@ -8,7 +8,7 @@ import { KeyMap } from "../../../runtime/index.js";
 export class StaleReads {
   isStale = false;
   /**
-   * For each key whose read waited for a write and then asked for the latest revision, the revision that it saw.
+   * Maps a key to the revision that its read saw. It has only reads of the latest revision that waited for a write.
    *
    * This catches a race between the first reads of an attempt. The read of A waits for a write, and sees revision 8.
    * Meanwhile the read of B has returned revision 7, which becomes the attempt's revision. So A is read again at 7, and
@@ -16,7 +16,10 @@ export class StaleReads {
    */
   #revisionsAfterWrite: KeyMap<number> | undefined;
 
-  /** Notes the read of a key at revision `at` (0: the latest). `followsWrite` says whether it waits for a write. */
+  /**
+   * Notes the read of a key at revision `at`, or at the latest revision if `at` is 0. `followsWrite` says whether the
+   * read waits for an earlier write of that key by the same clerk.
+   */
   track<T extends readonly [revision: number, ...unknown[]]>(
     key: string,
     at: number,

@@ -4,7 +4,8 @@
 // - Its commits kept failing, because other writers changed what it had read. Here `incrementOnCommit` would do harm:
 //   writers that use it no longer wait for this transaction, and change the key even more often.
 //
-// A *turn* on a key lasts from reaching the head of its queue to the reply to the commit (load-shedding.ts).
+// A transaction waits behind earlier calls of its own clerk, or for a key's lock behind other clerks (contention.ts).
+// Its *turn* on the key lasts from the end of those waits to the reply to its commit.
 
 import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 import { show } from "../../errors.js";
@@ -28,8 +29,8 @@ export interface Setbacks {
   /** The read that was last found to be outdated, if that is known. */
   readonly outdated: Condition | RangeCondition | undefined;
   /**
-   * Whether its conflicts seem to come from other transactions, and not from plain writes. The signs are that the key's
-   * wait queue is in use, and that no attempt has failed while the transaction held the lock.
+   * Whether its conflicts seem to come from other transactions, which queue for the key's lock. Otherwise they seem to
+   * come from plain writes, which ignore the lock.
    */
   readonly losesToTransactions: boolean;
   /** Whether it has kept losing while it held its locks, which shows that the other writers do not queue. */

@@ -12,7 +12,7 @@
 
 import { Internal, KeySet, within, visibleJson } from "../../../runtime/index.js";
 import type { CallOptions, Runtime, Stall } from "../../../runtime/index.js";
-import type { Call, InternalCallOptions, Span } from "../../../service/internal.js";
+import type { Call, InternalCallOptions, Span as KeysAndPrefixes } from "../../../service/internal.js";
 import { isIncrementRefusal, OpAt, OpKind, QueryKind } from "../../commands.js";
 import type { Compacted, Condition, EntryResult, ListResult, RangeCondition, SimpleOp } from "../../commands.js";
 import { checkTransactionBytes } from "../request-size.js";
@@ -57,8 +57,9 @@ export function runTransaction<T>(
 ): Promise<T> {
   const { clock } = context.contention.store.runtime;
 
-  // The host takes a place in the clerk's call order, so it is created only if `within` lets the call start. That is
-  // before any timeout can call `describeStall`.
+  // `within` calls `run` under the transaction's deadline, unless the call fails at once, as with an aborted signal.
+  // The host takes a place in the clerk's call order, so it is created only in `run`. If the deadline then passes,
+  // `within` calls `describeStall`.
   let host: ClerkHost;
   const run = async (callOptions: CallOptions): Promise<T> => {
     host = new ClerkHost(context, name, options, callOptions);
@@ -92,7 +93,10 @@ class ClerkHost implements TransactionHost {
   readonly #callOptions: CallOptions;
   readonly #contender: Contender;
 
-  /** The first key that the attempt has read. In a sharded store, all its requests must stay in that key's folder. */
+  /**
+   * The first key that the attempt has read. In a sharded store, all keys of the attempt must be in the same *folder*,
+   * which is the text before a key's first "/".
+   */
   #route: string | undefined;
   #staleReads = new StaleReads();
   /** The key of the latest request. In a sharded store, it tells which shard a timeout or a refusal is about. */
@@ -145,7 +149,7 @@ class ClerkHost implements TransactionHost {
     checkTransactionBytes(command);
     this.#lastKey = thenOps[0]?.[OpAt.key] ?? this.#lastKey;
 
-    // The attempt ends here if its commit is bound to fail, or must first wait for its turn.
+    // The attempt ends here if its commit is bound to fail, or if it must first queue behind other clerks.
     const span = spanOfCommit(conditions, writes);
     const maySend = this.#contender.prepareCommit(conditions, keysThatNeedTurns(span), this.#staleReads.isStale);
     if (!maySend) return false;
@@ -164,10 +168,11 @@ class ClerkHost implements TransactionHost {
 
     this.#contender.onCommitAnswered();
     if (isIncrementRefusal(result)) throw errorOfIncrement(writes, result);
-    const [conditionsHeld, revision] = accepted(this.#name, onlyKeyOf(thenOps), result);
-    if (!conditionsHeld) return false;
+    const [isCommitted, revision] = accepted(this.#name, onlyKeyOf(thenOps), result);
+    if (!isCommitted) return false;
 
     contention.heldCommits.cancelReadersOf(thenOps);
+    // A commit without writes only checks the reads, for commit.ts. It is not the transaction's result.
     if (thenOps.length > 0) this.#options.onRevision?.(revision);
     return true;
   }
@@ -177,7 +182,8 @@ class ClerkHost implements TransactionHost {
   }
 
   onLackingIncrements(): void {
-    // `FinalCommits` must no longer assume that a commit with increments succeeds in this shard at the first try.
+    // `FinalCommits` must no longer assume that a commit with increments succeeds at the first try. `#lastKey` is a key
+    // of the refused commit, and so tells the shard.
     this.#shared.finalCommits.onRefused(this.#lastKey as string);
   }
 
@@ -208,7 +214,7 @@ class ClerkHost implements TransactionHost {
   }
 
   /** Returns the options for a request on one `key`, or on the keys and prefixes of `span`. */
-  #requestOptions(key?: string, span?: Span): InternalCallOptions {
+  #requestOptions(key?: string, span?: KeysAndPrefixes): InternalCallOptions {
     return {
       name: this.#name,
       key,
@@ -228,13 +234,13 @@ class ClerkHost implements TransactionHost {
 }
 
 /**
- * Returns the keys and prefixes by which a commit is ordered among the clerk's calls. Those are only the written ones,
- * so that transactions which read a common key do not wait for each other.
+ * Returns the keys and prefixes by which the service client orders a commit among the clerk's calls. Those are only the
+ * written ones, so that transactions which read a common key do not wait for each other.
  *
  * A key is *commuting* if the transaction does nothing with it but increment it. The order of such increments does not
  * matter, so they do not wait for each other.
  */
-function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): Span {
+function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], writes: readonly Write[]): KeysAndPrefixes {
   const keys: string[] = [];
   const prefixes: string[] = [];
   const incremented: string[] = [];
@@ -256,13 +262,12 @@ function spanOfCommit(conditions: readonly (Condition | RangeCondition)[], write
   for (const [key] of conditions) commuting.delete(key);
   for (const key of incremented) if (!commuting.has(key)) keys.push(key);
 
-  // The commuting keys go first, because a timeout names the last key that is blocked, and they are the least likely
-  // cause.
+  // `Contender.onHeld` wants the likeliest cause of a wait last. Commuting keys rarely wait, so they go first.
   return { keys: [...commuting.values(), ...keys], prefixes, [Internal.commuting]: commuting };
 }
 
 /** Returns the written keys on which a commit takes turns with other transactions: all but the commuting ones. */
-function keysThatNeedTurns(span: Span): readonly string[] {
+function keysThatNeedTurns(span: KeysAndPrefixes): readonly string[] {
   const commuting = span[Internal.commuting];
   return commuting === undefined ? span.keys : span.keys.filter((key) => !commuting.has(key));
 }

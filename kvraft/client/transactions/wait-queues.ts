@@ -5,8 +5,8 @@
 // the key without reading it. It cannot lose, and queues only so that it does not starve the readers.
 //
 // Transactions join a queue when they find it *in use*, which means that it contains a reader. Overwriters do not
-// count, or they would keep each other queuing long after the last reader has gone. The value of a waiter's key tells
-// its kind.
+// count, or they would keep each other queuing long after the last reader has gone. Each waiter publishes its kind as
+// the value with which it requests the lock.
 
 import { KeyMap, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../../runtime/index.js";
 import { LOCKS } from "../../commands.js";
@@ -70,7 +70,10 @@ export class WaitQueues {
     this.#store = store;
   }
 
-  /** Whether the key's wait queue is known to be in use. */
+  /**
+   * Whether the key's wait queue is known to be in use. Either the last check has found a reader in it, or this clerk
+   * still keeps the lock of a finished reader (see `handOver`).
+   */
   hasQueue(key: string): boolean {
     return this.#recent.get(key)?.hasQueue === true || this.#handovers.get(key)?.held.isReader === true;
   }
@@ -121,12 +124,12 @@ export class WaitQueues {
     }
   }
 
-  /** Keeps a finished transaction's lock for up to `waitMs`, so that the clerk's next transaction can take it over. */
-  handOver(held: HeldLock, waitMs: number): void {
+  /** Keeps a finished transaction's lock for up to `keepMs`, so that the clerk's next transaction can take it over. */
+  handOver(held: HeldLock, keepMs: number): void {
     const release = (): void => void this.takeOver(held.key)?.lock.release();
     // A key has at most one handover, so an earlier one that was not taken over is released now.
     release();
-    this.#handovers.set(held.key, { held, timer: this.#store.runtime.clock.setTimeout(release, waitMs) });
+    this.#handovers.set(held.key, { held, timer: this.#store.runtime.clock.setTimeout(release, keepMs) });
   }
 
   /** Removes and returns the lock that was handed over for a key, if there is one. */

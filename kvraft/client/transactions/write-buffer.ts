@@ -49,7 +49,8 @@ export class WriteBuffer {
   /** The buffered range deletes. Undefined until there is one. */
   #deleted: DeletedRanges | undefined;
   /**
-   * The position of the last *ambiguous* range delete, or `NOT_DELETED` if there is none. `#deleted` compares keys as
+   * The position of the last *ambiguous* range delete. If there is none, it is `NOT_DELETED`, which is below every
+   * position. `#deleted` compares keys as
    * bytes, but cluster version 1 compares them as UTF-16. For some non-ASCII bounds the two orders disagree, and then
    * it is not certain which keys the delete covers.
    */
@@ -89,7 +90,8 @@ export class WriteBuffer {
   #isReplaceable(position: number): boolean {
     // An increment must stay, because the commit checks its bounds.
     if (isIncrement(this.all[position])) return false;
-    // A write must not move ahead of a range delete that might cover its key.
+    // A write must not move ahead of a range delete that covers its key. `#writesOf` has already ruled out the deletes
+    // that are known to cover it, so only an ambiguous one still might.
     return position > this.#ambiguousAt;
   }
 
@@ -109,6 +111,7 @@ export class WriteBuffer {
    */
   deciding(key: string): readonly Write[] {
     const writes = this.#writesOf(key)?.deciding ?? [];
+    // The delete goes first, so that increments after it start from an absent key. A later put just overrides it.
     return this.#deletedAt(key) === NOT_DELETED ? writes : [[OpKind.delete, key], ...writes];
   }
 
