@@ -13,7 +13,8 @@ import {
 import type { Compacted, Condition, EntryResult, RangeCondition, TimedKeyValue } from "../../commands.js";
 import { explainLargeTransaction } from "../request-size.js";
 import type { TransactionOrder } from "./transaction-order.js";
-import { errorOfIncrement, isIncrement, withSums, type Write } from "./write-buffer.js";
+import { withSums } from "./sums.js";
+import { errorOfIncrement, isIncrement, type Write } from "./write-buffer.js";
 
 /** The clerk operations that a commit needs. */
 export interface CommitHost {
@@ -105,7 +106,7 @@ async function commitSums(
   const readLatest = async (key: string): Promise<[string, EntryResult]> => {
     const read = host.read(key, /* at: */ 0);
     // Like any read of the transaction, this one is reported to `order`. The latest revision is never compacted.
-    const entry = (await host.order.read(key, /* isPrefix: */ false, read)) as EntryResult;
+    const entry = (await host.order.trackRead(key, /* isPrefix: */ false, read)) as EntryResult;
     return [key, entry];
   };
   const found = await Promise.all(incrementedKeys(writes).map(readLatest));

@@ -29,7 +29,7 @@ interface Holding {
   /** Releases the locks, in case the transaction's function hangs. */
   readonly timer: TimerHandle;
   /** Whether a whole attempt has run, and failed, under these locks. If so, the timer is long enough for an attempt. */
-  hasRetried: boolean;
+  hasFailedAttempt: boolean;
 }
 
 type State = { readonly name: "optimistic" } | Queuing | Holding | { readonly name: "refused" };
@@ -93,9 +93,10 @@ export class Locking {
 
   /** Adds keys to those whose locks the transaction wants. Returns whether one of them is new. */
   want(keys: readonly string[]): boolean {
-    const { length } = this.#wanted;
-    this.#wanted = [...new KeySet([...this.#wanted, ...keys]).values()].slice(0, MAX_QUEUES);
-    return this.#wanted.length > length;
+    const countBefore = this.#wanted.length;
+    const union = new KeySet([...this.#wanted, ...keys]);
+    this.#wanted = [...union.values()].slice(0, MAX_QUEUES);
+    return this.#wanted.length > countBefore;
   }
 
   /**
@@ -127,7 +128,7 @@ export class Locking {
     }
 
     const timer = this.#clock.setTimeout(() => this.#onHoldTimeout(), this.#holdMs);
-    this.#become({ name: "holding", locks: queuing.locks, timer, hasRetried: false });
+    this.#become({ name: "holding", locks: queuing.locks, timer, hasFailedAttempt: false });
   }
 
   /** Makes a pending `acquire` end in the state `refused`. */
@@ -137,13 +138,16 @@ export class Locking {
 
   onFailedAttempt(): void {
     if (this.#state.name !== "holding") return;
-    this.#state.hasRetried = true;
+    this.#state.hasFailedAttempt = true;
     this.#losses++;
   }
 
   /**
-   * Releases the locks that the transaction has. If it is still waiting for a further lock, that wait goes on. This
-   * can happen because a read that the transaction's function did not await may cause a release at any time.
+   * Releases the locks that the transaction has. From `holding`, that leads to `optimistic`.
+   *
+   * A read that the transaction's function did not await can also cause a release in the state `queuing`. The state
+   * then stays, and `acquire` goes on with the remaining locks. It ends in `holding`, although `lacksLocks` may be
+   * true.
    */
   release(): void {
     const state = this.#state;
@@ -165,11 +169,11 @@ export class Locking {
     this.release();
   }
 
-  /** Like `release`, but a single lock is kept for up to `waitMs`, for the clerk's next transaction. */
-  handOver(waitMs: number): void {
+  /** Like `release`, but a single lock is kept for up to `keepMs`, for the clerk's next transaction. */
+  handOver(keepMs: number): void {
     const state = this.#state;
     if (canHaveLocks(state) && state.locks.length === 1) {
-      this.#queues.handOver(state.locks.pop() as HeldLock, Math.min(waitMs, INITIAL_HOLD_MS));
+      this.#queues.handOver(state.locks.pop() as HeldLock, Math.min(keepMs, INITIAL_HOLD_MS));
     }
     this.release();
   }
@@ -201,7 +205,7 @@ export class Locking {
 
     // A reader cannot use an overwriter's lock, for which the other clerks would not queue.
     const isRightKind = held.isReader || !this.#hasRead(key);
-    // Several locks must be acquired in the order of their keys, and this one was acquired already.
+    // Handovers are only for single locks, as in `handOver`. A transaction that wants several queues for each of them.
     const isOnlyLock = this.#wanted.length === 1;
     // A transaction that began after the lock was acquired must queue, or one busy clerk could keep the lock forever.
     const isOldEnough = beganAt < held.acquiredAt;
@@ -214,7 +218,7 @@ export class Locking {
   #onHoldTimeout(): void {
     const state = this.#state;
     assert(state.name === "holding", "the timer of a transaction's locks has outlived them");
-    if (!state.hasRetried) this.#holdMs *= 2;
+    if (!state.hasFailedAttempt) this.#holdMs *= 2;
     this.release();
   }
 }

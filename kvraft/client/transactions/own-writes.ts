@@ -23,10 +23,10 @@ export function writtenKeysIn(buffer: WriteBuffer, span: Span): WrittenKey[] {
 }
 
 /**
- * Returns a test for the stored keys that a list must skip, because a range delete that is already buffered covers
+ * Returns a predicate for the stored keys that a list must skip, because a range delete that is already buffered covers
  * them. The keys in `written` are not skipped, because `withWrites` decides what becomes of them.
  */
-export function hiddenKeysTest(buffer: WriteBuffer, written: readonly WrittenKey[]): (key: string) => boolean {
+export function hiddenKeysPredicate(buffer: WriteBuffer, written: readonly WrittenKey[]): (key: string) => boolean {
   const isDeleted = buffer.deletedSoFar();
   const writtenKeys = new KeySet(written.map(([key]) => key));
   return (key) => isDeleted(key) && !writtenKeys.has(key);
@@ -41,7 +41,9 @@ export function withWrites(stored: readonly Entry[], written: readonly WrittenKe
     if (writes.at(-1)?.[0] === OpKind.delete) {
       byKey.delete(bytes);
     } else {
-      byKey.set(bytes, afterPut(key, keysOnly ? "" : (valueAfter(writes, entry?.value) as Value), entry));
+      // The last write is a put or an increment, so the key has a value.
+      const value = keysOnly ? "" : (valueAfter(writes, entry?.value) as Value);
+      byKey.set(bytes, afterPut(key, value, entry));
     }
   }
   return [...byKey.keys()].sort().map((key) => byKey.get(key) as Entry);

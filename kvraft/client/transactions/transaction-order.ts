@@ -3,6 +3,7 @@
 
 import type { Clock, TimerHandle } from "../../../runtime/index.js";
 import type { Claim } from "../../../service/internal.js";
+import { isIncrement, isRangeDelete, type Write } from "./write-buffer.js";
 
 /**
  * A clerk's later calls wait at most this long for a transaction whose function awaits something other than its own
@@ -54,8 +55,8 @@ export class TransactionOrder {
     this.#isInBody = false;
   }
 
-  /** Notes a read of a key, or with `isPrefix` of the keys that begin with it. */
-  read<T>(key: string, isPrefix: boolean, result: Promise<T>): Promise<T> {
+  /** Notes a read that has been started, of a key or with `isPrefix` of the keys under it. Returns `result`. */
+  trackRead<T>(key: string, isPrefix: boolean, result: Promise<T>): Promise<T> {
     if (isPrefix) {
       this.claim.addPrefix(key, /* isWrite: */ false);
     } else {
@@ -66,8 +67,15 @@ export class TransactionOrder {
     return result;
   }
 
-  write(key: string): void {
-    this.claim.add(key, /* isWrite: */ true);
+  /** Notes a buffered write, so that later calls on its key or prefix wait for the transaction. */
+  trackWrite(keyOrPrefix: string, write: Write): void {
+    if (isIncrement(write)) {
+      this.claim.addIncrement(keyOrPrefix);
+    } else if (isRangeDelete(write)) {
+      this.claim.addPrefix(keyOrPrefix, /* isWrite: */ true);
+    } else {
+      this.claim.add(keyOrPrefix, /* isWrite: */ true);
+    }
   }
 
   onFailedAttempt(): void {

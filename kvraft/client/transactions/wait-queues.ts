@@ -126,7 +126,11 @@ export class WaitQueues {
 
   /** Keeps a finished transaction's lock for up to `keepMs`, so that the clerk's next transaction can take it over. */
   handOver(held: HeldLock, keepMs: number): void {
-    const release = (): void => void this.takeOver(held.key)?.lock.release();
+    const release = (): void => {
+      const unclaimed = this.takeOver(held.key);
+      void unclaimed?.lock.release();
+    };
+
     // A key has at most one handover, so an earlier one that was not taken over is released now.
     release();
     this.#handovers.set(held.key, { held, timer: this.#store.runtime.clock.setTimeout(release, keepMs) });
