@@ -205,7 +205,7 @@ export class Locking {
 
     // A reader cannot use an overwriter's lock, for which the other clerks would not queue.
     const isRightKind = held.isReader || !this.#hasRead(key);
-    // Handovers are only for single locks, as in `handOver`. A transaction that wants several queues for each of them.
+    // Handovers are only for single locks, as in `handOver`. If it wants several, a transaction must queue.
     const isOnlyLock = this.#wanted.length === 1;
     // A transaction that began after the lock was acquired must queue, or one busy clerk could keep the lock forever.
     const isOldEnough = beganAt < held.acquiredAt;
