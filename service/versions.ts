@@ -43,7 +43,7 @@ export interface ClusterView {
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
-  /** @internal Like `reachedVersion`, but only among the groups that include all of `members`. */
+  /** @internal Like `reachedVersion`, but 1 unless every group at that version includes all of `members`. */
   readonly [Internal.versionReachedWith]?: (members: MemberList) => number;
   /**
    * @internal Whether another group has a member that is not in `polled`. Such a member might run an older release, and
@@ -271,8 +271,8 @@ export class Upgrader {
   }
 
   /**
-   * Returns the highest cluster version among the groups that include all members of this one, because those members
-   * are known to support it. If the log or the view cannot tell the members, every group counts.
+   * Returns the highest cluster version of any group, if the members of this group are known to support it. If the log
+   * or the view cannot tell the members, they are assumed to.
    */
   #versionReachedByOurMembers(): number {
     const { log, view } = this.#options;

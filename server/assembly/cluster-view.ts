@@ -6,9 +6,9 @@
 //
 // - No group chooses a version while another has a member that it has not polled. A group that has stopped or is being
 //   dropped does not count, because it may never remove that member.
-// - A group adopts a version only from one that has all its members. So a stopped group that is started again first
-//   removes the old node, whose vote it may need for that. Only a group's first version needs less: the support of a
-//   majority.
+// - A group adopts a version only if every group that has reached it has all its members. So a stopped group that is
+//   started again first removes the old node, whose vote it may need for that. Only a group's first version needs
+//   less: the support of a majority.
 
 import type { Member, MemberList } from "../../consensus/index.js";
 import { Internal } from "../../runtime/index.js";
@@ -43,8 +43,7 @@ export function clusterViewOf(
       [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&
       !connections().some(isOldPeer),
     reachedVersion: () => highestVersionOf([...groups.values()]),
-    [Internal.versionReachedWith]: ({ members }) =>
-      highestVersionOf([...groups.values()].filter(({ raft }) => hasAll(raft.members().latest, members))),
+    [Internal.versionReachedWith]: ({ members }) => versionReachedWith([...groups.values()], members),
     [Internal.hasUnpolledMembers]: async (polled) => {
       // Until the members first change, all groups have the same ones.
       if ([...groups.values()].every(({ raft }) => raft.members().latest.generation === 0)) return false;
@@ -58,6 +57,16 @@ export function clusterViewOf(
 
 function highestVersionOf(groups: readonly Group[]): number {
   return Math.max(1, ...groups.map(({ service }) => service.versions.cluster));
+}
+
+/**
+ * Returns the groups' highest version if these members are known to support it, and otherwise version 1. One group with
+ * all of the members is no proof: an added group may have taken its first version from a group that lacks one of them.
+ */
+function versionReachedWith(groups: readonly Group[], members: readonly Member[]): number {
+  const highest = highestVersionOf(groups);
+  const atHighest = groups.filter(({ service }) => service.versions.cluster === highest);
+  return atHighest.every(({ raft }) => hasAll(raft.members().latest, members)) ? highest : 1;
 }
 
 /**

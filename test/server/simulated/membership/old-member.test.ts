@@ -193,5 +193,25 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         expect(groupOn(net, 2, "added").clusterVersion).toBe(OLD_VERSION);
       }),
     );
+
+    test(
+      "does not pass its version on to a group that needs the old node's vote",
+      story(3, async (net) => {
+        net.crash(OLD);
+        await restart(net, 2, ADDED);
+        await restart(net, 3, { groups: ["kv"] });
+        await removeOld(net);
+        await restart(net, 3, { groups: ["kv", "added"] });
+        holdMembers(net, "added", [2, 3]);
+        holdMembers(net, "more", [2]);
+        await wait(net);
+        expect([idsIn(net, 2, "added"), groupOn(net, 2, "added").clusterVersion]).toEqual([[1, 2, 3], CLUSTER_VERSION]);
+
+        // Only nodes 1 and 2 run "more". The long election timeout lets node 2 lead it.
+        await net.start(OLD, { maxClusterVersion: OLD_VERSION, electionTimeout: 10_000 });
+        await wait(net);
+        expect(groupOn(net, 2, "more")).toMatchObject({ role: "leader", clusterVersion: OLD_VERSION });
+      }),
+    );
   });
 });
