@@ -179,7 +179,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "heartbeat-vouches-for-the-tail",
     bug: "a follower answers a heartbeat with the end of its log, which may be another leader's",
-    edits: [[FOLLOWER, "    index,", "    index: log.lastIndex,"]],
+    edits: [[FOLLOWER, "    index,", "    index: state.log.lastIndex,"]],
     scripts: commits,
     sweep: 1500,
   },
