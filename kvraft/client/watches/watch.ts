@@ -11,6 +11,7 @@
 //
 // If a replica finds that its state has diverged from that of the others, it may have served wrong changes. It then
 // issues a *recall*, and the watches that it may have served fail as if their revisions had been compacted.
+// Recalls are numbered by an index, which is higher for a later one.
 
 import {
   AbortError,
@@ -62,10 +63,11 @@ export interface WatchOptions {
   readonly signal?: AbortSignal;
 }
 
-/** A watch may always buffer this many bytes. Beyond that, the limits per watch and per stream apply. */
-const GUARANTEED_BYTES = 1024;
+/** A watch normally buffers up to this many bytes. */
 const MAX_WATCH_BYTES = 4 << 20;
-const MAX_STREAM_BYTES = 64 << 20;
+/** Once all watches of a client together have buffered this much, each may buffer only `GUARANTEED_BYTES`. */
+const MAX_TOTAL_BYTES = 64 << 20;
+const GUARANTEED_BYTES = 1024;
 
 /** The estimated memory of one buffered change, apart from its key and its value. */
 const CHANGE_OVERHEAD_BYTES = 100;
@@ -92,9 +94,10 @@ export class Watches {
 
   /** Returns the store's next revision, and finds out whether the cluster has streams. */
   async probe(prefix: string, options: InternalCallOptions): Promise<number> {
-    const [next, , flag] = await query(this.client, [QueryKind.changes, prefix, 0], options);
+    // A query for the changes from revision 0 is a probe. It returns no changes, and a new server appends a flag.
+    const [next, , streamsFlag] = await query(this.client, [QueryKind.changes, prefix, 0], options);
     // The stream for a store without shards records the answer. A sharded store always has streams.
-    this.streams.plain.onProbe(flag === HAS_STREAMS);
+    this.streams.plain.onProbe(streamsFlag === HAS_STREAMS);
     return next;
   }
 
@@ -190,8 +193,11 @@ class Watch implements StreamListener {
   #reader: ReaderState = "notStarted";
   /** The watch's id in the stream, or 0 while it is not subscribed. */
   #id = 0;
-  /** The index of the last recall that happened before the watch caught up with the store, or 0 if there was none. */
-  #earlierRecall = 0;
+  /**
+   * The index of the last recall before the watch caught up with the store, or 0 if there was none. The watch got its
+   * changes from a healthy leader after that recall, so it need not fail if a later leader ends it for the same recall.
+   */
+  #harmlessRecall = 0;
   /** Whether the watch has had no item since the last call of `onProgress`. */
   #isQuiet = false;
   /** Whether a long poll or a probe is in flight. A subscribed watch may probe too; see `#checkStart`. */
@@ -211,7 +217,8 @@ class Watch implements StreamListener {
   readonly #beganAfterClose: boolean;
 
   constructor(owner: Watches, prefix: string, { from, exact, progress = false, signal }: WatchOptions) {
-    // The options may be an instance of a program's class that has an unrelated method `exact()`. That is no option.
+    // A program may pass an object of its own as the options, such as a query builder. If that object happens to have a
+    // method `exact()`, the program has not asked for an exact watch.
     this.isExact = Boolean(exact) && typeof exact !== "function";
     this.name = this.isExact ? "exact watch" : "watch";
     this.#owner = owner;
@@ -307,7 +314,7 @@ class Watch implements StreamListener {
   }
 
   get #isFull(): boolean {
-    const limit = this.#owner.streams.unreadBytes < MAX_STREAM_BYTES ? MAX_WATCH_BYTES : GUARANTEED_BYTES;
+    const limit = this.#owner.streams.unreadBytes < MAX_TOTAL_BYTES ? MAX_WATCH_BYTES : GUARANTEED_BYTES;
     return this.#unreadBytes >= limit;
   }
 
@@ -435,7 +442,7 @@ class Watch implements StreamListener {
         return this.#receive(event[ChangesEventAt.changes]);
       case EventKind.synced:
         this.#subscription = "synced";
-        this.#earlierRecall = event[SyncedEventAt.recall] ?? this.#earlierRecall;
+        this.#harmlessRecall = event[SyncedEventAt.recall] ?? this.#harmlessRecall;
         return this.#checkStart(next);
       case EventKind.lagging:
         this.#subscription = "catchingUp";
@@ -444,7 +451,7 @@ class Watch implements StreamListener {
       case EventKind.compacted:
         // A recall also arrives as this event, with the recall's index. If the watch has caught up with the store since
         // that very recall, its changes are sound, and it subscribes again.
-        if (event[CompactedEventAt.recall] === this.#earlierRecall) return this.#subscribeAsNew();
+        if (event[CompactedEventAt.recall] === this.#harmlessRecall) return this.#subscribeAsNew();
         return this.onError(
           new CompactedError(this.name, event[CompactedEventAt.wanted], event[CompactedEventAt.oldest]),
         );
@@ -469,7 +476,10 @@ class Watch implements StreamListener {
     this.#isQuiet = true;
   }
 
-  /** Subscribes like a watch that no leader has served yet. The leader applies a recall less strictly to those. */
+  /**
+   * Subscribes like a watch that no leader has served yet. After a recall, the leader ends the resumed watches that the
+   * diverged replica may have fed. It accepts a new watch at the same revision, which cannot have got wrong changes.
+   */
   #subscribeAsNew(): void {
     this.#unsubscribe();
     this.wasAccepted = false;

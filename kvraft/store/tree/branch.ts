@@ -71,7 +71,10 @@ export class Branch<T extends MapItem> {
     return to === "" ? this.children.length - 1 : this.indexOf(to);
   }
 
-  /** Replaces `count` children from `start` on with new nodes that hold the same items. */
+  /**
+   * Replaces `count` children from `start` on with `nodes`. Either may be none, to insert or to remove children. The
+   * caller keeps `size` right. Branches among `nodes` must come from `regroup`, which makes their `bounds[0]` exact.
+   */
   replace(start: number, count: number, nodes: readonly TreeNode<T>[]): void {
     const bounds = nodes.map((node) => (node instanceof Leaf ? node.keyAt(0) : (node.bounds[0] as string)));
     this.children.splice(start, count, ...nodes);
@@ -135,6 +138,7 @@ function* walk<T extends MapItem>(ahead: TreeNode<T>[], options: WalkOptions): G
     if (node instanceof Leaf) {
       yield node;
     } else {
+      // Report one unit of work, so that a long operation knows when to pause (runtime/scheduling/work.ts).
       charge(1);
       const first = node.indexOf(from);
       const last = node.lastIndexFor(to);

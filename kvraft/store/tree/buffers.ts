@@ -22,11 +22,12 @@ const MAX_FREE_BUFFERS = 64;
  * reused.
  */
 function bufferSizeFor(recordBytes: number, count: number): number {
-  // Find the smallest power of two that the records fill to at most FILL / PAGE_BYTES, as they do in a new full page.
+  // Find the smallest power of two in which the records leave an eighth free, as they do in a new full page. The
+  // comparison is `FILL / PAGE_BYTES < recordBytes / size`, without the divisions.
   let size = MIN_PAGE_BYTES;
   while (size < PAGE_BYTES && size * FILL < recordBytes * PAGE_BYTES) size *= 2;
 
-  // A few long records get a smaller buffer than that.
+  // That can leave up to half of the buffer free, which is too much for each item if there are only a few long ones.
   const allowedBytes = recordBytes + count * FREE_BYTES_PER_ITEM;
   const maxSize = Math.ceil(allowedBytes / SIZE_STEP) * SIZE_STEP;
   return Math.min(size, maxSize);

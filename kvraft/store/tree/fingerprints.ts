@@ -8,6 +8,7 @@ import { HEADER_BYTES, keyLengthAt, type Keyed } from "./records.js";
 /** Only the end of a long key is hashed, because the keys of one leaf mostly share their beginning. */
 const HASHED_LENGTH = 48;
 
+/** Fibonacci hashing: multiplying by 2^32 divided by the golden ratio spreads the input over the high bits. */
 const mix = (hash: number, code: number): number => Math.imul(hash + code, 0x9e3779b1);
 
 function hashOfText(key: string): number {

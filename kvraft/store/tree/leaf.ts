@@ -32,8 +32,8 @@ export interface Schema<T extends MapItem> {
   /** Returns an item's weight. Each node knows the highest weight below it. */
   weigh(version: number, modified: number): number;
   /**
-   * Whether the nodes keep only an upper bound of that weight, instead of the exact maximum. Deleting a leaf's heaviest
-   * item then need not weigh the other items again.
+   * If true, a node's `maxWeight` is only an upper bound of its items' weights, and not their exact maximum. Deleting a
+   * leaf's heaviest item then need not weigh the other items again. This does not concern the keys' `bounds`.
    */
   readonly keepsBounds?: boolean;
   /**
@@ -75,7 +75,10 @@ export class Leaf<T extends MapItem> extends Page<T> {
   #end: number;
   /** Below this load the leaf is merged with its neighbours. */
   #minLoad = 0;
-  /** Whether the buffer is far too large, or so small that a record waits in its slot as an object. */
+  /**
+   * Whether the buffer is far too large, or has had no room for a record. Such an item stays an object until the
+   * rebuild.
+   */
   #needsNewBuffer = false;
 
   constructor(owner: object | null, slots: Slot<T>[] = [], bytes = NO_BYTES, end = 0) {
@@ -94,8 +97,8 @@ export class Leaf<T extends MapItem> extends Page<T> {
   }
 
   /**
-   * Whether the leaf has used up half of the room that a new full leaf has left. Rebuilding it alone, without its gaps,
-   * would then free too little space to last.
+   * Whether the load is above 15 KiB, midway between that of a new full leaf and the maximum. This causes no rebuild.
+   * But if such a leaf is rebuilt, it gives items away, because it would otherwise run out of room again very soon.
    */
   get isFull(): boolean {
     return this.load > (PAGE_BYTES + FILL) / 2;
@@ -166,6 +169,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
    */
   #store(record: Uint8Array, index: number): number | null {
     let offset = this.#end;
+    // An old record can be overwritten if there is one, no frozen view may still read it, and the new one is no longer.
     if (index >= 0 && !this.isShared && record.length <= this.sizeAt(index)) {
       offset = this.slots[index] as number;
     } else if (offset + record.length <= this.bytes.length) {

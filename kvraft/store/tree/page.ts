@@ -24,7 +24,9 @@ export class Page<T extends Keyed> {
     return typeof slot === "number" ? keyAt(this.bytes, slot) : slot.key;
   }
 
-  /** Returns an item, which is a new object if it is a record. A caller that knows the key saves decoding it. */
+  /**
+   * Returns an item. A record is decoded into a new object each time. A caller that knows the key saves decoding that.
+   */
   itemAt(index: number, format: RecordFormat<T> | null, key = this.keyAt(index)): T {
     const slot = this.slots[index] as Slot<T>;
     return typeof slot === "number" ? (format as RecordFormat<T>).read(key, reader.open(this.bytes, slot)) : slot;
@@ -113,6 +115,7 @@ export class Packer<T extends Keyed> {
   readonly #slots: Slot<T>[] = [];
   #length = 0;
 
+  /** With a `format`, objects are encoded as records if they can be. With null, they stay objects. */
   constructor(format: RecordFormat<T> | null) {
     this.#format = format;
   }
@@ -137,8 +140,8 @@ export class Packer<T extends Keyed> {
         this.#slots.push(slot);
       } else {
         const offset = this.#appendSlot(record.length);
-        // The staging reserved no room for new records. If the page's own records might now run into the staged copy,
-        // stage the page again, which grows the buffer.
+        // `#stage` reserved room only for the page's existing records. Now that `#length` includes this new one, the
+        // rest may no longer fit before the staged copy. If so, stage the page again, which grows the buffer.
         if (this.#length + bytes.length > stagedAt) stagedAt = this.#stage(bytes);
         scratch.set(record, offset);
       }

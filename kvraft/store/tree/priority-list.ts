@@ -3,6 +3,9 @@
 //
 // It works as in a tournament tree: each node knows the highest weight below it, so the queue takes no memory for an
 // item. These methods change only the weights of nodes, which no frozen view reads, so they copy nothing.
+//
+// The nodes' weights are only upper bounds (`keepsBounds`). A delete leaves them as they are, which keeps it cheap, and
+// only `takeHeaviest` and `reweigh` lower a leaf's weight.
 
 import { Branch, type TreeNode } from "./branch.js";
 import type { Leaf, MapItem, Schema } from "./leaf.js";
@@ -10,17 +13,14 @@ import type { RecordFormat } from "./records.js";
 import { SortedList } from "./sorted-list.js";
 
 export class PriorityList<T extends MapItem> extends SortedList<T> {
-  /**
-   * Deleting the heaviest item costs no more than deleting any other, because only `takeHeaviest` and `reweigh` lower a
-   * leaf's weight.
-   */
   constructor(format: RecordFormat<T>, weigh: Schema<T>["weigh"]) {
     super(format, { weigh, keepsBounds: true });
   }
 
   /**
-   * An upper bound of the weights in the queue. `weigh` may depend on outside state, such as the clock of the TTLs, so
-   * the weight of an unchanged item can change. It may fall at any time, but if it rises, the caller must `reweigh`.
+   * An upper bound of the weights in the queue. The weight of an unchanged item can change: for example, a TTL ends
+   * earlier once the cluster's downtime is counted. A weight may fall at any time, but if it rises, the caller must
+   * `reweigh`.
    */
   get maxWeight(): number {
     return this.root.maxWeight;
@@ -29,8 +29,9 @@ export class PriorityList<T extends MapItem> extends SortedList<T> {
   /**
    * Finds the heaviest leaf, and calls `take` for each of its items that weighs at least `minWeight`.
    *
-   * If `take` returns true, the item stays in the tree, but no longer counts for `maxWeight`, until `add` writes it
-   * again. Nothing marks the item as taken, so it may be offered again whenever its leaf is visited or weighed anew.
+   * If `take` returns true, the item is left out of the leaf's weight, so that the next call goes on to other items. It
+   * is not deleted: the store does that later, when the expiry is committed. Nor is it marked, so it may be offered
+   * again whenever its leaf is visited or weighed anew, and it counts again once `add` writes it.
    */
   takeHeaviest(minWeight: number, take: (item: T) => boolean): void {
     const heaviest = ({ children }: Branch<T>): TreeNode<T> =>
@@ -47,7 +48,7 @@ export class PriorityList<T extends MapItem> extends SortedList<T> {
 
   /** Weighs the items in the leaf of `key` again. Returns a key of the next leaf, or undefined after the last. */
   reweigh(key: string): string | undefined {
-    // On the way down, `childOfKey` notes the separator to the right of the path. The lowest one begins the next leaf.
+    // On the way down, `childOfKey` notes the separator to the right of the path. The deepest one begins the next leaf.
     let next: string | undefined;
     const childOfKey = (branch: Branch<T>): TreeNode<T> => {
       const index = branch.indexOf(key);

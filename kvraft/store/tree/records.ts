@@ -7,7 +7,10 @@
 import { BytePool, InvariantError } from "../../../runtime/index.js";
 
 export const HEADER_BYTES = 4;
-/** An item with a longer key stays an object. Replicas count their memory with this limit, so it must never change. */
+/**
+ * An item with a longer key stays an object. This limit must never change: the store's estimate of its memory depends
+ * on which items are records, and all replicas must arrive at the same estimate.
+ */
 export const MAX_PACKED_KEY = 512;
 /** No format may write a longer record. */
 export const MAX_RECORD_BYTES = 2048;
@@ -70,7 +73,9 @@ export function damagedPage(problem: string): InvariantError {
 
 export class RecordWriter {
   readonly #bytes = allocate(MAX_RECORD_BYTES);
-  /** Views of the record by its size, because creating a view takes longer than copying it. */
+  /**
+   * Element `n` caches a view of the first `n` bytes of `#bytes`. Creating a view takes longer than copying a record.
+   */
   readonly #views: (Uint8Array | undefined)[] = new Array(MAX_RECORD_BYTES + 1).fill(undefined);
   #at = 0;
   /** Whether the record can represent all that was written to it. */

@@ -15,14 +15,15 @@ export interface SavedPage<T> {
 }
 
 /**
- * Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects first. The store
- * does so for leased items with long keys, which a snapshot must save one by one (key-refs.ts).
+ * Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects first, if
+ * the snapshot must save those items one by one and not as part of a page.
  */
 export function* savedPages<T extends MapItem>(
   leaves: Iterable<Leaf<T>>,
   maxBytes: number,
   unpack?: (leaf: Page<T>) => Page<T>,
 ): Generator<SavedPage<T>> {
+  // The packers get no format, so they encode nothing, and objects stay objects.
   let packer = new Packer<T>(null);
   let load = 0;
   for (const leaf of leaves) {

@@ -1,16 +1,18 @@
 // The read-only half of the store's B+tree, which is also the type of its frozen views. sorted-list.ts adds the writes.
 // Ranges are half-open, and an empty upper bound means unbounded. Every method reports its work with `charge`
-// (runtime/scheduling/work.ts), so that a long operation knows when to pause.
+// (runtime/scheduling/work.ts), so that a long operation knows when to pause. The unit is a visit to one key.
 
 import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
 import type { Leaf, MapItem, Schema } from "./leaf.js";
 import type { RecordFormat } from "./records.js";
 
-/** `boundAfter` and `boundBefore` let a caller skip through the keys in blocks of this many, without reading them. */
-const BLOCK_KEYS = 128;
+/** `boundAfter` and `boundBefore` skip keys in steps of this many. */
+const KEYS_PER_STEP = 128;
 
-/** Charges the search for a key. Each comparison may read all of it. */
+/**
+ * Charges the search for a key: two units, and one more for each 64 characters, because each comparison may read them.
+ */
 export function chargeSearch(key: string): void {
   charge(2 + (key.length >>> 6));
 }
@@ -41,7 +43,7 @@ export class SortedItems<T extends MapItem> {
    * key's index in its leaf. If the key is absent, that last index is the complement (`~`) of where it belongs.
    */
   protected readonly path: number[] = [0];
-  /** The position of the leaf's index in `path`. */
+  /** The number of branches on that way. So `path[#depth]` is the key's index in its leaf. */
   #depth = 0;
 
   /** @internal */
@@ -115,7 +117,7 @@ export class SortedItems<T extends MapItem> {
 
   /**
    * Like `modifiedAfter`, but yields one array for each leaf that it has to read, so that the caller can pause between
-   * leaves. These arrays have nothing to do with the fixed-size blocks of `boundAfter`.
+   * leaves.
    */
   *blocksModifiedAfter(time: number, from: string, to: string): Generator<T[], void, undefined> {
     chargeSearch(from);
@@ -126,20 +128,25 @@ export class SortedItems<T extends MapItem> {
       for (let index = leaf.lowerBound(from); index < end; index++) {
         if (leaf.modifiedAt(index) > time) items.push(leaf.itemAt(index, this.schema.format));
       }
+      // Checking a key's time costs about a quarter of a unit, and decoding an item a whole one. The greater sum
+      // counts.
       charge(Math.max(leaf.size >>> 2, items.length));
       yield items;
     }
   }
 
-  /** Returns the key that lies `count` blocks of 128 keys after `key`, or "" if there is none. */
+  /**
+   * Skips `count` times 128 keys from `key` on, without reading them, and returns the next key, or "" if there is none.
+   * A caller can use the result as the upper bound of one part of a large range.
+   */
   boundAfter(key: string, count: number): string {
-    const rank = this.#rankOf(key) + count * BLOCK_KEYS;
+    const rank = this.#rankOf(key) + count * KEYS_PER_STEP;
     return rank < this.size ? this.#keyOfRank(rank) : "";
   }
 
-  /** Returns the key that lies `count` blocks of 128 keys before `key`, or "" if no key lies before that one. */
+  /** Like `boundAfter`, but skips backwards. Returns "" if it reaches the first key, which needs no lower bound. */
   boundBefore(key: string, count: number): string {
-    const rank = this.#rankOf(key) - count * BLOCK_KEYS;
+    const rank = this.#rankOf(key) - count * KEYS_PER_STEP;
     return rank > 0 && rank < this.size ? this.#keyOfRank(rank) : "";
   }
 
@@ -148,7 +155,7 @@ export class SortedItems<T extends MapItem> {
     return [...this.blocksModifiedAfter(-Infinity, "", "")];
   }
 
-  /** @internal Like `from`, the iterator does not keep the leaves behind it alive. */
+  /** @internal Yields the leaves in order. The iterator drops each leaf that it has passed, so that it can be freed. */
   leaves(): Generator<Leaf<T>, void> {
     return leavesOf(this.root);
   }

@@ -4,6 +4,9 @@
 // `freeze` returns a view in O(1), after which a write copies the nodes on its path. A node that is too full or too
 // thin is rebuilt together with its two neighbours, as in SQLite. That one operation splits and merges, and keeps pages
 // about four fifths full. Replicas may divide the same items differently, so no result may depend on the layout.
+//
+// A deleted or replaced record leaves a gap in its leaf's buffer. A leaf whose buffer has run out because of such gaps,
+// or has become far too large, is rebuilt too, but usually alone.
 
 import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
@@ -66,7 +69,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     this.#write(key, null);
   }
 
-  /** Removes the keys in [from, to) in O(log n), and returns them. The range must not be empty. */
+  /** Removes the keys in [from, to) in O(log n), and returns them. `from` must be less than `to`, unless `to` is "". */
   cut(from: string, to: string): SortedItems<T> {
     chargeSearch(from);
     this.root = this.#own(this.root);
@@ -75,7 +78,10 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return new SortedItems(removed, this.schema);
   }
 
-  /** Unlike `Array.pop`, removes a whole batch of items from the end (the tree's last leaf), and returns them. */
+  /**
+   * Removes and returns a batch of items from the end: all those in the tree's last leaf, and not just one as in
+   * `Array.pop`. Repeated calls empty the list in small steps.
+   */
   pop(): readonly T[] {
     const [leaf] = leavesOf(this.root, { isReverse: true });
     return leaf === undefined ? [] : [...this.cut(leaf.keyAt(0), "").from()];
@@ -88,8 +94,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   }
 
   /**
-   * @internal Copies the items of a sorted page without gaps. @throws InvariantError unless they follow all keys of the
-   * list.
+   * @internal Copies the items of a sorted page without gaps to the end of the list.
+   * @throws InvariantError if the page's first key is not above all keys of the list.
    */
   append(page: Page<T>): void {
     if (page.slots.length === 0) return;
@@ -136,13 +142,13 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     }
 
     const child = this.#ownChild(node, index);
-    const { size, maxWeight } = child;
+    const { size: oldSize, maxWeight: oldMaxWeight } = child;
     this.#writeTo(child, depth + 1, item);
 
-    node.size += child.size - size;
+    node.size += child.size - oldSize;
     // If the child held this node's highest weight and has become lighter, the maximum must be found among all
     // children.
-    if (child.maxWeight < maxWeight && maxWeight === node.maxWeight) {
+    if (child.maxWeight < oldMaxWeight && oldMaxWeight === node.maxWeight) {
       node.summarize();
     } else {
       node.include(child);
@@ -168,7 +174,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     }
 
     // The children that were cut are now at `first` and, if there are two, at `first + 1`. The right one is handled
-    // first, because removing the left one would shift its index.
+    // first, because removing the left one would shift its index. If only one child was cut, `first + 1` is an
+    // untouched neighbour, for which the checks below are harmless.
     const edges = [first + 1, first];
     // Empty children are removed before any balancing, so that none is rebuilt as a neighbour.
     for (const index of edges) {
