@@ -26,6 +26,7 @@ import { ClosedError, endEarly, type Call, type Client, type InternalCallOptions
 import { query } from "../calls.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import type { ClientStreams } from "./client-streams.js";
+import { waitForPermit } from "./permit-wait.js";
 import { KeyValueAt, QueryKind, type Query, type RevisionRow } from "../../commands.js";
 import { changesOf, type Changes } from "../../entry.js";
 import { CompactedError, show } from "../../errors.js";
@@ -102,47 +103,15 @@ export class Watches {
   }
 
   /**
-   * Waits until a lock waiter's `key`, which was created at the revision `created`, is among the first `permits` keys
-   * of its wait queue, and then resolves to true. Resolves to false if the key is gone, and at once to null if the
-   * cluster has no streams.
+   * Lets a lock waiter wait for its turn on the stream; see `waitForPermit` (permit-wait.ts). Resolves at once to null
+   * if the cluster has no streams.
    */
   async awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
     if (this.streams.of(key).needsProbe) await this.probe(key, { name: "lock", signal });
     const stream = this.streams.of(key);
     if (!stream.isSupported) return null;
 
-    return new Promise((resolve, reject) => {
-      const abort = (): void => reject(new AbortError("lock was aborted", false, signal.reason));
-      if (signal.aborted) return abort();
-      const removeListener = onAbort(signal, () => {
-        stream.unsubscribe(id);
-        abort();
-      });
-
-      const id = stream.subscribe({
-        name: "lock",
-        isWaiter: true,
-        wasAccepted: false,
-        query: (streamToken, subscriptionId, isResumed) => [
-          StreamKind.awaitPermit,
-          streamToken,
-          subscriptionId,
-          key,
-          created,
-          permits,
-          isResumed,
-        ],
-        onEvent: ([, , isAdmitted]) => {
-          removeListener();
-          stream.unsubscribe(id, /* isDroppedByLeader */ true);
-          resolve(isAdmitted === true);
-        },
-        onError: (error) => {
-          removeListener();
-          reject(error);
-        },
-      });
-    });
+    return waitForPermit(stream, key, created, permits, signal);
   }
 
   /** Ends each watch quietly, after the items that it has received. */
@@ -314,7 +283,8 @@ class Watch implements StreamListener {
   }
 
   get #isFull(): boolean {
-    const limit = this.#owner.streams.unreadBytes < MAX_TOTAL_BYTES ? MAX_WATCH_BYTES : GUARANTEED_BYTES;
+    const isTotalExceeded = this.#owner.streams.unreadBytes >= MAX_TOTAL_BYTES;
+    const limit = isTotalExceeded ? GUARANTEED_BYTES : MAX_WATCH_BYTES;
     return this.#unreadBytes >= limit;
   }
 
@@ -434,12 +404,7 @@ class Watch implements StreamListener {
   onEvent(event: StreamEvent, next: number): void {
     switch (event[EVENT_KIND_AT]) {
       case EventKind.changes:
-        this.#mayBeAhead = false;
-        // If the buffer is full, the watch drops this revision, and asks for it again when it resubscribes.
-        this.#nextRevision = event[ChangesEventAt.changes][0];
-        if (this.#isFull) return this.#unsubscribe();
-        this.#nextRevision++;
-        return this.#receive(event[ChangesEventAt.changes]);
+        return this.#onChanges(event[ChangesEventAt.changes]);
       case EventKind.synced:
         this.#subscription = "synced";
         this.#harmlessRecall = event[SyncedEventAt.recall] ?? this.#harmlessRecall;
@@ -449,13 +414,39 @@ class Watch implements StreamListener {
         this.#nextRevision = event[LaggingEventAt.next];
         return;
       case EventKind.compacted:
-        // A recall also arrives as this event, with the recall's index. If the watch has caught up with the store since
-        // that very recall, its changes are sound, and it subscribes again.
-        if (event[CompactedEventAt.recall] === this.#harmlessRecall) return this.#subscribeAsNew();
-        return this.onError(
-          new CompactedError(this.name, event[CompactedEventAt.wanted], event[CompactedEventAt.oldest]),
+        return this.#onEndedByLeader(
+          event[CompactedEventAt.wanted],
+          event[CompactedEventAt.oldest],
+          event[CompactedEventAt.recall],
         );
       default:
+    }
+  }
+
+  #onChanges(row: RevisionRow): void {
+    const revision = row[0];
+    this.#mayBeAhead = false;
+
+    if (this.#isFull) {
+      // Drop this revision. The watch asks for it again when its reader has emptied the buffer.
+      this.#nextRevision = revision;
+      this.#unsubscribe();
+    } else {
+      this.#nextRevision = revision + 1;
+      this.#receive(row);
+    }
+  }
+
+  /**
+   * The leader has ended the subscription, because the revision `wanted` is compacted, or because of a recall. Both
+   * arrive as the same event. `recall` is the recall's index, if the leader could not tell whether it affects this
+   * watch.
+   */
+  #onEndedByLeader(wanted: number, oldest: number, recall: number | undefined): void {
+    if (recall === this.#harmlessRecall) {
+      this.#subscribeAsNew();
+    } else {
+      this.onError(new CompactedError(this.name, wanted, oldest));
     }
   }
 
@@ -526,9 +517,8 @@ function memoryOf(row: RevisionRow): number {
   let bytes = 0;
   // The row's first element is the revision's number, and the others are its changes.
   for (const change of row) {
-    bytes +=
-      CHANGE_OVERHEAD_BYTES +
-      (typeof change === "number" ? 0 : change[0].length + (change[KeyValueAt.value]?.length ?? 0));
+    bytes += CHANGE_OVERHEAD_BYTES;
+    if (typeof change !== "number") bytes += change[KeyValueAt.key].length + (change[KeyValueAt.value]?.length ?? 0);
   }
   return bytes;
 }

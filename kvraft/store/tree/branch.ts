@@ -9,7 +9,7 @@ export type TreeNode<T extends MapItem> = Leaf<T> | Branch<T>;
 
 const MAX_CHILDREN = 64;
 /** A new branch has at most this many children. */
-const FILL = 48;
+const NEW_BRANCH_CHILDREN = 48;
 
 export class Branch<T extends MapItem> {
   /** The token of the only list that may change this node. Any other list copies it first. */
@@ -72,14 +72,22 @@ export class Branch<T extends MapItem> {
   }
 
   /**
-   * Replaces `count` children from `start` on with `nodes`. Either may be none, to insert or to remove children. The
+   * Replaces `count` children from `start` on with `nodes`. Here, as in `insert` and `remove`, the
    * caller keeps `size` right. Branches among `nodes` must come from `regroup`, which makes their `bounds[0]` exact.
    */
   replace(start: number, count: number, nodes: readonly TreeNode<T>[]): void {
     const bounds = nodes.map((node) => (node instanceof Leaf ? node.keyAt(0) : (node.bounds[0] as string)));
     this.children.splice(start, count, ...nodes);
     this.bounds.splice(start, count, ...bounds);
-    for (const node of nodes) this.include(node);
+    for (const node of nodes) this.raiseMaxima(node);
+  }
+
+  insert(index: number, leaf: Leaf<T>): void {
+    this.replace(index, 0, [leaf]);
+  }
+
+  remove(start: number, count: number): void {
+    this.replace(start, count, []);
   }
 
   /** Returns replacements for the child branches in [start, end), with the grandchildren spread evenly over them. */
@@ -89,7 +97,7 @@ export class Branch<T extends MapItem> {
     // A child's first separator may be out of date, so this node's separator for that child takes its place.
     const bounds = old.flatMap((branch, i) => branch.bounds.with(0, this.bounds[start + i] as string));
 
-    const branchCount = Math.ceil(children.length / FILL);
+    const branchCount = Math.ceil(children.length / NEW_BRANCH_CHILDREN);
     const share = Math.ceil(children.length / branchCount);
     const branches: Branch<T>[] = [];
     for (let at = 0; at < children.length; at += share) {
@@ -104,12 +112,12 @@ export class Branch<T extends MapItem> {
     this.maxModified = this.size = 0;
     for (const child of this.children) {
       this.size += child.size;
-      this.include(child);
+      this.raiseMaxima(child);
     }
   }
 
   /** Raises the maxima to those of a child. */
-  include({ maxWeight, maxModified }: TreeNode<T>): void {
+  raiseMaxima({ maxWeight, maxModified }: TreeNode<T>): void {
     this.maxWeight = Math.max(this.maxWeight, maxWeight);
     this.maxModified = Math.max(this.maxModified, maxModified);
   }
@@ -143,7 +151,11 @@ function* walk<T extends MapItem>(ahead: TreeNode<T>[], options: WalkOptions): G
       const first = node.indexOf(from);
       const last = node.lastIndexFor(to);
       // `ahead` is a stack, so the child that is visited first is pushed last.
-      for (let i = 0; i <= last - first; i++) ahead.push(node.childAt(isReverse ? first + i : last - i));
+      if (isReverse) {
+        for (let index = first; index <= last; index++) ahead.push(node.childAt(index));
+      } else {
+        for (let index = last; index >= first; index--) ahead.push(node.childAt(index));
+      }
     }
   }
 }

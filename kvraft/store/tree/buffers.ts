@@ -7,7 +7,7 @@ import { allocate, MAX_RECORD_BYTES, NO_BYTES, type PageBytes } from "./records.
 /** The size of a full page, and the highest load of a leaf. */
 export const PAGE_BYTES = 16 << 10;
 /** A new leaf takes items until it has this load, which leaves room for its last record. */
-export const FILL = PAGE_BYTES - MAX_RECORD_BYTES;
+export const NEW_LEAF_LOAD = PAGE_BYTES - MAX_RECORD_BYTES;
 const MIN_PAGE_BYTES = 256;
 /**
  * A new buffer has about this much free space for each item at most. The store estimates its memory use with a fixed
@@ -23,9 +23,9 @@ const MAX_FREE_BUFFERS = 64;
  */
 function bufferSizeFor(recordBytes: number, count: number): number {
   // Find the smallest power of two in which the records leave an eighth free, as they do in a new full page. The
-  // comparison is `FILL / PAGE_BYTES < recordBytes / size`, without the divisions.
+  // comparison is `NEW_LEAF_LOAD / PAGE_BYTES < recordBytes / size`, without the divisions.
   let size = MIN_PAGE_BYTES;
-  while (size < PAGE_BYTES && size * FILL < recordBytes * PAGE_BYTES) size *= 2;
+  while (size < PAGE_BYTES && size * NEW_LEAF_LOAD < recordBytes * PAGE_BYTES) size *= 2;
 
   // That can leave up to half of the buffer free, which is too much for each item if there are only a few long ones.
   const allowedBytes = recordBytes + count * FREE_BYTES_PER_ITEM;

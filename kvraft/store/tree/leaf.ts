@@ -11,7 +11,7 @@
 // Each item has a *weight*, and each node knows the highest weight below it, so the tree has its maximum at hand. By
 // default the weight is the item's version. priority-list.ts uses it to find the next TTL to expire.
 
-import { FILL, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
+import { NEW_LEAF_LOAD, isOversized, PAGE_BYTES, takeBuffer } from "./buffers.js";
 import { fingerprintOf, fingerprintsOf } from "./fingerprints.js";
 import { Page, type Slot } from "./page.js";
 import { NO_BYTES, reader, writer, type RecordFormat } from "./records.js";
@@ -100,8 +100,8 @@ export class Leaf<T extends MapItem> extends Page<T> {
    * Whether the load is above 15 KiB, midway between that of a new full leaf and the maximum. This causes no rebuild.
    * But if such a leaf is rebuilt, it gives items away, because it would otherwise run out of room again very soon.
    */
-  get isFull(): boolean {
-    return this.load > (PAGE_BYTES + FILL) / 2;
+  get isNearlyFull(): boolean {
+    return this.load > (PAGE_BYTES + NEW_LEAF_LOAD) / 2;
   }
 
   get needsRebuild(): boolean {
@@ -184,17 +184,18 @@ export class Leaf<T extends MapItem> extends Page<T> {
 
   delete(index: number, schema: Schema<T>): void {
     if (index < 0) return;
-    const weight = schema.keepsBounds === true ? undefined : this.weightAt(index, schema);
+    const mustLowerMaxWeight = schema.keepsBounds !== true && this.weightAt(index, schema) === this.maxWeight;
     this.load -= loadOf(this.sizeAt(index));
     this.slots.splice(index, 1);
     this.#spliceFingerprints(index, 1);
     this.#noteIfOversized();
+    if (mustLowerMaxWeight) this.#lowerMaxWeight(schema);
+  }
 
-    // If the heaviest item was deleted, find the new maximum. No item is heavier than the deleted one, so the search
-    // stops at an item of equal weight.
-    if (weight !== this.maxWeight) return;
+  /** Finds the new maximum after the heaviest item was deleted. It can stop at an item that has the old maximum too. */
+  #lowerMaxWeight(schema: Schema<T>): void {
     let max = -Infinity;
-    for (let i = 0; i < this.size && max < weight; i++) max = Math.max(max, this.weightAt(i, schema));
+    for (let i = 0; i < this.size && max < this.maxWeight; i++) max = Math.max(max, this.weightAt(i, schema));
     this.maxWeight = max;
   }
 
@@ -298,10 +299,9 @@ export class Leaf<T extends MapItem> extends Page<T> {
   }
 }
 
-/** Spreads `load` evenly over the fewest leaves that each get at most `FILL`, and returns the load of one leaf. */
+/**
+ * Spreads `load` evenly over the fewest leaves that each get at most `NEW_LEAF_LOAD`, and returns the load of one leaf.
+ */
 export function evenShareOf(load: number): number {
-  return load / Math.ceil(load / FILL);
+  return load / Math.ceil(load / NEW_LEAF_LOAD);
 }
-
-/** The load of each leaf if no further keys are expected between its own. */
-export const FULL_SHARE = FILL;

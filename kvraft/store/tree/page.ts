@@ -71,7 +71,12 @@ export class Page<T extends Keyed> {
         const length = keyLengthAt(bytes, slot);
         const shorter = Math.min(length, key.length);
         while (match < shorter && bytes[start + match] === key.charCodeAt(match)) match++;
-        order = match < shorter ? (bytes[start + match] as number) - key.charCodeAt(match) : length - key.length;
+        if (match < shorter) {
+          order = (bytes[start + match] as number) - key.charCodeAt(match);
+        } else {
+          // One key is a prefix of the other, so the shorter one comes first.
+          order = length - key.length;
+        }
       } else if (slot.key < key) {
         order = -1;
       } else {

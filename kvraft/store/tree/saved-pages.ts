@@ -89,5 +89,8 @@ function hasValidHeader(bytes: Uint8Array, offset: number): boolean {
   const maxSize = Math.min(MAX_RECORD_BYTES, bytes.length - offset);
   if (maxSize < HEADER_BYTES) return false;
   const size = sizeAt(bytes, offset);
-  return size <= maxSize && keyLengthAt(bytes, offset) <= Math.min(MAX_PACKED_KEY, size - HEADER_BYTES);
+  if (size > maxSize) return false;
+
+  const keyLength = keyLengthAt(bytes, offset);
+  return keyLength <= MAX_PACKED_KEY && HEADER_BYTES + keyLength <= size;
 }

@@ -10,8 +10,8 @@
 
 import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
-import { releaseBuffer } from "./buffers.js";
-import { evenShareOf, FULL_SHARE, Leaf, loadOf, type MapItem, type Schema } from "./leaf.js";
+import { NEW_LEAF_LOAD, releaseBuffer } from "./buffers.js";
+import { evenShareOf, Leaf, loadOf, type MapItem, type Schema } from "./leaf.js";
 import { Packer, type Page } from "./page.js";
 import { damagedPage, type RecordFormat } from "./records.js";
 import { chargeSearch, SortedItems } from "./sorted-items.js";
@@ -108,19 +108,24 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
       if (this.size === 0) {
         this.root = leaf;
       } else {
-        const root = this.root instanceof Leaf ? this.#branchAbove(this.root) : (this.#own(this.root) as Branch<T>);
-        this.root = root;
-        this.#appendTo(root, leaf);
+        this.#appendTo(this.#ownRootAsBranch(), leaf);
       }
       this.#balanceRoot();
     }
   }
 
+  /** Makes the root a branch that this list may change, and returns it. A root that is a leaf gets a parent. */
+  #ownRootAsBranch(): Branch<T> {
+    const root = this.root instanceof Leaf ? this.#branchAbove(this.root) : this.#own(this.root);
+    this.root = root;
+    return root as Branch<T>;
+  }
+
   #appendTo(branch: Branch<T>, leaf: Leaf<T>): void {
     const last = branch.children.length - 1;
     branch.size += leaf.size;
-    branch.include(leaf);
-    if (branch.childAt(last) instanceof Leaf) return branch.replace(last + 1, 0, [leaf]);
+    branch.raiseMaxima(leaf);
+    if (branch.childAt(last) instanceof Leaf) return branch.insert(last + 1, leaf);
     this.#appendTo(this.#ownChild(branch, last) as Branch<T>, leaf);
     this.#balance(branch, last);
   }
@@ -151,7 +156,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     if (child.maxWeight < oldMaxWeight && oldMaxWeight === node.maxWeight) {
       node.summarize();
     } else {
-      node.include(child);
+      node.raiseMaxima(child);
     }
     this.#balance(node, index);
   }
@@ -170,7 +175,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
       removed.push(...node.children.slice(first + 1, last));
       const lastChild = this.#ownChild(node, last);
       removed.push(this.#cutFrom(lastChild, from, to));
-      node.replace(first + 1, last - first - 1, []);
+      node.remove(first + 1, last - first - 1);
     }
 
     // The children that were cut are now at `first` and, if there are two, at `first + 1`. The right one is handled
@@ -179,7 +184,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     const edges = [first + 1, first];
     // Empty children are removed before any balancing, so that none is rebuilt as a neighbour.
     for (const index of edges) {
-      if (node.children[index]?.size === 0) node.replace(index, 1, []);
+      if (node.children[index]?.size === 0) node.remove(index, 1);
     }
     for (const index of edges) {
       if (index < node.children.length) this.#balance(node, index);
@@ -221,7 +226,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   /** Removes or rebuilds a child, if a change has made that necessary. */
   #balance(parent: Branch<T>, index: number): void {
     const child = parent.childAt(index);
-    if (child.size === 0) return parent.replace(index, 1, []);
+    if (child.size === 0) return parent.remove(index, 1);
     if (!child.needsRebuild) return;
 
     // The siblings in [start, end) are centred on the child, or shifted inwards if it is the first or the last.
@@ -231,12 +236,12 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
 
     if (child instanceof Branch) {
       parent.replace(start, end - start, parent.regroup(start, end));
-    } else if (!child.isFull && !child.isThin) {
+    } else if (!child.isNearlyFull && !child.isThin) {
       // The leaf's load is fine. It only needs a buffer of another size, or without gaps.
       this.#repack(parent, index, index + 1, SINGLE_LEAF);
-    } else if (child.isFull && child.isAscending && index === count - 1) {
+    } else if (child.isNearlyFull && child.isAscending && index === count - 1) {
       // Keys are being appended in order. Leave a full leaf behind, because the next keys will come after it.
-      this.#repack(parent, index, count, FULL_SHARE);
+      this.#repack(parent, index, count, NEW_LEAF_LOAD);
     } else {
       // The leaf is too full or too thin, so it shares its items evenly with its neighbours.
       this.#repack(parent, start, end);
