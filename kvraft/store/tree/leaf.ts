@@ -97,10 +97,11 @@ export class Leaf<T extends MapItem> extends Page<T> {
   }
 
   /**
-   * Whether the load is above 15 KiB, midway between that of a new full leaf and the maximum. This causes no rebuild.
-   * But if such a leaf is rebuilt, it gives items away, because it would otherwise run out of room again very soon.
+   * Whether the leaf is nearly full: its load is above 15 KiB, midway between that of a new full leaf and the maximum.
+   * This causes no rebuild. But if such a leaf is rebuilt, it gives items away, because it would otherwise run out of
+   * room again very soon.
    */
-  get isNearlyFull(): boolean {
+  get isFull(): boolean {
     return this.load > (PAGE_BYTES + NEW_LEAF_LOAD) / 2;
   }
 
