@@ -95,11 +95,16 @@ export class RpcSender implements CopySender {
       this.#beginAttempt(copy);
 
       const replied = early?.reply ?? this.#transmit(copy, method, args, isUrgent);
-      replied.then(
-        (reply) => this.#onReply(copy, reply, (early ?? copy).sentAt),
-        (error: Error) => this.#onError(copy, error),
-      );
+      this.#listenForReply(copy, replied, early);
     });
+  }
+
+  /** This is a method of its own so that its closures do not keep the arguments of `send` alive during the wait. */
+  #listenForReply(copy: Copy, replied: Promise<Reply | null>, early: EarlyCopy | undefined): void {
+    replied.then(
+      (reply) => this.#onReply(copy, reply, (early ?? copy).sentAt),
+      (error: Error) => this.#onError(copy, error),
+    );
   }
 
   #beginAttempt(copy: Copy): void {

@@ -100,9 +100,9 @@ export class ReadForwarder implements QueryForwarder {
 
     // A call that touches several keys or a range waits for the earlier calls on all of them.
     const overlapping = call.isCommand ? this.#busyKeys.overlappingBefore(call) : [];
-    const hasSeveralKeys = call.span !== undefined;
-    const waitsOnOwnKey = hasSeveralKeys && ownKeys.some((busyKey) => busyKey.hasCallBefore(call));
-    if (overlapping.length > 0 || waitsOnOwnKey) return this.#endJointly(call, deliveredOnce(ending), overlapping);
+    if (overlapping.length > 0 || waitsOnOneOfItsKeys(call, ownKeys)) {
+      return this.#endJointly(call, deliveredOnce(ending), overlapping);
+    }
 
     // Any other call on a busy key is delivered by that key's queue.
     if (ownKeys.length > 0) {
@@ -147,6 +147,11 @@ export class ReadForwarder implements QueryForwarder {
       queue.end(call, ending, turn);
     }
   }
+}
+
+/** Whether a call with a `span` of several keys follows an undelivered call on one of those keys. */
+function waitsOnOneOfItsKeys(call: Call, ownKeys: readonly BusyKey[]): boolean {
+  return call.span !== undefined && ownKeys.some((busyKey) => busyKey.hasCallBefore(call));
 }
 
 /** Wraps an ending that several queues will deliver, so that only the first delivery counts. */
