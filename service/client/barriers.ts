@@ -1,18 +1,18 @@
 // Ordering barriers on keys and key prefixes, with which key-order.ts keeps one client's overlapping calls in order. A
-// barrier works like a lock: an operation holds it while pending, and a call with a higher sequence number waits at it.
-// Two operations meet at a barrier only if their keys overlap.
+// barrier works like a lock: a pending call holds it, and a call with a higher sequence number waits at it. Two calls
+// meet at a barrier only if their keys overlap.
 //
-// An *operation* is a call, or a group of calls such as a transaction. Its `ticket` is the object that stands for it
-// here. A `name` is a key or a prefix.
+// This file knows a call only by its *ticket*. A group of calls, such as a transaction, can have a ticket too. A `name`
+// is a key or a prefix.
 
 import { getOrMake, KeyMap } from "../../runtime/index.js";
 import { SequenceQueue } from "./sequence-queue.js";
 
-/** The ticket of an operation. It may hold any number of barriers, and may wait at one. */
+/** The part of a ticket (ticket.ts) that barriers use. A ticket may hold any number of barriers, and wait at one. */
 export interface Holder {
   readonly sequence: number;
   waiting: Link | undefined;
-  /** Called when a later call has to wait for this operation. */
+  /** Called when a later call has to wait for this ticket. */
   readonly onBlocking: (() => void) | undefined;
 }
 
@@ -28,8 +28,8 @@ export class Link {
   readonly sequence: number;
   readonly ticket: Holder;
   readonly barrier: Barrier;
-  /** The next entry in the linked list of all ordering barriers that one operation holds. */
-  sibling: Link | undefined;
+  /** The ticket's next held link. The links that a ticket holds form a linked list. */
+  sibling: LinkList;
 
   constructor(ticket: Holder, barrier: Barrier, sibling?: Link) {
     this.sequence = ticket.sequence;
@@ -39,8 +39,11 @@ export class Link {
   }
 }
 
+/** A linked list of held links. It is represented by its first link, or by undefined if it is empty. */
+export type LinkList = Link | undefined;
+
 /**
- * An ordering barrier: a queue of the operations that block later calls on a key. A call passes once none of them is
+ * An ordering barrier: a queue of the tickets that block later calls on a key. A call passes once none of them is
  * earlier than it, by sequence number.
  */
 export class Barrier extends SequenceQueue<Link> {
@@ -59,7 +62,7 @@ export class Barrier extends SequenceQueue<Link> {
   }
 }
 
-/** The ordering barriers that pending operations hold, by key. */
+/** The ordering barriers that tickets hold, by key. */
 class Table {
   readonly barriers = new KeyMap<Barrier>();
 
@@ -71,7 +74,7 @@ class Table {
     this.barriers.delete(name);
   }
 
-  /** Returns the barrier at which an earlier operation blocks a call with this key and sequence number, if any. */
+  /** Returns the barrier at which an earlier ticket blocks a call with this key and sequence number, if any. */
   find(key: string, sequence: number): Barrier | undefined {
     const barrier = this.barriers.size === 0 ? undefined : this.barriers.get(key);
     return barrier?.stops(sequence) === true ? barrier : undefined;
@@ -112,7 +115,8 @@ class PrefixTable extends Table {
 }
 
 /**
- * The barriers of one kind of conflict, on keys and on prefixes.
+ * A set of barriers on keys and on prefixes. A client has several sets (conflicts.ts), for example one that its pending
+ * writes hold, and in which its queries look for a barrier to wait at.
  *
  * A call on a prefix must wait for the holders of all keys and prefixes under it. To find them without a scan, there is
  * an index for each length of prefix that has been searched. For example, a search for "a/" indexes the length 2. From
@@ -126,21 +130,19 @@ export class Barriers {
   readonly #index = new Table();
   readonly #indexedLengths = new Set<number>();
 
-  /**
-   * Makes `ticket` block later calls on a key or prefix. Returns the list of its links, which continues with `others`.
-   */
-  hold(ticket: Holder, name: string, isPrefix: boolean, others: Link | undefined): Link {
+  /** Makes `ticket` block later calls on a key or prefix. Prepends the new link to `held`, and returns that list. */
+  hold(ticket: Holder, name: string, isPrefix: boolean, held: LinkList): LinkList {
     // While nothing is held the index is empty, so drop its lengths. Otherwise one search would cost time forever.
     if (this.#indexedLengths.size > 0 && this.isEmpty) this.#indexedLengths.clear();
 
     const table = isPrefix ? this.#prefixes : this.#keys;
-    const link = new Link(ticket, table.open(name), others);
+    const link = new Link(ticket, table.open(name), held);
     link.barrier.add(link);
     if (this.#indexedLengths.size > 0) for (const length of this.#indexedLengths) this.#holdInIndex(link, length);
     return link;
   }
 
-  /** Returns a barrier at which an earlier operation blocks a call on this key or prefix, if there is one. */
+  /** Returns a barrier at which an earlier ticket blocks a call on this key or prefix, if there is one. */
   find(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
     if (!isPrefix) return this.#keys.find(name, sequence) ?? this.#prefixes.find(name, sequence);
     if (this.isEmpty) return undefined;
@@ -148,12 +150,12 @@ export class Barriers {
     return this.#index.find(name, sequence) ?? this.#prefixes.find(name, sequence);
   }
 
-  /** Returns the operations that hold this very key, in any order. */
+  /** Returns the tickets that hold this very key, in any order. */
   holdersOf(key: string): Holder[] {
     return Array.from(this.#keys.barriers.get(key) ?? [], ({ ticket }) => ticket);
   }
 
-  /** Whether an operation before `sequence` holds a prefix of this key. */
+  /** Whether a ticket before `sequence` holds a prefix of this key. */
   hasPrefixOf(key: string, sequence: number): boolean {
     return this.#prefixes.find(key, sequence) !== undefined;
   }
@@ -190,10 +192,10 @@ export function waitAt(barrier: Barrier, ticket: Holder): void {
 }
 
 /**
- * Releases a list of ordering barriers. Appends the tickets that they no longer block to `woken`, and returns it. The
- * list is created only when it is needed.
+ * Releases the barriers of all `links`. Appends the tickets that no longer wait to the array `woken`, and returns that
+ * array. To save an allocation, `woken` may be undefined, and stays so unless a ticket is woken.
  */
-export function unhold<H extends Holder>(links: Link | undefined, woken: H[] | undefined): H[] | undefined {
+export function unhold<H extends Holder>(links: LinkList, woken: H[] | undefined): H[] | undefined {
   for (let link = links; link !== undefined; link = link.sibling) {
     const { barrier } = link;
     barrier.remove(link);

@@ -1,5 +1,5 @@
 // The options that a client's `BatcherPool` passes to its batchers (batcher.ts), which combine calls into requests and
-// retry them. "Rules" in a name means the state machine version.
+// retry them.
 
 import { Internal, type Clock, type LastReply, type Random, type Runtime } from "../../runtime/index.js";
 import type { Call } from "./call.js";
@@ -21,6 +21,7 @@ export interface BatcherOptions {
    * exceed either.
    */
   readonly maxBytes: number;
+  /** Tells which state machine version a call needs, so that a call that is too new is never sent. */
   readonly gate: VersionGate | undefined;
   servers: Servers;
   /** Limits the rate at which failed long polls are retried. */
@@ -40,7 +41,11 @@ export interface BatcherOptions {
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
 }
 
-/** The part of a state machine that tells which version a command needs. */
+/**
+ * The part of a state machine that tells which version of it a command needs. The API calls that version "rules", so
+ * `minRules` returns the lowest version that can apply a command. `followsClusterVersion` is true for kvraft's own
+ * state machines, which have no version of their own and use that of the cluster.
+ */
 export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
   /** @internal Like `minRules`, for a query. */
   [Internal.minQueryRules]?(query: never): number;

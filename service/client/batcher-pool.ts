@@ -9,7 +9,7 @@
 //   idle        it has no calls
 //   gathering   it has queued calls, and is about to send them in a request that has room for more
 //   busy        it waits for a reply, so a new call would have to wait too
-//   full        its queued calls already fill a request that several clients share
+//   full        its queued calls have reached SHARED_BYTES, the size limit of a request with calls of several clients
 //   slow        its current request will take long, because it is large or the link has a high latency
 
 import {
@@ -55,9 +55,9 @@ export interface BatcherPoolOptions {
    */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
   /**
-   * The service's state machine, or its `minRules`. With it, the client never sends a command that needs a higher state
-   * machine version than is in force. A leader that runs older code could not recognize and refuse such a command
-   * itself.
+   * The service's state machine, or an object with its `minRules`. The client then checks that the cluster has been
+   * upgraded to the state machine version that a command needs, and otherwise fails the command without sending it.
+   * During a rolling upgrade the leader cannot check this, because it may still run the older code.
    */
   readonly gate?: VersionGate | undefined;
   /**
@@ -76,8 +76,8 @@ const MAX_IDLE_POLLERS = 128;
  */
 export const MAX_BATCHERS = 256;
 /**
- * While writes are slow, a pool may spread them over more batchers, each of which takes a session. Once the leader has
- * reported that sessions are scarce, the pool does not do so for this long.
+ * While writes have long round trips, a pool may spread them over more batchers, each of which takes a session. Once
+ * the leader has reported that sessions are scarce, the pool does not do so for this long.
  */
 const SCARCE_SESSIONS_MS = 600_000;
 
@@ -88,9 +88,7 @@ const SCARCE_SESSIONS_MS = 600_000;
 export class BatcherPool {
   readonly #options: BatcherOptions;
   readonly #runtime: Runtime;
-  /**
-   * The target number of batchers each for commands, queries and urgent queries, not counting slow or full batchers.
-   */
+  /** The number of batchers of each kind (commands, queries, urgent queries) that the pool aims at. */
   readonly #targetSize: number;
   readonly #splitQueriesAt: number;
   readonly #targetSizeForSlowWrites: (() => number) | undefined;
@@ -107,8 +105,12 @@ export class BatcherPool {
   [Internal.router]: CallRouter | undefined;
 
   /**
-   * `slowWriteBatchers` returns the target number of command batchers while writes are slow. More batchers help then,
-   * because a command that queued behind another client's request would miss the servers' next disk sync.
+   * `targetSize` is the number of batchers of each kind that the pool aims at. It adds more for large calls, and while
+   * the others are slow or full.
+   *
+   * `slowWriteBatchers` returns the target size for commands while writes have long round trips, as with a slow disk.
+   * More batchers help then, because a command that queued behind another client's request would miss the servers' next
+   * disk sync.
    */
   constructor(options: BatcherPoolOptions, targetSize: number, slowWriteBatchers?: () => number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
@@ -160,7 +162,7 @@ export class BatcherPool {
     const make = (): CommandBatcher => new CommandBatcher(this.#options, this.#runtime);
     if (this.#targetSizeForSlowWrites === undefined) return this.#choose(this.#commands, last, bytes, make);
 
-    // Writes count as slow if their round trips are long. They are then spread over more batchers.
+    // While writes have long round trips, spread them over more batchers.
     const { window, clock } = this.#options;
     const areSessionsScarce = clock.now() < this.#sessionsScarceUntil;
     if (window.isLinkLong && !areSessionsScarce) {
@@ -169,7 +171,7 @@ export class BatcherPool {
     }
 
     // Otherwise all clients go back to the first batcher if it can take their commands, because more requests cost more
-    // CPU time. While sessions are scarce, they do so even if that batcher is slow.
+    // CPU time. While sessions are scarce, they do so even if its current request will take long.
     const [first] = this.#commands;
     const fitsFirst = first !== undefined && bytes < LARGE_BYTES && !first.isFull;
     if (fitsFirst && (areSessionsScarce || !first.isSlow)) return first;
@@ -323,7 +325,7 @@ export class BatcherPool {
     make: () => L,
     targetSize: number = this.#targetSize,
   ): L {
-    // With a target of one batcher, a client keeps the batcher that it has, however loaded that is.
+    // A target of one asks for as few requests as possible, so a client keeps its batcher, however loaded that is.
     if (last !== undefined && targetSize === 1) return last;
 
     // A large call would delay the calls that share its batcher, so it takes an idle or a new one.
@@ -332,7 +334,8 @@ export class BatcherPool {
       return batchers.find(({ isIdle }) => isIdle) ?? this.#addOrReuse(batchers, make);
     }
 
-    // Fast path: reuse the client's last batcher. A burst fills many batchers, and each call must not scan them all.
+    // A burst can grow the pool far beyond its target, and the search below would then be costly for each call. So in
+    // a grown pool, try the client's last batcher first.
     if (last !== undefined && batchers.length > targetSize && isGathering(last)) return last;
 
     const ready = findGatheringOrIdle(batchers, targetSize);

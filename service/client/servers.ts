@@ -28,7 +28,7 @@ export interface Servers {
    * it was idle and has not seen the servers slow down.
    */
   sharedTimeoutMs: number;
-  /** The version of the state machine's rules: the highest that the servers have reported as in force. */
+  /** A version number: the highest state machine version that the servers have reported as in force. */
   rules: number;
 }
 
@@ -49,11 +49,12 @@ export function serversOf(given: readonly ClientEnd[], options: FailoverOptions)
 }
 
 /**
- * Replaces each element that is no endpoint by one whose calls fail with a clear error. The list is not refused,
- * because a program may fill it in later, or never need that element. For the same reason, each call checks its
- * element again.
+ * Guards against a list with holes or invalid elements. Such a list is not refused, because a program may fill it in
+ * later, or never need that element. Instead, each element gets a wrapper that checks it at every call, and fails the
+ * call with a clear error if the element is still not an endpoint.
  */
 function usableEnds(given: readonly ClientEnd[]): readonly ClientEnd[] {
+  // `every` and `map` skip the holes of a sparse array, but `Array.from` visits them.
   if (Array.from(given).every((end) => hasMethod(end, "call"))) return given;
   return Array.from(given, (_, i): ClientEnd => {
     const advice = 'for a node, pass connectTo({ runtime, host, port, clusterId, as: "client" }) of "kvraft/server"';
@@ -62,6 +63,7 @@ function usableEnds(given: readonly ClientEnd[]): readonly ClientEnd[] {
         hasMethod(given[i], "call")
           ? (given[i] as ClientEnd).call(method, args, hint)
           : Promise.reject(new InvalidArgumentError(`servers[${i}] is not an RPC endpoint; ${advice}`, "servers")),
+      // For error messages, `about` returns the server's name and its current connection problem, if there is one.
       about: () => given[i]?.about?.() ?? { name: `server ${i}`, trouble: null },
     };
   });

@@ -1,13 +1,13 @@
-// Step 3 of read forwarding (read-forwarding.ts), by which a Clerk answers a read from the results of its own earlier
-// writes. A key is *busy* from when a read has to wait for such writes until all its calls have their results. A `Step`
-// is one call on that key. Its `ending` is its result or error, which the caller gets only when it is *delivered*.
+// Step 3 of read forwarding: computes the results of reads that are never sent, and gives all callers of a key their
+// results in order. read-forwarding.ts explains the whole, and step.ts lists its terms.
 //
-// A *forwarded* read is never sent. It takes the newest of three states of the key:
-// - the state that the last successful write before it has left,
-// - the state that the *probe* has found, which is one query for all waiting reads (prober.ts), and
-// - the state that a *logged get* has found, which is a read through the log between two writes (logged-gets.ts).
+// For example, the calls are append, get, put. Once the append has its result, the get returns the newest of:
+// - the state that the last successful write before it has left, here the append,
+// - the state that one query for all waiting reads has found (the probe, prober.ts), and
+// - the state that a read through the log has found between the two writes (the logged get, logged-gets.ts).
 //
-// If the newest state lacks the value, as after an append, a *lookup* fetches it from the store's history.
+// An append's result has a revision but no value. If that state is the newest, the answerer looks the value up in the
+// store's history.
 
 import { watchDeadline } from "../../../runtime/index.js";
 import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Ending } from "../../../service/internal.js";
@@ -29,7 +29,10 @@ export class Answerer {
   readonly #host: Host;
   readonly #key: string;
   readonly #deliver: (step: Step) => void;
-  /** The calls that wait for their turn to be delivered. Each has ended, or has been handed over by the prober. */
+  /**
+   * The calls whose callers are waiting, oldest first. A pending call comes here from the prober. Once it has ended,
+   * `call.isOver` is true, and `step.ending` holds the result or error until it is delivered to the caller.
+   */
   readonly #steps = new SequenceQueue<Step>();
   /** The newest state that the calls before `#steps` have revealed. */
   #state: KeyState = { revision: 0 };
@@ -50,6 +53,7 @@ export class Answerer {
     return this.#steps.first === undefined;
   }
 
+  /** Whether another call precedes this one. It may have the same position: all calls of a transaction share one. */
   hasCallBefore(call: Call): boolean {
     const { first } = this.#steps;
     return first !== undefined && first.call !== call && first.sequence <= call.sequence;
@@ -84,6 +88,7 @@ export class Answerer {
     this.#isAdvancing = true;
 
     for (let step = this.#steps.first; step !== undefined; step = this.#steps.first) {
+      // If a read can be answered, that ends its call, and so sets `step.ending`.
       if (!step.call.isOver && step.forwarded !== undefined) this.#answer(step.call, step.forwarded);
       if (step.ending === undefined) break;
 
@@ -114,9 +119,12 @@ export class Answerer {
   #answer(read: Call, sources: Forwarded): void {
     const { loggedGet, probed } = sources;
     const pendingGet = loggedGet?.call.isOver === false ? loggedGet.call : undefined;
+
+    // A pending logged get will show whether the doubtful write was applied. Without one, the known states must do.
     if (pendingGet !== undefined && this.#isStateInDoubt) return;
 
-    // A field that the newest state does not reveal is undefined. Some callers need only the value.
+    // A field that the newest state does not reveal is undefined. The option `reads` says what the caller needs: only
+    // the "value", as for `Clerk.get`, or the "version" too, as for `Clerk.read`.
     const { revision, value, version } = newerOf(newerOf(this.#state, loggedGet?.state), probed);
     const lacksVersion = version === undefined && read.options.reads !== "value";
     if (value !== undefined && !lacksVersion) return settle(read, this.#resultOf(read, revision, value, version));
@@ -147,7 +155,11 @@ export class Answerer {
   /**
    * Reads the key at a revision. If the history has been compacted beyond that revision, this method runs a second
    * time, with the `oldestAvailable` revision. It then reads the latest state, which will do if the key has not changed
-   * since.
+   * since. Otherwise the read fails with COMPACTED, rather than show a later write.
+   *
+   * A logged get fails, and so makes this necessary, if its session expires during an outage, or if another client
+   * grows the value beyond 1 MiB meanwhile. In a store without a history, the read can then also wait behind the
+   * Clerk's later writes of other keys.
    */
   #lookUp(read: Call, sources: Forwarded, revision: number, oldestAvailable?: number): void {
     const isSecondTry = oldestAvailable !== undefined;
@@ -165,6 +177,7 @@ export class Answerer {
         const [, row] = found;
         this.#state = stateOfRow(revision, row);
       } else {
+        // The key has changed since `revision`. Only the second try can find that, so `oldestAvailable` is set.
         sources.lookupError = new CompactedError(read.options.name as string, revision, oldestAvailable as number);
       }
       this.advance();

@@ -34,6 +34,7 @@ export class BusyKey {
     for (const command of host.control.commandsOn(key)) this.add(command);
   }
 
+  /** Whether the answerer holds calls. A new read of this key must then queue behind them. */
   get isAnswering(): boolean {
     return !this.#answerer.isEmpty;
   }
@@ -53,7 +54,10 @@ export class BusyKey {
     this.#prober.add(step);
   }
 
-  /** Takes a call's result or error, which the caller gets after those of the key's earlier calls. */
+  /**
+   * Takes a call's result or error, which the caller gets after those of the key's earlier calls. A call on several
+   * keys brings a `jointTurn`, by which it also waits for the earlier calls on its other keys.
+   */
   end(call: Call, ending: Ending, jointTurn?: JointTurn): void {
     const step = this.#steps.get(call) as Step;
     step.ending = ending;

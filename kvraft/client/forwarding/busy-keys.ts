@@ -26,7 +26,7 @@ export class BusyKeys {
     };
   }
 
-  /** Whether any key is busy. Prefixes do not count. */
+  /** Whether any key is busy. It guards the lookups by key, `get` and `namedBy`, which never return a prefix. */
   get hasAny(): boolean {
     return this.#keys.size > 0;
   }
@@ -50,7 +50,11 @@ export class BusyKeys {
     return busyKey === undefined ? [] : [busyKey];
   }
 
-  /** Returns the busy keys and prefixes that overlap a command through a prefix, and that hold an earlier call. */
+  /**
+   * Returns the queues in which a command must wait for an earlier call, although it does not name their keys. They are
+   * the busy keys and prefixes that lie under a prefix of the command, and the busy prefixes that the command lies
+   * under.
+   */
   overlappingBefore(command: Call): BusyKey[] {
     const ownPrefixes = command.span?.prefixes ?? [];
     if (ownPrefixes.length === 0 && this.#prefixes.size === 0) return [];

@@ -7,8 +7,9 @@ export interface KeyQueue {
 }
 
 /**
- * The turn of a call on several keys, such as a `compare`. It comes once the call is the oldest on each key. Until then
- * it holds up all of them, or a later put of one key would resolve first while a read of another is slow.
+ * The turn of a call on several keys, such as a `compare`. It comes once the call is the oldest on each key, and until
+ * then the call holds up the queues of all those keys. Suppose that a compare of a and b waits for a slow read of a. A
+ * later put of b must wait too, or it would resolve before the compare.
  */
 export class JointTurn {
   readonly #queueCount: number;
@@ -23,7 +24,9 @@ export class JointTurn {
 
   /** Notes that the call is the oldest in `queue`, and returns whether its turn has come. */
   arrive(queue: KeyQueue): boolean {
+    // When the turn comes, the loop below advances each queue, which then asks again.
     if (this.#arrived.size === this.#queueCount) return true;
+
     this.#arrived.add(queue);
     if (this.#arrived.size < this.#queueCount) return false;
 

@@ -2,7 +2,7 @@
 // own write without sending the read (read-forwarding.ts).
 
 import { getOrMake, KeyMap } from "../../../runtime/index.js";
-import { stepsIn } from "../../command-table.js";
+import { stepsIn as operationsIn } from "../../command-table.js";
 import { KeyValueAt, OpAt, OpKind, PutAt } from "../../commands.js";
 import type { ResultOf, TimedKeyValue, TransactionOp, Value, WriteOp } from "../../commands.js";
 
@@ -26,7 +26,7 @@ export function partsOn(key: string, op: Write): readonly (KeyWrite | Transactio
   if (byKey === undefined) {
     byKey = new KeyMap();
     operationsByKey.set(op, byKey);
-    for (const operation of stepsIn(op)) getOrMake(byKey, operation[OpAt.key], () => []).push(operation);
+    for (const operation of operationsIn(op)) getOrMake(byKey, operation[OpAt.key], () => []).push(operation);
   }
   return byKey.get(key) ?? [];
 }

@@ -7,8 +7,9 @@
 //   the program calls   append, get, get, append
 //   the log receives    append, logged get, append     and the logged get answers both reads
 //
-// A `Step` is one call on the key. A write is *covered* once the prober (step 1, prober.ts) has passed it on to this
-// file. A read that cannot have a logged get is sent as an ordinary query, after the earlier writes have finished.
+// The prober (step 1, prober.ts) goes through a key's calls in order. It reports each write to `noteWrite`, and asks
+// `needOf` what each read needs. A read that cannot have a logged get is sent as an ordinary query, after the earlier
+// writes have finished. If a logged get fails, answerer.ts reads the store's history instead.
 
 import type { Call } from "../../../service/internal.js";
 import { AppendAt, isRefusal, KeyValueAt, OpKind, ReadResultAt } from "../../commands.js";
@@ -22,7 +23,10 @@ import { isError, type Host, type LoggedGet, type Step } from "./step.js";
  * value.
  */
 const MAX_LOGGED_GET_BYTES = 4096;
-/** A Clerk remembers this many keys with large values, so that it does not fetch them for probes that cannot help. */
+/**
+ * A Clerk remembers this many keys whose values are too large for a logged get. Otherwise it would fetch such a value
+ * again for each read, only to find that the read cannot be forwarded.
+ */
 const MAX_LARGE_KEYS = 256;
 
 /** What a read requires of a logged get. */
@@ -33,24 +37,17 @@ export interface Need {
   readonly bytes: number;
 }
 
-/**
- * Puts gets into the log between the writes of one key.
- *
- * The result of a logged get is lost if the session expires during an outage, or if another client grows the value
- * beyond 1 MiB meanwhile. The read then looks in the store's history (answerer.ts). If the history has dropped the
- * value too, the read fails with COMPACTED rather than show a later write. In a store without a history, the read can
- * also wait behind the Clerk's later writes of other keys.
- */
+/** Decides which reads of one key need a logged get, and submits those gets. Each call on the key is a `Step`. */
 export class LoggedGets {
   readonly #host: Host;
   readonly #key: string;
   readonly #onResult: () => void;
 
-  /** The position of the last covered write in the Clerk's call order, or 0 if there is none. */
+  /** The position of the last noted write in the Clerk's call order, or 0 if there is none. */
   #lastWrite = 0;
-  /** Likewise, for the last covered write whose result does not reveal the value, such as an append. */
+  /** Likewise, for the last noted write whose result does not reveal the value, such as an append. */
   #lastHidingWrite = 0;
-  /** An estimate of the value's size after the covered writes. */
+  /** An estimate of the value's size after the noted writes. */
   #valueBytes = 0;
   /** The newest logged get, unless it has failed. */
   #latest: LoggedGet | undefined;
@@ -61,7 +58,7 @@ export class LoggedGets {
     this.#onResult = onResult;
   }
 
-  /** Notes a newly covered write. */
+  /** Notes the key's next write. */
   noteWrite({ call, op }: Step): void {
     this.#lastWrite = call.sequence;
     if (revealsValue(op)) {
@@ -83,7 +80,7 @@ export class LoggedGets {
     }
   }
 
-  /** Starts afresh once all covered writes have ended, because the next probe will see what they have left. */
+  /** Starts afresh once all noted writes have ended, because the next probe will see what they have left. */
   forgetWrites(): void {
     this.#lastWrite = this.#lastHidingWrite = this.#valueBytes = 0;
     this.#latest = undefined;
@@ -95,7 +92,7 @@ export class LoggedGets {
     this.noteValue(valueIn(ending?.result as ReadResult | EntryResult));
   }
 
-  /** Notes whether the key's value is large, and returns its size. */
+  /** Measures a value that was read from the key, and updates the Clerk's set of large keys. Returns the size. */
   noteValue(value: Value | null | undefined): number {
     const { largeKeys } = this.#host;
     const bytes = sizeOf([this.#key, value]);
@@ -125,7 +122,10 @@ export class LoggedGets {
     return need.bytes > MAX_LOGGED_GET_BYTES || largeKeys.has(this.#key) || control.followsClaim(call);
   }
 
-  /** Submits a logged get at the place of a read that needs one. Returns false if the read must be sent instead. */
+  /**
+   * Submits a logged get if the read needs one. The get takes the read's position in the Clerk's call order. Returns
+   * false if the read must be sent instead.
+   */
   provide(read: Step, need: Need): boolean {
     if (this.cannotProvide(read, need)) return false;
     if (!this.#isSatisfied(need)) this.#latest = this.#submit(read.call, need.bytes);
@@ -133,15 +133,15 @@ export class LoggedGets {
   }
 
   /**
-   * Returns the latest logged get, and counts one more read that may need it. Even a read that follows a put may: in
-   * the calls append, get, put, get, the second get returns the value after the append if the put fails.
+   * Returns the latest logged get, and counts one more read that may need it. A read that follows a put counts too,
+   * because the put may fail. In the calls append, get, put, get, the second get then needs the value after the append.
    */
   share(): LoggedGet | undefined {
     if (this.#latest !== undefined) this.#latest.readers++;
     return this.#latest;
   }
 
-  /** Whether the latest logged get, which has the position of the read that it was submitted for, is late enough. */
+  /** Whether a read needs no new logged get, because it needs none at all, or the latest one follows its writes. */
   #isSatisfied({ after }: Need): boolean {
     return after <= (this.#latest?.call.sequence ?? 0);
   }

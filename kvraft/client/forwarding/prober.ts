@@ -2,9 +2,17 @@
 // writes, the Clerk sends one query, the *probe*, for all those reads. Once it has its result, the queued writes can be
 // sent.
 //
-// A `Step` is one call on the key. It is a read, a write, or a *fence*, which is any other call, such as `Clerk.entry`.
-// No probe passes a pending fence. A call's `sequence` is its position in the Clerk's call order, and the call `isHeld`
-// while it is unsent because it waits for earlier calls.
+// Before it sends a probe, the prober *covers* the key's calls: it takes them from its queue, oldest first, and hands
+// them to the `Answerer` (step 3), which is responsible for them from then on. It stops after the last write:
+//
+//   put   get   put   get   put   get
+//   `------- covered ---------'   stays queued, because no write waits for it
+//
+// It also stops at a *fence*, which is any call other than a plain read or a write, such as `Clerk.entry`. The calls
+// behind a fence are covered once the fence has ended.
+//
+// Each call is a `Step`, whose `sequence` is its position in the Clerk's call order. A call `isHeld` while it is unsent
+// because it waits for earlier calls.
 
 import { SequenceQueue, type Call } from "../../../service/internal.js";
 import { setsTtl } from "../../command-table.js";
@@ -21,10 +29,7 @@ interface Probe {
   call?: Call;
 }
 
-/**
- * Sends the probes of one key, one at a time. Each probe *covers* the calls that have come since the last one, and
- * hands them to the `Answerer`.
- */
+/** Sends the probes of one key, one at a time. */
 export class Prober {
   readonly #host: Host;
   readonly #key: string;
@@ -35,7 +40,7 @@ export class Prober {
   #uncoveredWrites = 0;
   /** The sequence number of the last call that a probe has covered. */
   #lastCovered = 0;
-  /** The pending writes that set the key's TTL, whether they are covered or not. */
+  /** The pending writes that set the key's TTL, covered or not. They delay reads: see `#mayReturnExpiredValue`. */
   readonly #ttlWrites = new SequenceQueue<TtlWrite>();
   #probe: Probe | undefined;
 
@@ -47,9 +52,10 @@ export class Prober {
   }
 
   add(step: Step): void {
-    // A transaction's commit arrives late, but has the position at which the transaction began. If reads after that
-    // position are already covered, their logged gets (logged-gets.ts) do not reflect the commit, and further reads
-    // must not reuse them. So the commit becomes a fence, which makes further reads wait until it has ended.
+    // A write can belong before calls that are already covered. For example, a transaction begins at position 5, a get
+    // at position 6 is covered, and only then does the transaction submit its commit, still at position 5. The logged
+    // get of that read (logged-gets.ts) misses the commit, so later reads must not reuse it. As a fence, the commit
+    // makes them wait until it has ended.
     if (step.kind === "write" && step.sequence <= this.#lastCovered) step.kind = "fence";
     this.#uncovered.add(step);
     if (step.kind === "read") step.beganDuringTtlWrite = this.#isTtlWriteInFlight;
@@ -126,6 +132,7 @@ export class Prober {
       if (step.kind === "write") {
         this.#loggedGets.noteWrite(step);
       } else if (step.call.isHeld) {
+        // Only a read that is still waiting needs the probe. Any other read has been sent, and gets its own reply.
         const need = this.#loggedGets.needOf(step);
         if (this.#mustWait(step) || this.#loggedGets.cannotProvide(step, need)) return;
         reads.set(step, need);
@@ -138,9 +145,10 @@ export class Prober {
   }
 
   /**
-   * Whether this is a commit that waits for another running transaction, maybe on another key. Some later calls, such
-   * as increments, may be sent before that commit. If it were covered, their callers would still have to wait for it,
-   * because the `Answerer` delivers results in order.
+   * Whether this is a commit that waits for another running transaction, which has *claimed* one of its keys.
+   *
+   * That wait can be long, and some later calls, such as increments, do not share it: they are sent at once. But the
+   * `Answerer` delivers results in order. If it held the commit, it would keep their results back for just as long.
    */
   #isBlockedCommit({ call }: Step): boolean {
     // A plain write names one `key`. Only a commit has a `span` of keys.

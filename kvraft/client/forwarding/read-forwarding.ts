@@ -6,7 +6,8 @@
 //
 // 1. One query, the *probe*, reads the key for all such reads. It waits for no sync, and cannot see their later writes.
 //    When it has its result, the later writes are sent. If it fails, each read is sent after its earlier
-//    writes, as usual (prober.ts).
+//    writes, as usual (prober.ts). Because the probe is an ordinary query, the server also checks that the client may
+//    read the key, and first expires the key if its TTL has run out.
 // 2. Some results do not reveal what a read needs: an append or a transaction does not return the new value, and no
 //    write returns the version. The Clerk then puts a *logged get*, a read through the log, between the writes
 //    (logged-gets.ts).
@@ -15,8 +16,7 @@
 //
 // For example, the calls are put "a", get, put "b", and the probe finds "x" at revision 7. If the first put makes
 // revision 8, the get returns "a". If that put fails, or made revision 6, it returns "x". The key had either value at a
-// moment after the probe was sent, so the get is linearizable. The probe also checks the right to read, and waits for
-// the expiry of a key whose TTL has run out.
+// moment after the probe was sent, so the get is linearizable.
 //
 // A key on which a read has had to wait is *busy*, and has a queue of its calls (busy-key.ts). This file passes each
 // new call to its busy keys. It also intercepts each call's *ending*, which is its result or error, and decides when
@@ -69,14 +69,17 @@ export class ReadForwarder implements QueryForwarder {
     for (const busyKey of this.#busyKeys.namedBy(call)) busyKey.add(call);
   }
 
+  /**
+   * The client asks this before it answers a read from a local replica, which would overtake the key's queued calls.
+   */
   isAnswering(key: string | undefined): boolean {
     if (!this.#busyKeys.hasAny || key === undefined) return false;
     return this.#busyKeys.get(key)?.isAnswering === true;
   }
 
   /**
-   * Returns a promise that resolves after the turns that are waiting now. Returns undefined if there are none, or if
-   * `key` is given and is not busy.
+   * Lets the client wait until the results that are held back now have been delivered. Returns undefined if there is
+   * nothing to wait for: no result waits for its turn, or `key` is given and is not busy.
    */
   delivered(key?: string): Promise<void> | undefined {
     if (!this.#turns.hasWaiting) return undefined;
@@ -98,7 +101,8 @@ export class ReadForwarder implements QueryForwarder {
       return;
     }
 
-    // A call that touches several keys or a range waits for the earlier calls on all of them.
+    // A call may have to wait in several queues at once: if it names several keys, or if it overlaps earlier calls
+    // through a range, as a put does that follows a range delete.
     const overlapping = call.isCommand ? this.#busyKeys.overlappingBefore(call) : [];
     if (overlapping.length > 0 || waitsOnOneOfItsKeys(call, ownKeys)) {
       return this.#endJointly(call, deliveredOnce(ending), overlapping);
@@ -111,6 +115,7 @@ export class ReadForwarder implements QueryForwarder {
       return;
     }
 
+    // None of the call's keys is busy.
     if (needsOwnTurn) {
       this.#turns.schedule(ending.deliver);
     } else if (this.#turns.hasWaiting) {
@@ -127,7 +132,7 @@ export class ReadForwarder implements QueryForwarder {
    * the later write's caller would continue first.
    */
   #mayBeOvertaken({ options, isCommand, span }: Call): boolean {
-    // Only the calls of a transaction have a `claim`, which is its position in the Clerk's call order.
+    // Only the calls of a transaction have a `claim`, by which it reserves its keys.
     const isCommit = isCommand && options.claim !== undefined;
     return isCommit && span !== undefined && this.#control.hasCommandOn(span);
   }

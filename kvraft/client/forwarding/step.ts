@@ -4,6 +4,8 @@
 //   busy key     a key on which a read has had to wait for earlier calls
 //   probe        one query that reads the key for all waiting reads; it *covers* those reads and the writes around them
 //   logged get   a read that goes through the log, between two writes
+//   forwarded    said of a read that is never sent, because the Clerk computes its result
+//   ending       a call's result or error, which the Clerk holds back until it *delivers* it to the caller
 //   turn         the moment at which a caller gets its result, which is after the callers of the key's earlier calls
 
 import { AbortError, TimeoutError, type Clock, type KeySet } from "../../../runtime/index.js";
@@ -42,7 +44,7 @@ export class Step implements Sequenced {
    *   also makes a write a fence if the write's position lies before calls that are already covered.
    */
   kind: "write" | "read" | "fence";
-  /** The command of a write; meaningless for a query. The step keeps it, because `call` drops it when it ends. */
+  /** The command of a write; meaningless for a query. It is the call's payload, `what`, which an ended call drops. */
   readonly op: Write;
   /** When the call began, if it has a timeout. */
   readonly beganAt: number;
@@ -104,7 +106,10 @@ export interface LoggedGet {
 /** Tells an error from the result of a probe, logged get or lookup, which is always an array. */
 export const isError = (outcome: unknown): outcome is Error => !Array.isArray(outcome);
 
-/** In a sharded store, a second client sends the call, and only the call's `carrier` knows whether it has done so. */
+/**
+ * Whether a call has been sent and has not ended. A call's `carrier` is the object that sends it. In a sharded store
+ * that is a router, which sends a copy of the call and so does not set `wasSent`, but offers `hasSent`.
+ */
 export const isInFlight = (call: Call): boolean => !call.isOver && (call.carrier.hasSent?.() ?? call.wasSent);
 
 export const isCancelled = ({ error }: Ending): boolean => error instanceof TimeoutError || error instanceof AbortError;

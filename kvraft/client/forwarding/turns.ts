@@ -22,6 +22,7 @@ export class Turns {
 
   /** Runs a function in a turn of its own, after all waiting turns. */
   schedule(run: () => void): void {
+    // A later result must not join an earlier shared turn, or it would overtake this one.
     this.#shared = undefined;
     this.#waiting++;
     afterMicrotasks(this.#clock, () => {
@@ -42,6 +43,7 @@ export class Turns {
       if (this.#shared === endings) this.#shared = undefined;
       for (const { deliver } of endings) deliver();
     });
+    // Open the new turn for sharing only now, because `schedule` closes the shared turn.
     this.#shared = endings;
   }
 }
