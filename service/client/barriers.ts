@@ -178,8 +178,11 @@ export class Barriers {
   #holdInIndex(link: Link, length: number): void {
     const { name } = link.barrier;
     if (name.length < length) return;
-    link.sibling = new Link(link.ticket, this.#index.open(name.slice(0, length)), link.sibling);
-    link.sibling.barrier.add(link.sibling);
+
+    const indexBarrier = this.#index.open(name.slice(0, length));
+    const indexLink = new Link(link.ticket, indexBarrier, link.sibling);
+    link.sibling = indexLink;
+    indexBarrier.add(indexLink);
   }
 }
 

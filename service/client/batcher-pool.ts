@@ -143,7 +143,11 @@ export class BatcherPool {
       gate,
     };
 
-    (servers as Partial<ChangingServers>).onChange?.((changed) => (this.servers = changed));
+    // A list that follows the cluster's members announces each new list. A plain array does not.
+    const changing = servers as Partial<ChangingServers>;
+    changing.onChange?.((changed) => {
+      this.servers = changed;
+    });
   }
 
   /** Replaces the list of servers. The client starts its search for the leader at the first one. */
@@ -231,7 +235,9 @@ export class BatcherPool {
   async close(): Promise<void> {
     try {
       const closing = this.#commands.map((batcher) => batcher.leave());
-      await Promise.all(this[Internal.router] === undefined ? closing : [...closing, this[Internal.router].close()]);
+      const router = this[Internal.router];
+      if (router !== undefined) closing.push(router.close());
+      await Promise.all(closing);
     } finally {
       for (const batcher of [...this.#commands, ...this.#queries, ...this.#urgent, ...this.#idlePollers.splice(0)]) {
         batcher.close();
@@ -297,8 +303,7 @@ export class BatcherPool {
       const bytes = bytesOf(calls);
       if (takenBytes > 0 && takenBytes + bytes > SHARED_BYTES) {
         if (this.#commands.length === MAX_BATCHERS && !this.#commands.some(({ isIdle }) => isIdle)) return;
-        // Asking as if for a large command yields an idle or a new batcher.
-        destination = this.forCommand(undefined, LARGE_BYTES);
+        destination = this.#idleOrNewCommandBatcher();
         takenBytes = 0;
       }
       takenBytes += bytes;
@@ -312,6 +317,11 @@ export class BatcherPool {
         destination.add(call);
       }
     }
+  }
+
+  #idleOrNewCommandBatcher(): CommandBatcher {
+    // That is what a large command gets, because it must not share its batcher.
+    return this.forCommand(undefined, LARGE_BYTES);
   }
 
   /**

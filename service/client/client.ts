@@ -550,7 +550,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return {
       commandsOn: (key) => this.#order.commandsOn(key),
       hasCommandOn: (span) => this.#pendingCommands > 0 && this.#order.hasCommandOn(span),
-      followsRange: (query) => this.#order.followsRange(query),
+      followsPrefixWrite: (query) => this.#order.followsPrefixWrite(query),
       followsClaim: (call) => this.#order.followsClaim(call),
       query: (what, onEnd) =>
         this.#relay(false, what, this.#estimateBytes(what), {}, { resolve: onEnd, reject: onEnd }),

@@ -27,7 +27,7 @@ export interface OrderControl {
   /** Whether a pending command touches any of these keys. Two increments of the same key do not count. */
   hasCommandOn(span: Span): boolean;
   /** Whether a query waits for a command on a prefix of its key. */
-  followsRange(query: Call): boolean;
+  followsPrefixWrite(query: Call): boolean;
   /**
    * Whether a command has to wait for an operation of several calls, such as a transaction. For a query, whether a
    * command with the query's key and position would have to.

@@ -17,7 +17,7 @@ import { CompactedError } from "../../errors.js";
 import { remainingOf } from "../calls.js";
 import { ownOf } from "../values.js";
 import { newerOf, stateAfter, stateOfRow, type KeyState, type Write } from "./key-state.js";
-import { isError, isInFlight, LATEST_REVISION, type Forwarded, type Host, type Step } from "./step.js";
+import { isError, isInFlight, LATEST_REVISION, type Forwarded, type Host, type LoggedGet, type Step } from "./step.js";
 
 /**
  * Answers the forwarded reads of one busy key, and delivers the results of all its calls in order. A program that fills
@@ -118,7 +118,7 @@ export class Answerer {
   /** Ends a read whose earlier writes have all ended, unless it has to wait for its logged get or for a lookup. */
   #answer(read: Call, sources: Forwarded): void {
     const { loggedGet, probed } = sources;
-    const pendingGet = loggedGet?.call.isOver === false ? loggedGet.call : undefined;
+    const pendingGet = pendingCallOf(loggedGet);
 
     // A pending logged get will show whether the doubtful write was applied. Without one, the known states must do.
     if (pendingGet !== undefined && this.#isStateInDoubt) return;
@@ -145,7 +145,8 @@ export class Answerer {
   /** Builds the result that a server would have sent for the read's query. */
   #resultOf(read: Call, revision: number, value: Value | null, version: number | undefined): unknown {
     // The query of a plain get is its bare key. A caller that also wants the revision sends an `entry` query.
-    const isPlainGet = typeof read.what === "string";
+    const query = read.what;
+    const isPlainGet = typeof query === "string";
     if (isPlainGet) return value === null ? null : [ownOf(value), version];
 
     const row = value === null ? null : [this.#key, ownOf(value), version];
@@ -183,6 +184,12 @@ export class Answerer {
       this.advance();
     });
   }
+}
+
+/** Returns the call of a logged get, unless there is none or it has ended. */
+function pendingCallOf(loggedGet: LoggedGet | undefined): Call | undefined {
+  if (loggedGet === undefined || loggedGet.call.isOver) return undefined;
+  return loggedGet.call;
 }
 
 function isCompacted(result: EntryResult | Compacted): result is Compacted {

@@ -45,7 +45,16 @@ export class BusyKeys {
 
   /** Returns the busy keys among those that a call names. */
   namedBy({ key, span }: Call): BusyKey[] {
-    if (span !== undefined) return [...new Set(span.keys.flatMap((each) => this.#keys.get(each) ?? []))];
+    if (span !== undefined) {
+      // A set, because a span may name a key twice.
+      const busyKeys = new Set<BusyKey>();
+      for (const each of span.keys) {
+        const busyKey = this.#keys.get(each);
+        if (busyKey !== undefined) busyKeys.add(busyKey);
+      }
+      return [...busyKeys];
+    }
+
     const busyKey = key === undefined ? undefined : this.#keys.get(key);
     return busyKey === undefined ? [] : [busyKey];
   }

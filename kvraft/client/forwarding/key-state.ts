@@ -46,7 +46,8 @@ export interface KeyState {
 }
 
 export function stateOfRow(revision: number, row: TimedKeyValue | null): KeyState {
-  return { revision, value: row && row[KeyValueAt.value], version: row?.[KeyValueAt.version] ?? 0 };
+  if (row === null) return { revision, value: null, version: 0 };
+  return { revision, value: row[KeyValueAt.value], version: row[KeyValueAt.version] };
 }
 
 /** Returns the state at the higher revision. At the same revision, it returns `second`. */

@@ -73,8 +73,10 @@ export class LoggedGets {
       if (part[0] === OpKind.append) {
         this.#valueBytes += sizeOf(part[AppendAt.text]);
       } else {
+        // A plain write has been measured already, as `call.bytes`.
+        const isPlainWrite = part === op;
+        const partBytes = isPlainWrite ? call.bytes : sizeOf(part);
         // A conditional write may leave the old value in place, so assume the larger of the two.
-        const partBytes = part === op ? call.bytes : sizeOf(part);
         this.#valueBytes = Math.max(this.#valueBytes, partBytes);
       }
     }
@@ -89,11 +91,11 @@ export class LoggedGets {
   /** Notes the size of the value that a read has fetched as an ordinary query. */
   noteResult({ kind, forwarded, ending }: Step): void {
     if (kind !== "read" || forwarded !== undefined || ending?.error !== undefined) return;
-    this.noteValue(valueIn(ending?.result as ReadResult | EntryResult));
+    this.measureValue(valueIn(ending?.result as ReadResult | EntryResult));
   }
 
   /** Measures a value that was read from the key, and updates the Clerk's set of large keys. Returns the size. */
-  noteValue(value: Value | null | undefined): number {
+  measureValue(value: Value | null | undefined): number {
     const { largeKeys } = this.#host;
     const bytes = sizeOf([this.#key, value]);
     if (bytes <= MAX_LOGGED_GET_BYTES) {
@@ -143,7 +145,8 @@ export class LoggedGets {
 
   /** Whether a read needs no new logged get, because it needs none at all, or the latest one follows its writes. */
   #isSatisfied({ after }: Need): boolean {
-    return after <= (this.#latest?.call.sequence ?? 0);
+    const latestGetPosition = this.#latest?.call.sequence ?? 0;
+    return after <= latestGetPosition;
   }
 
   /**

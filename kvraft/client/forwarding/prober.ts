@@ -61,12 +61,7 @@ export class Prober {
     if (step.kind === "read") step.beganDuringTtlWrite = this.#isTtlWriteInFlight;
     if (step.kind !== "write") return;
 
-    if (partsOn(this.#key, step.op).some(setsTtl)) {
-      // An element can be in only one `SequenceQueue`, so this queue gets an element of its own.
-      const { call, sequence } = step;
-      step.ttlWrite = { call, sequence, previous: undefined, next: undefined, heapIndex: -1 };
-      this.#ttlWrites.add(step.ttlWrite);
-    }
+    if (partsOn(this.#key, step.op).some(setsTtl)) this.#addTtlWrite(step);
     this.#uncoveredWrites++;
     this.#probeSoon();
   }
@@ -84,12 +79,6 @@ export class Prober {
     }
 
     this.#probeSoon();
-  }
-
-  /** Whether a write that sets the key's TTL is in flight. Writes are sent in order, so the oldest one tells. */
-  get #isTtlWriteInFlight(): boolean {
-    const oldest = this.#ttlWrites.first;
-    return oldest !== undefined && isInFlight(oldest.call);
   }
 
   #dequeue(step: Step): void {
@@ -134,7 +123,7 @@ export class Prober {
       } else if (step.call.isHeld) {
         // Only a read that is still waiting needs the probe. Any other read has been sent, and gets its own reply.
         const need = this.#loggedGets.needOf(step);
-        if (this.#mustWait(step) || this.#loggedGets.cannotProvide(step, need)) return;
+        if (!this.#canForward(step, need)) return;
         reads.set(step, need);
       }
 
@@ -156,27 +145,52 @@ export class Prober {
     return isCommit && call.isHeld && this.#host.control.followsClaim(call);
   }
 
-  #mustWait(read: Step): boolean {
-    // If the disk stalls, a write can be in flight for longer than the TTL that it sets. Its result would then show a
-    // value that had expired before the read began. Only a probe that is sent after that write can tell.
-    if (read.beganDuringTtlWrite && this.#isTtlWriteInFlight) return true;
+  /** Whether a probe that is sent now can serve a waiting read. */
+  #canForward(read: Step, need: Need): boolean {
+    if (this.#mayReturnExpiredValue(read)) return false;
 
-    // A range delete acts as a fence. It is not a step, because it may cover any number of busy keys.
-    return this.#host.control.followsRange(read.call);
+    // A pending range delete acts as a fence. It is not in the queue, because it may affect any number of keys.
+    if (this.#host.control.followsPrefixWrite(read.call)) return false;
+
+    return !this.#loggedGets.cannotProvide(read, need);
+  }
+
+  /**
+   * If the disk stalls, a write can be in flight for longer than the TTL that it sets. Its result would then show a
+   * value that had expired before the read began. Only a probe that is sent after that write can tell.
+   */
+  #mayReturnExpiredValue(read: Step): boolean {
+    return read.beganDuringTtlWrite && this.#isTtlWriteInFlight;
+  }
+
+  /** Whether a write that sets the key's TTL is in flight. Writes are sent in order, so the oldest one tells. */
+  get #isTtlWriteInFlight(): boolean {
+    const oldest = this.#ttlWrites.first;
+    return oldest !== undefined && isInFlight(oldest.call);
+  }
+
+  #addTtlWrite(write: Step): void {
+    // An element can be in only one `SequenceQueue`, and the step is in another. So this queue gets its own element.
+    const { call, sequence } = write;
+    write.ttlWrite = { call, sequence, previous: undefined, next: undefined, heapIndex: -1 };
+    this.#ttlWrites.add(write.ttlWrite);
   }
 
   /** Takes the probe's reads out of the key's order, so that the writes behind them are sent. */
   #forward({ reads }: Probe, [revision, row]: EntryResult): void {
     const probed = stateOfRow(revision, row);
-    const bytes = this.#loggedGets.noteValue(probed.value);
+    const probedBytes = this.#loggedGets.measureValue(probed.value);
 
     for (const [read, need] of reads) {
       // The read's earlier writes may have ended meanwhile. It has then been sent as usual.
       if (!read.call.isHeld) continue;
 
+      // The size in `need` was estimated from this Clerk's writes, but the probe may have found a larger value.
+      const bytes = Math.max(need.bytes, probedBytes);
+
       // Submit a logged get if the read needs one. If that is not possible, the read keeps waiting to be sent.
-      const canForward = this.#loggedGets.provide(read, { after: need.after, bytes: Math.max(need.bytes, bytes) });
-      if (!canForward) continue;
+      const isProvided = this.#loggedGets.provide(read, { after: need.after, bytes });
+      if (!isProvided) continue;
 
       read.forwarded = { probed, loggedGet: this.#loggedGets.share() };
       this.#host.control.detach(read.call);

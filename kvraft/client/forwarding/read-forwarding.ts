@@ -45,14 +45,16 @@ export class ReadForwarder implements QueryForwarder {
   /** The work list that all `JointTurn`s of this Clerk share. */
   readonly #woken: KeyQueue[] = [];
 
-  constructor(control: OrderControl, { atTurnEnd: atTickEnd, clock }: Runtime) {
+  constructor(control: OrderControl, runtime: Runtime) {
+    const { clock } = runtime;
     this.#control = control;
     this.#turns = new Turns(clock);
     this.#busyKeys = new BusyKeys({
       control,
       clock,
       largeKeys: new KeySet(),
-      defer: atTickEnd ?? ((run) => void MICROTASK.then(run)),
+      // The runtime's hook runs a function at the end of this event-loop tick. It has nothing to do with `Turns`.
+      defer: runtime.atTurnEnd ?? runInMicrotask,
       inTurn: (run) => this.#turns.schedule(run),
     });
   }
@@ -110,8 +112,8 @@ export class ReadForwarder implements QueryForwarder {
 
     // Any other call on a busy key is delivered by that key's queue.
     if (ownKeys.length > 0) {
-      const shared = ownKeys.length === 1 ? ending : deliveredOnce(ending);
-      for (const busyKey of ownKeys) busyKey.end(call, shared);
+      const queuedEnding = ownKeys.length === 1 ? ending : deliveredOnce(ending);
+      for (const busyKey of ownKeys) busyKey.end(call, queuedEnding);
       return;
     }
 
@@ -152,6 +154,10 @@ export class ReadForwarder implements QueryForwarder {
       queue.end(call, ending, turn);
     }
   }
+}
+
+function runInMicrotask(run: () => void): void {
+  void MICROTASK.then(run);
 }
 
 /** Whether a call with a `span` of several keys follows an undelivered call on one of those keys. */
