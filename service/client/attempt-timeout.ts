@@ -49,6 +49,7 @@ export class AttemptTimeout {
 
     // The time for which a server holds a long poll says nothing about the link's latency.
     const mayHaveBeenHeld = this.#isLongPoll && rttMs < LONG_POLL_TIMEOUT_MS;
+    // Expiries may have doubled the estimate beyond MAX_ADAPTED_TIMEOUT_MS. A slow reply may then keep it there.
     const ceilingMs = mayHaveBeenHeld ? ATTEMPT_TIMEOUT_MS : Math.max(MAX_ADAPTED_TIMEOUT_MS, this.#estimateMs);
     const floorMs = Math.max(this.#estimateMs / 2, ATTEMPT_TIMEOUT_MS);
     this.#estimateMs = Math.max(floorMs, Math.min(2 * rttMs, ceilingMs));

@@ -10,10 +10,9 @@ import { MAX_COMMANDS } from "../entries.js";
 
 /**
  * Nodes before 0.11.0 hang up on a message of more than 65,536 values (numbers, strings, arrays and so on). The calls
- * of a request may have this many, which leaves room for the rest of the message. The values are counted only once a
- * request exceeds BASE_REQUEST_BYTES.
+ * of a request may have this many, which leaves room for the rest of the message.
  */
-const MAX_GROWN_VALUES = 65_000;
+const MAX_VALUES = 65_000;
 
 /** The calls that are not part of a request yet, oldest first. */
 export class Backlog {
@@ -59,6 +58,7 @@ export class Backlog {
     if (!this.#needsRebalancing) return;
     this.#needsRebalancing = false;
 
+    // `spread` adds each call that it moves to its new batcher, and updates the call's `carrier`.
     const queued = [...this.#calls];
     spread(queued);
 
@@ -87,16 +87,18 @@ export class Backlog {
       isShared ||= call.owner !== firstOwner;
       if (isShared && bytes >= SHARED_BYTES) break;
 
-      // The other limits never turn away the first call. A large call gets a request of its own.
+      // The other limits never turn away the first call. A large call gets a request of its own: it joins no other
+      // calls, and `hasLargeCall` stays true, so that no other call joins it.
       hasLargeCall ||= call.bytes >= LARGE_BYTES;
       if (calls.length > 0) {
         const bytesWithCall = bytes + call.bytes;
         if (hasLargeCall || calls.length === MAX_COMMANDS || bytesWithCall > maxBytes) break;
 
+        // Counting values is costly, so it begins only when the request outgrows its base size.
         if (bytesWithCall > BASE_REQUEST_BYTES) {
           values ??= valuesInCalls(calls);
-          values += valuesIn(call.what, MAX_GROWN_VALUES);
-          if (values > MAX_GROWN_VALUES) break;
+          values += valuesIn(call.what, MAX_VALUES);
+          if (values > MAX_VALUES) break;
         }
       }
 
@@ -113,5 +115,5 @@ export class Backlog {
 
 function valuesInCalls(calls: readonly Call[]): number {
   const payloads = calls.map(({ what }) => what);
-  return valuesIn(payloads, MAX_GROWN_VALUES);
+  return valuesIn(payloads, MAX_VALUES);
 }

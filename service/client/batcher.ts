@@ -35,10 +35,7 @@ import type { Reply } from "../messages.js";
 export type { BatcherOptions, VersionGate, Waiting } from "./batcher-options.js";
 export { WAITING_MS } from "./waiting-timer.js";
 
-/**
- * If even the fastest round trip exceeds this, a new call uses another batcher and session instead of awaiting a busy
- * one.
- */
+/** If even the fastest round trip exceeds this, the pool would rather add a batcher than queue a call in a busy one. */
 const SLOW_RTT_MS = 25;
 
 /**
@@ -85,7 +82,7 @@ export abstract class Batcher implements CallQueue {
     return this.#backlog.first;
   }
 
-  /** Whether the queued calls reach the size limit of any request, so that waiting for more would not enlarge it. */
+  /** Whether the next request is as large as it can get, so that there is no point in waiting for more calls. */
   protected get hasFullRequest(): boolean {
     return this.#backlog.bytes >= this.#maxRequestBytes || this.#backlog.length >= MAX_COMMANDS;
   }
@@ -115,8 +112,8 @@ export abstract class Batcher implements CallQueue {
     if (this.#sender.isAwaitingReply || this.hasLaterRequests) return true;
 
     const calls = this.#request?.calls ?? [];
-    // A request's calls finish in order, so it is pending if its last call is. But the last call may have been
-    // cancelled, so check the first call too.
+    // Two samples are cheaper than a scan. Results arrive in order, so the last call is normally the last to end. In
+    // case it has been cancelled, check the first call too. A wrong answer only makes the pool choose a worse batcher.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 
@@ -135,8 +132,8 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * Whether the pool should give other clients' calls to another batcher. A request that several clients share has a
-   * much lower size limit than that of `hasFullRequest`, and the queued calls have reached it.
+   * Whether so many bytes are queued (SHARED_BYTES) that the pool should give further clients another batcher. A single
+   * client can still go on to fill a much larger request.
    */
   get isFull(): boolean {
     return this.#backlog.isFull;
@@ -167,8 +164,8 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * Called when a call has been cancelled, for example by its time limit. If the current request has no other pending
-   * call, the batcher abandons it, so that the next request can start.
+   * Called when a call has been cancelled. The "limit" is the call's timeout or abort signal. If the current request
+   * has no other pending call, the batcher abandons it, so that the next request can start.
    */
   onLimit(): void {
     if (this.#request === undefined || !hasEnded(this.#request)) return;
@@ -185,7 +182,8 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * @internal Removes all pending calls and returns them in order, still unresolved, so that a router can send them.
+   * @internal Removes all pending calls and returns them in order, still unresolved. If the service turns out to be
+   * sharded, the pool passes them to its `CallRouter`, which sends each to the right replica group.
    */
   takeAll(): Call[] {
     const calls = [...(this.#request?.calls ?? []), ...this.takeLaterCalls(), ...this.#backlog.calls];
@@ -195,7 +193,8 @@ export abstract class Batcher implements CallQueue {
     if (this.#request !== undefined) this.#request.calls = [];
     this.onLimit();
 
-    // Leave out the queries that have moved to a batcher for long polls. A call's `carrier` is its current batcher.
+    // A query whose result takes long moves to a batcher of its own (query-batcher.ts), but stays listed in its old
+    // request. Leave such queries out. A call's `carrier` is its current batcher.
     return calls.filter((call) => !call.isOver && call.carrier === this);
   }
 
@@ -264,7 +263,9 @@ export abstract class Batcher implements CallQueue {
     return { calls: this.#backlog.take(this.#maxRequestBytes, mustWait), firstSeq: 0 };
   }
 
-  /** Routes away from the server whose attempt failed. Returns whether it is time to back off. */
+  /**
+   * Switches to another server after a failed attempt. Returns true if all have been tried, and it is time to pause.
+   */
   protected tryNextServer(request: Request): boolean {
     return this.#retryLoop.tryNextServer(request);
   }

@@ -16,7 +16,7 @@ export interface ServiceCallOptions extends CallOptions {
   readonly isUrgent?: boolean;
   /**
    * Marks a query without a key whose result must not reflect this client's later commands. Those commands wait until
-   * the query has finished.
+   * the query has finished. It gives the query no priority over earlier calls: for that, see `isUrgent`.
    */
   readonly goesFirst?: boolean;
   /**
@@ -40,15 +40,18 @@ export interface InternalCallOptions extends ServiceCallOptions {
   /** Replaces `key` for a command that touches several keys. */
   readonly span?: Span | undefined;
   /**
-   * Gives the call the position that a multi-call operation reserved with `claim()`, instead of ordering it after all
-   * of the client's earlier calls.
+   * Makes the call part of a transaction, or of another operation that has called `Client.claim`. The call is then
+   * ordered among the client's calls as if it had been made when that operation began.
    */
   readonly claim?: Claim | undefined;
   /** In a sharded service, chooses the call's shard: by its number, or by a key that it holds. */
   readonly route?: string | number | undefined;
-  /** Says whether the caller of a query needs only the key's value, or its version too. */
+  /**
+   * Marks a plain read of one key, which the client may answer from the results of its own writes. It says what the
+   * caller needs: only the "value", or the "version" too.
+   */
   readonly reads?: Reads | undefined;
-  /** Marks a watch of a single key, as opposed to a prefix. */
+  /** Marks a watch of exactly one key, as opposed to a prefix. A sharded service needs this to find the shard. */
   readonly isExact?: boolean | undefined;
 }
 

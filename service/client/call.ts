@@ -12,7 +12,7 @@ import type { CallOptions, Internal, KeySet, LastReply } from "../../runtime/ind
 /** A batcher or a router: it takes calls, and sends them to the servers. */
 export interface CallQueue {
   add(call: Call): void;
-  /** Called when one of the queue's calls has been cancelled, for example by its time limit or its abort signal. */
+  /** Called when one of the queue's calls has been cancelled. The "limit" is its timeout or its abort signal. */
   onLimit(): void;
   /** @internal True if a `CallRouter` has taken the call. */
   readonly isRouted?: boolean;
@@ -52,7 +52,8 @@ export interface RoutingOptions extends CallOptions {
   /**
    * Chooses the call's shard. Default: the shard of the call's first key.
    * - A number is the shard itself.
-   * - A string is a key. The call must stay within that key's folder, which is the prefix that decides its shard.
+   * - A string is a key, and the call goes to that key's shard. A prefix of a key, its *folder*, decides the shard. The
+   *   call may touch only keys in the same folder, because other keys may be in other shards.
    */
   readonly route?: string | number | undefined;
   /** True if a watch is for exactly one key. Its prefix then need not name a folder. */
@@ -78,15 +79,15 @@ export interface CallOwner {
    */
   onRouted(): void;
   /**
-   * @internal A router calls this just before a command fails because it needs a newer version than its group runs.
-   *
-   * If the command is a transaction's commit, the transaction may run again, and later commands must not overtake it.
-   * The client then calls `takeBack`, which removes its other unsent commands for that shard from the router and
-   * returns them in order.
+   * @internal A router calls this just before a command fails with a VersionError, because its replica group has not
+   * been upgraded far enough. The client can call `takeBack` to remove its other unsent commands for that shard from
+   * the router, and gets them in order. It does so if the failed command will be replaced, and they must not overtake
+   * it.
    */
   onTooNew(call: Call, takeBack: () => Call[]): void;
   /**
-   * Offers the client another batcher for `count` unsent commands. Returns false if moving could reorder its commands.
+   * Offers the client a less crowded batcher for its commands that are still queued, of which there are `count`. The
+   * client refuses by returning false if it has further commands that would stay behind, and so could be overtaken.
    */
   moveTo(carrier: CallQueue, count: number): boolean;
 }
@@ -154,8 +155,8 @@ export interface Call {
   /** The payload: the command or query itself. It is null once the call has ended. */
   what: unknown;
   /**
-   * For a command, 1 if it is the client's first command, 2 if it is the second, and so on. The client uses this only
-   * to tell whether a command that succeeded is newer than one that failed. Routed commands are not counted.
+   * How many commands the client had given to its batchers when it made this call, this one included. It tells whether
+   * a command was made after another one had failed (batcher-choice.ts). It is never sent to the servers.
    */
   readonly number: number;
   readonly bytes: number;
@@ -203,7 +204,7 @@ export function slotsOf(calls: readonly Call[]): unknown[] {
   return calls.map((call) => (call.isOver ? null : call.what));
 }
 
-/** Ends a call successfully. Does nothing if the call has already ended. */
+/** Ends a call with a result, as `fail` does with an error. Does nothing if the call has already ended. */
 export function settle(call: Call, result: unknown): void {
   const { resolve, onEnd } = call;
   if (!tryEnd(call)) return;

@@ -68,8 +68,8 @@ export interface ClientOptions extends BatcherPoolOptions {
   /** @internal Answers a query from a replica in this process, or returns undefined if it must be sent. */
   readonly [Internal.readLocally]?: (query: never) => unknown;
   /**
-   * @internal A server may decline to answer a query in a batch, because the result will take long or is large. The
-   * client then resends the query alone. If this is true, later commands on the query's key keep waiting for it.
+   * @internal Keeps the order of calls on a key even for a query that is resent as a long poll, which happens if its
+   * result takes long or is large. By default, later commands on the key stop waiting for such a query.
    */
   readonly [Internal.keepsOrder]?: boolean;
   /**
@@ -87,7 +87,7 @@ export interface ClientOptions extends BatcherPoolOptions {
 
 export const DISPOSE_TIMEOUT_MS = 1000;
 
-/** A client that has a pool to itself aims at one batcher for its commands, and one for its queries. */
+/** A client that does not share its pool needs only one batcher for its commands, and one for its queries. */
 const OWN_POOL_SIZE = 1;
 
 const CLIENT_OPTIONS = [
@@ -138,12 +138,12 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #sizeOf: ClientOptions["sizeOf"];
   readonly #onClosed: ClientOptions["onClosed"];
   readonly #readLocally: ClientOptions[typeof Internal.readLocally];
-  readonly #keepsOrder: boolean;
+  readonly #keepsOrderOfResentQueries: boolean;
   readonly #isDraining: ClientOptions[typeof Internal.isDraining];
   readonly #forwarder: QueryForwarder | undefined;
 
   readonly #pool: BatcherPool;
-  /** The client's pool of batchers, under the name by which subclasses know it. */
+  /** Gives subclasses access to the client's pool. A "lane" is a batcher. */
   protected readonly lanes: BatcherPool;
   readonly #ownsPool: boolean;
   /** The batchers that took the last command and the last query. */
@@ -185,7 +185,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#sizeOf = options.sizeOf;
     this.#onClosed = options.onClosed;
     this.#readLocally = options[Internal.readLocally];
-    this.#keepsOrder = options[Internal.keepsOrder] === true;
+    this.#keepsOrderOfResentQueries = options[Internal.keepsOrder] === true;
     this.#isDraining = options[Internal.isDraining];
     this.#forwarder = options[Internal.forwardReads]?.(this.#orderControl());
 
@@ -344,7 +344,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const { isPart, isTracked = isPart === true } = options;
     if (isTracked && this.#pending > 0) return true;
 
-    // `close` would wait forever for a long poll.
+    // `close` would wait forever for a long poll. The deprecated option `waits` does not count here.
     return options.longPoll !== true && this.#isDraining?.() === true;
   }
 
@@ -352,11 +352,13 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const invalid = invalidOptions(isCommand ? "submit" : "query", options, SERVICE_CALL_OPTIONS);
     if (invalid) return Promise.reject(invalid);
 
+    // `refusal` returns an error if the call's timeout or signal is invalid, or has already run out.
     const { name = "the call" } = options;
     const refused = this.#accepts(options) ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
 
-    // If code inside a simulation calls a real client, the call never completes, like any real I/O of such code.
+    // Code inside a simulation must not reach a real service. For such a caller, `refuseSimulated` makes the simulation
+    // fail, and returns the error. The call then never completes, like any real I/O of simulated code.
     const isCalledFromSimulation = this.#runtime[Internal.refuseSimulated]?.() !== undefined;
     if (isCalledFromSimulation) return new Promise(() => {});
 
@@ -471,7 +473,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   #watchDeadline(call: Call, name: string, options: CallOptions, resolve: (result: Promise<never>) => void): void {
     call.release = watchDeadline(this.#clock, name, options, (error) => {
-      // Reject through `rejectAtCaller`, so that the error's stack names the caller instead of a timer.
+      // The error's stack should name the caller, not a timer. `rejectAtCaller` returns a promise that rejects with
+      // such a stack, and the call's promise adopts that rejection when it is resolved with it.
       call.reject = (reason) => resolve(rejectAtCaller(reason));
       endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? this.#lastReplies()));
     });
@@ -500,6 +503,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       const subject = key === undefined ? name : `${name} of ${visibleJson(key)}`;
       return [`${subject}, since ${Math.round(sinceMs)} ms`];
     };
+    // A reporter also tells how long it has been waiting. A long poll reports 0, because waiting is normal for it.
     describe[Internal.waitedMs] = () => (this.#longPolls.has(call) ? 0 : this.#clock.now() - sinceMs);
     const unlist = this.#runtime.describeWaiting?.(describe);
     call.release = () => {
@@ -555,7 +559,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       query: (what, onEnd) =>
         this.#relay(false, what, this.#estimateBytes(what), {}, { resolve: onEnd, reject: onEnd }),
       submitAt: ({ key, sequence }, what, bytes, onEnd) => {
-        // A call takes its position in the order from its claim. So a stub of a claim gives it the query's position.
+        // The command replaces a waiting query, and must take that query's place among the client's calls. `#newCall`
+        // takes a call's place from `claim.sequence`, so pass a stub of a claim that has only that field.
         const claim = { sequence } as Claim;
         const call = this.#newCall(true, what, bytes, { key, claim }, onEnd, onEnd);
         this.#pending++;
@@ -592,9 +597,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       // A finished call needs no resending, and no longer blocks other calls on its key.
       if (call.isOver) return;
 
-      // The query is resent as a long poll. Its result may depend on this client's next command on its key, so by
-      // default it stops blocking that command.
-      if (!this.#keepsOrder) {
+      // The query is resent as a long poll. It may be waiting for its key to change, and this client's next command may
+      // be the one that changes it. If that command kept waiting for the query, neither would ever end.
+      if (!this.#keepsOrderOfResentQueries) {
         this.#sendAll(this.#order.leave(call));
         call.key = undefined;
       }
@@ -604,8 +609,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     },
     onRouted: () => this.#beginUnblockedCalls(),
     onTooNew: (call, takeBack) => {
-      // A transaction may have let later commands go ahead when it submitted this commit. It will now run again, so
-      // those commands must come back from the router, and wait for it.
+      // When a transaction submits its commit, which is its final command, it stops blocking later commands. If that
+      // commit now fails, the transaction runs again. So take those commands back from the router, and let the
+      // transaction block them again (`reclaim`). The commands that do not conflict with it are sent anew.
       if (!this.#order.isFinal(call)) return;
       const unsent = takeBack();
       this.#sendAll(this.#order.reclaim(call, unsent));

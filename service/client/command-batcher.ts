@@ -10,6 +10,7 @@
 //
 // `attempt` makes one try, and retry-loop.ts repeats it. Normally the batcher awaits each reply before it sends the
 // next request. If round trips are long, it *pipelines* instead: it sends later requests without waiting (pipeline.ts).
+// The current request is then called the *head*. The batcher still handles the replies one after another.
 
 import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
@@ -162,6 +163,7 @@ export class CommandBatcher extends Batcher {
     // A request that already has its sequence numbers must stay in its session.
     if (request.firstSeq !== 0) return this.#sendCommands(request);
 
+    // A command `isTooNew` if it needs a higher state machine version than the cluster is known to run.
     if (this.needsSession || this.#mayHaveExpired || request.calls.some(this.#versions.isTooNew)) {
       return this.#prepareAndSend(request);
     }
@@ -204,7 +206,8 @@ export class CommandBatcher extends Batcher {
     const { calls, firstSeq } = request;
     const { clock, window } = this.options;
 
-    // `early` is the copy of the request that the pipeline sends, possibly before the request's turn has come.
+    // With pipelining, the request may have been sent already, and otherwise `beginHead` sends it. `early` describes
+    // that transmission. Its `isCopy` says whether the commands had been sent before it.
     const early = this.#shouldPipeline(request) ? this.#pipeline.beginHead(request) : undefined;
     this.#unsentRequest = undefined;
     const isResend = early?.isCopy ?? calls.some((call) => call.wasSent);
@@ -218,8 +221,8 @@ export class CommandBatcher extends Batcher {
       return this.#recover(error, request, { isPipelined: early !== undefined, isResend, hasMore });
     }
 
-    // "refused" means that the leader's log cannot hold this request as an entry. No earlier copy can have been applied
-    // either: every committed entry is in the leader's log, so that log would hold an entry that it cannot hold.
+    // "refused" means that no server's log accepts this request as an entry, for example because of its size. So no
+    // earlier copy can have been committed either, and it is safe to send the commands in smaller requests.
     if (reply?.[0] === Status.refused) return this.#split(new EncodeError(reply[RefusedReplyAt.why]), request, hasMore);
 
     // The pipeline measures its own round trips. The reply to a resend may belong to an earlier copy.
@@ -248,7 +251,8 @@ export class CommandBatcher extends Batcher {
       return this.#sendCommands(request);
     }
 
-    // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
+    // A RemoteError comes from a server, which may have applied the commands first. After a resend, they may have been
+    // applied whatever the error is.
     if (error instanceof KvraftError) error.maybeApplied ||= isResend || error instanceof RemoteError;
     if (!(error instanceof EncodeError || isReplyTooLarge(error))) throw error;
 
@@ -272,7 +276,11 @@ export class CommandBatcher extends Batcher {
     return isDone && this.#sendCommands({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
   }
 
-  /** Ends the calls that a reply decides. Returns the number of its results, or null if it is not a leader's reply. */
+  /**
+   * Ends the calls that a reply decides. Returns the number of results in the reply, or null if the reply decides
+   * nothing and another server must be tried.
+   * @throws SessionExpiredError, with which the batcher then fails all calls of the request.
+   */
   #endCalls(calls: readonly Call[], firstSeq: number, reply: Reply | null, isResend: boolean): number | null {
     if (reply?.[0] === Status.expired) {
       // This copy of the request was not applied, but an earlier attempt or a network duplicate may have been. Retrying
@@ -289,7 +297,8 @@ export class CommandBatcher extends Batcher {
     }
     if (reply?.[0] !== Status.ok) return null;
 
-    // A reply without results only asks for the request again. And later requests may have been numbered already.
+    // A reply acknowledges everything that was sent only if it answers the newest request, and has results. A leader
+    // sends a reply without results to ask for a pipelined request again.
     const results = reply[OkReplyAt.answers] as readonly Result[];
     const isNewestRequest = firstSeq + calls.length === this.#nextSeq;
     this.#isAcknowledged = results.length > 0 && isNewestRequest;

@@ -4,21 +4,21 @@
 // A *barrier* (barriers.ts) is like a lock on one key or prefix. A call or a claim (an operation of several calls)
 // holds barriers through its `Ticket`. There is one table of barriers for each kind of holder:
 //
-//   table                 its barriers are held by                          and stop a later
-//   #pendingWrites        a command, until it ends                          query
-//   #blocksCommands       a query, until it ends; a blocked command,        command
-//                         until it is sent
-//   #claimedReads         a claim that reads the key                        command
-//   #claimedWrites        a claim that is going to write the key            command; query of a claim
+//   table               its barriers are held by                       and stop a later
+//   #pendingWrites      a command, until it ends                       query
+//   #readsAndBlocked    a query, until it ends;                        command
+//                       a blocked command, until it is sent
+//   #claimedReads       a claim that reads the key                     command
+//   #claimedWrites      a claim that is going to write the key         command; query of a claim
 //
 // Increments commute, so they do not stop each other. A holder that only increments a key therefore uses a twin of its
-// table: `#pendingIncrements`, `#blockedIncrements` or `#claimedIncrements`.
+// table: a pending command `#pendingIncrements`, a blocked one `#blockedIncrements`, and a claim `#claimedIncrements`.
 //
 // In the lookups, `name` is a key, or a prefix if `isPrefix` is true. Only holders before the position `sequence`
 // count. `isIncrement` says that the later command only increments the key, and so may skip the twins.
 
 import { Internal } from "../../runtime/index.js";
-import { Barriers, type Barrier, type Link } from "./barriers.js";
+import { Barriers, type Barrier, type LinkList } from "./barriers.js";
 import type { Call } from "./call.js";
 import type { Ticket } from "./ticket.js";
 
@@ -27,7 +27,7 @@ export const NO_KEYS: readonly string[] = [];
 export class Conflicts {
   readonly #pendingWrites = new Barriers();
   readonly #pendingIncrements = new Barriers();
-  readonly #blocksCommands = new Barriers();
+  readonly #readsAndBlocked = new Barriers();
   readonly #blockedIncrements = new Barriers();
   readonly #claimedReads = new Barriers();
   readonly #claimedWrites = new Barriers();
@@ -35,14 +35,15 @@ export class Conflicts {
 
   /** Makes a pending command stop later queries on its keys, or a pending query stop later commands. */
   holdPending(ticket: Ticket, call: Call): void {
+    // `holdAll` takes a table for ordinary keys, and one for incremented keys. A query increments nothing.
     ticket.untilOver = call.isCommand
       ? holdAll(ticket, call, this.#pendingWrites, this.#pendingIncrements)
-      : holdAll(ticket, call, this.#blocksCommands, this.#blocksCommands);
+      : holdAll(ticket, call, this.#readsAndBlocked, this.#readsAndBlocked);
   }
 
   /** Keeps later commands from overtaking a command that has to wait. */
   holdBlocked(ticket: Ticket, command: Call): void {
-    ticket.untilSent = holdAll(ticket, command, this.#blocksCommands, this.#blockedIncrements);
+    ticket.untilSent = holdAll(ticket, command, this.#readsAndBlocked, this.#blockedIncrements);
   }
 
   claimName(claim: Ticket, name: string, isPrefix: boolean, isWrite: boolean): void {
@@ -76,7 +77,7 @@ export class Conflicts {
   /** Finds the barrier of anything that a command must wait for: a claim, a query or a blocked command. */
   findBlockerOfCommand(name: string, isPrefix: boolean, sequence: number, isIncrement = false): Barrier | undefined {
     const barrier =
-      this.findClaim(name, isPrefix, sequence, isIncrement) ?? this.#blocksCommands.find(name, isPrefix, sequence);
+      this.findClaim(name, isPrefix, sequence, isIncrement) ?? this.#readsAndBlocked.find(name, isPrefix, sequence);
     if (barrier !== undefined || isIncrement) return barrier;
     return this.#blockedIncrements.find(name, isPrefix, sequence);
   }
@@ -103,19 +104,19 @@ export class Conflicts {
 }
 
 /**
- * Holds a call's keys in `barriers`, and those that it only increments in `increments`. Returns the list of the links,
- * which continues with `others`.
+ * Holds a call's keys in `barriers`, and those that it only increments in `increments`. Prepends the new links to the
+ * list `held`, and returns that list.
  */
 function holdAll(
   ticket: Ticket,
   { key, span }: Call,
   barriers: Barriers,
   increments: Barriers,
-  others?: Link,
-): Link | undefined {
-  if (span === undefined) return barriers.hold(ticket, key as string, false, others);
+  held?: LinkList,
+): LinkList {
+  if (span === undefined) return barriers.hold(ticket, key as string, false, held);
 
-  let links = others;
+  let links = held;
   const incrementedKeys = span[Internal.commuting];
   for (const each of span.keys) {
     const table = incrementedKeys?.has(each) === true ? increments : barriers;

@@ -12,7 +12,7 @@ export interface EarlyCopy {
   readonly end: ClientEnd;
   readonly bytes: number;
   readonly sentAt: number;
-  /** True if this is a resend, and false if it is the first transmission of its commands. */
+  /** Whether it duplicates an earlier transmission. It is false the first time that its commands are sent. */
   readonly isCopy: boolean;
   readonly reply: Promise<Reply | null>;
 }
@@ -26,13 +26,14 @@ export interface CopySender {
 }
 
 /**
- * One copy of a request, sent to one server. It has no closures, because thousands of long polls each hold one.
+ * One copy of a request, sent to one server, and the promise of its reply. It is a class so that its methods are
+ * shared: a client may hold thousands of copies, one for each long poll.
  *
- * If the request is a long poll, the endpoint may queue it, and gets the copy as its `LongPoll` handle. Other requests
- * do not use that interface.
+ * An endpoint with too many calls in flight keeps further long polls in a queue. It uses `isCancelled` and `setQueued`,
+ * the `LongPoll` interface, to drop a queued poll that is no longer wanted, and to pause its timeout.
  */
 export class Copy extends Attempt implements LongPoll {
-  /** Identifies the request. All of its copies have the same key. */
+  /** Any value that identifies the request, and that all of its copies share. It is not a key of the store. */
   readonly key: unknown;
   readonly servers: Servers;
   readonly target: number;

@@ -1,6 +1,6 @@
 // A fast path of key-order.ts. While a client's pending calls are all commands, or all queries, none of them has to
 // wait. So they need no tickets, which record a call's keys, and are only listed here. They get their tickets when a
-// call arrives that might have to wait for them.
+// call arrives that might have to wait for them. Only that bookkeeping is *deferred*: the calls are sent at once.
 
 import { Queue } from "../../runtime/index.js";
 import type { Call } from "./call.js";

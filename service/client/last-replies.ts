@@ -11,7 +11,10 @@ const LATE_MS = 1000;
 /** How an RPC has failed: the server has sent a refusal, or the RPC has ended without any reply. */
 type Failure = Reply | "noReply";
 
-/** Records each server's last reply, so that a timeout error can say why the call did not finish. */
+/**
+ * Collects what a timeout error needs to say why a call did not finish: each server's last reply, and for how long the
+ * service as a whole has owed a result. A `StallDetector` keeps the latter.
+ */
 export class LastReplies {
   readonly #ends: readonly ClientEnd[];
   /** For each endpoint: how its last RPC failed, or undefined if it did not fail. */
@@ -66,10 +69,11 @@ export class LastReplies {
       const waitingSince = this.#waitingSince(i);
       if (failure === undefined && waitingSince === undefined) return [];
 
+      // An endpoint may know its server's name, and a problem with the connection, such as a refusal to connect.
       const { name, trouble } = end.about?.() ?? { name: `server ${i}`, trouble: null };
       const waitedMs = waitingSince === undefined ? 0 : nowMs - waitingSince;
 
-      // Report the last failure, unless a newer request has gone unanswered for LATE_MS.
+      // Report the silence if there is no failure to report, or if the silence is long enough to matter more.
       if (failure === undefined || waitedMs >= LATE_MS) {
         return [{ server: name, said: trouble ?? `no answer for ${Math.round(waitedMs)} ms` }];
       }
@@ -84,7 +88,7 @@ export class LastReplies {
     if (sentAt !== undefined) return sentAt;
 
     // Any reply clears `#sentAt`. But a server that has just answered a query may still owe the result of a command, or
-    // the reverse.
+    // the reverse. That does not hold if its last RPC has failed: the failure then explains the missing result.
     return this.#failures[end] === undefined ? this.#stalls.dueSinceMsAt(end) : undefined;
   }
 }

@@ -50,8 +50,10 @@ export class OrderBarrier {
 }
 
 /**
- * Whether a call in the barrier's queue is a pending blocker. Every other call in that queue is held. A blocker stops
- * counting once the router of a sharded service has taken it, because the router keeps its order from then on.
+ * Whether a call in the barrier's queue is a blocker that is still pending. The other calls in that queue are held.
+ *
+ * In a sharded service, a router (`CallRouter`) sends the calls, and keeps a blocker ahead of later commands itself. So
+ * a blocker stops counting once the router has become its `carrier`.
  */
 function isBlocking(call: Call): boolean {
   return !call.isOver && !call.isHeld && call.carrier.isRouted !== true;

@@ -1,14 +1,15 @@
 // Go-back-N pipelining of one client session's write requests, for links with a long round trip. command-batcher.ts
-// uses it. An "early copy" is a request's transmission through the pipeline.
+// uses it. Any transmission that the pipeline makes is called an *early copy*, because most precede their request's
+// turn.
 //
 // The batcher still handles one request at a time, the head, with all its timeouts and retries. The pipeline only sends
 // the later requests early, so that their replies are there when each becomes the head. The leader keeps their order
 // (server/sequencer.ts). If the head's early copy fails, the batcher retries it as an ordinary request, and the later
 // ones are sent again once it has ended.
 //
-// A leader offers pipelining when it opens a session. If a leader of release 0.5.0 has opened the session, or has
-// rejected a pipelined request in it, the session waits for each reply. That lasts until the client opens a new
-// session, which it does after ten seconds without a write.
+// A session uses pipelining only if the leader has offered it when it opened the session. Releases up to 0.5.0 do not
+// support it. If such a server takes over as leader, it rejects a pipelined request, and pipelining stays off until the
+// client opens a new session, which it does after ten seconds without a write.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { MAX_COMMANDS, MAX_PIPELINED_COMMANDS } from "../entries.js";
@@ -92,8 +93,10 @@ export class Pipeline {
   endHead(reply: Reply | null): void {
     this.#head = undefined;
 
-    // If the head has failed, the later requests must be sent again. A denial is the exception: the leader then answers
-    // each later request too, and that reply tells the batcher that the request was not applied.
+    // If the head has failed, the later requests must be sent again.
+    //
+    // But not yet if the leader has denied the head, for example for lack of permission. That leader replies to each
+    // later request too. The batcher needs those replies, because they prove that the requests were not applied.
     if (!hasResults(reply) && reply?.[0] !== Status.denied) this.#goBack();
   }
 
@@ -147,6 +150,7 @@ export class Pipeline {
 
     const isResend = calls.some((call) => call.wasSent);
     markAsSent(calls);
+    // The arguments are those of an ordinary request (session id, token, first number, commands), and `oldestSeq`.
     const args = [...(this.#session ?? []), firstSeq, slotsOf(calls), oldestSeq];
     // An endpoint that throws must fail only this request.
     const reply = new Promise<Reply | null>((resolve) => resolve(this.#leaderEnd.call(methods.request, args)));
@@ -154,10 +158,13 @@ export class Pipeline {
 
     const measure = (arrived: Reply | null): void => {
       if (!hasResults(arrived)) return;
-      // Only the head has waited behind no other request, so only its reply samples the link's round-trip time.
+
+      // `sample` estimates the link's round-trip time. Only the head can tell it, having waited behind no other
+      // request.
       const wasSentAsHead = firstSeq === oldestSeq;
       if (wasSentAsHead) window.sample(early.bytes, clock.now() - sentAt);
-      // Every reply adjusts the size of the window.
+
+      // `onReply` compares this round trip with the estimate, and grows or shrinks the window.
       window.onReply(early.bytes, clock.now() - sentAt);
     };
     // The batcher handles an error when the request becomes the head.
@@ -191,6 +198,7 @@ export class Pipeline {
   }
 }
 
+/** A reply can be "ok" and yet have no results. The leader then asks the client to send the request again. */
 function hasResults(reply: Reply | null): boolean {
   return reply?.[0] === Status.ok && reply[OkReplyAt.answers].length > 0;
 }

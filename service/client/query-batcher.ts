@@ -17,17 +17,17 @@ import { DeniedReplyAt, OkReplyAt, Status, type Denial, type Reply } from "../me
 import { VersionCheck } from "./version-check.js";
 
 /**
- * Returns the arguments of a request. A list cannot hold undefined on the wire, so such queries are sent as null, and
- * their positions follow.
+ * Returns the arguments of a request. A service whose query takes no argument is asked with `undefined`, which a list
+ * cannot hold on the wire. So such a query is sent as null, and a third argument lists the positions of those queries.
  */
 function argsOf(calls: readonly Call[], kind: "plain" | "longPoll"): unknown[] {
-  // On the wire, null allows the server to turn a plain read into a long poll, and false would forbid that.
-  const isLongPoll = kind === "longPoll" ? true : null;
+  // A plain read sends null, which lets the server leave the query open. False, which old clients send, forbids that.
+  const longPollFlag = kind === "longPoll" ? true : null;
 
   const queries = calls.map(({ what }) => what);
-  if (!queries.includes(undefined)) return [queries, isLongPoll];
+  if (!queries.includes(undefined)) return [queries, longPollFlag];
   const absent = [...queries.keys()].filter((position) => queries[position] === undefined);
-  return [queries.map((query) => query ?? null), isLongPoll, absent];
+  return [queries.map((query) => query ?? null), longPollFlag, absent];
 }
 
 /** Fails the queries that the server denied. Unlike a command, a query cannot have been applied by an earlier copy. */
@@ -47,9 +47,9 @@ export class QueryBatcher extends Batcher {
       if (!isChecked) return false;
     }
 
-    // Skip the queries that have ended or are being resent separately as long polls.
-    const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
-    if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);
+    // Skip the queries that have ended, and those that have moved to a `LongPoller`. A call's `carrier` is its batcher.
+    const isStillOurs = (call: Call): boolean => !call.isOver && call.carrier === this;
+    if (!request.calls.every(isStillOurs)) request.calls = request.calls.filter(isStillOurs);
     if (request.calls.length === 0) return true;
 
     let reply: Reply | null;
@@ -108,7 +108,7 @@ export class QueryBatcher extends Batcher {
   }
 }
 
-/** Makes the query's client resend it as a long poll, in a request of its own. */
+/** Asks the query's client, its `owner`, to resend it as a long poll, alone in a request. */
 function resendAlone(query: Call): void {
   query.owner.onAlone(query);
 }
@@ -120,8 +120,8 @@ export class UrgentBatcher extends QueryBatcher {
 
 /**
  * A batcher for long polls: it sends one query at a time, whose result may take long or be large. A thousand watches
- * are a thousand long polls, and every young-generation garbage collection copies all that they hold. So a pending poll
- * holds no async function and no closure here.
+ * are a thousand long polls, and every young-generation garbage collection copies all that they hold. So this class
+ * uses no async function, and creates its one callback in advance instead of for each attempt.
  */
 export class LongPoller extends Batcher {
   #calls: readonly Call[] = [];

@@ -1,9 +1,9 @@
 // The hooks by which a client answers a query itself, instead of sending it.
 //
 // A query that follows a pending command on its key is *held* until that command has ended (key-order.ts), and the next
-// command on the key must wait for the query. A forwarder ends that wait: it lets the later command go, and derives the
-// query's result from the results of the earlier commands. kvraft/client/forwarding/ has the key/value store's
-// forwarder.
+// command on the key must in turn wait for the query. A *forwarder* spares that next command the wait. It lets the
+// command go, and derives the query's result from the results of the earlier commands. The name comes from a CPU's
+// store-to-load forwarding. kvraft/client/forwarding/ has the key/value store's forwarder.
 
 import type { Call, Span } from "./call.js";
 
@@ -14,8 +14,8 @@ export interface QueryForwarder {
   /** Whether the forwarder has yet to answer a query of this key. */
   isAnswering(key: string | undefined): boolean;
   /**
-   * If calls have ended but their callers may not have the results yet, returns a promise that resolves once they have.
-   * With `key`, only the calls of that key count.
+   * A forwarder may hold back the results of calls, to deliver them in order. If it holds some now, this returns a
+   * promise that resolves once they are delivered. With `key`, only the calls of that key count.
    */
   delivered(key?: string): Promise<void> | undefined;
 }
@@ -29,13 +29,16 @@ export interface OrderControl {
   /** Whether a query waits for a command on a prefix of its key. */
   followsPrefixWrite(query: Call): boolean;
   /**
-   * Whether a command has to wait for an operation of several calls, such as a transaction. For a query, whether a
-   * command with the query's key and position would have to.
+   * Whether an earlier operation of several calls, such as a transaction, has claimed one of this call's keys. A
+   * command at this call's position has to wait for that operation.
    */
   followsClaim(call: Call): boolean;
   /** Sends a query at once. `onEnd` gets its result or its error. */
   query(what: unknown, onEnd: (outcome: unknown) => void): Call;
-  /** Submits a command that takes the key of a held query, and its position in the client's call order. */
+  /**
+   * Submits the command `what` in place of a held query: it is ordered as a call on the same key, made at the same
+   * moment. A forwarder uses this to read the key through the log, between two of the client's writes.
+   */
   submitAt(query: Call, what: unknown, bytes: number, onEnd: (outcome: unknown) => void): Call;
   /** Lets later commands pass a held query. That query is never sent, so the forwarder must end it. */
   detach(query: Call): void;

@@ -1,8 +1,9 @@
 // Chooses how large a session's next request of commands may be.
 //
 // If round trips are short, a session does not pipeline, and has only one request in flight. To use a fast link, that
-// request grows instead. It does not grow while several clients write, because the others would wait behind it. A pool
-// sees its own clients, and the leader reports those of other processes.
+// request grows instead. It does not grow while several clients write, because the others would wait behind it. This
+// class notices the other clients that share its `BatcherPool`. If clients elsewhere write, the leader says so in a
+// reply, and command-batcher.ts calls `reset`.
 
 /** A request of commands may always have this size. On a fast link it grows up to the maximum. */
 export const BASE_REQUEST_BYTES = 64 << 10;
@@ -39,7 +40,7 @@ export class RequestSize {
     this.#hasClientChanged = false;
 
     const isShared = nowMs - this.#clientChangedAtMs < SHARED_MS;
-    // After a pause or a retry, the link or the leader may have changed.
+    // A long gap between requests means that the client was idle or retrying. The link or the leader may have changed.
     const isOutdated = nowMs - this.#lastRequestAtMs > MEASUREMENT_VALID_MS;
     if (isShared || isOutdated) this.reset();
     this.#lastRequestAtMs = nowMs;

@@ -8,7 +8,7 @@ export interface Request {
   calls: readonly Call[];
   /** The sequence number of the first command in its session, or 0 until the commands are numbered. */
   firstSeq: number;
-  /** The request's transmission through the pipeline (pipeline.ts), if it was sent that way. */
+  /** The early copy: the transmission that the pipeline (pipeline.ts) has made of this request, if there is one. */
   early?: EarlyCopy | undefined;
 }
 

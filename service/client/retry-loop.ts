@@ -20,7 +20,7 @@ export class RetryLoop {
   readonly #options: BatcherOptions;
   readonly #sender: RpcSender;
   readonly #backoff: Backoff;
-  /** Counts the failed attempts since the last round after which another batcher had already switched servers. */
+  /** Counts this round's failed attempts at a server that another batcher had already left. See `tryNextServer`. */
   #failuresAfterSwitch = 0;
   /** Resolves the current backoff early. It is defined only during a backoff. */
   #endBackoff: (() => void) | undefined;
@@ -48,7 +48,7 @@ export class RetryLoop {
       if (this.#sender.isLongPoll && hasEnded(request)) return;
 
       const hasTriedAll = this.tryNextServer(request);
-      await this.#backOff(hasTriedAll && !hasEnded(request));
+      await this.#waitIfNeeded(hasTriedAll && !hasEnded(request));
 
       const isFinished = await attempt();
       if (!isFinished) throw NO_REPLY;
@@ -60,6 +60,9 @@ export class RetryLoop {
   /** Routes away from the server whose attempt failed. Returns whether the round is over. */
   tryNextServer(request: Request): boolean {
     const { ends, route } = this.#options.servers;
+
+    // `moveOn` follows the leader hint, or else takes an untried server. It returns true if there was none left. A
+    // large request may go back to a hinted server that has timed out, because it may only have been slow to arrive.
     if (route.target === this.#sender.lastTarget) return route.moveOn(this.#sender.leaderHint, isLarge(request));
 
     // All batchers of a pool share the route, and another batcher has already switched servers. It may not have found
@@ -73,8 +76,9 @@ export class RetryLoop {
     this.#endBackoff?.();
   }
 
-  /** Waits if the round is over. A long poll may also have to wait within a round: see retry-pacer.ts. */
-  async #backOff(isRoundOver: boolean): Promise<void> {
+  /** Backs off if the round is over. A long poll may also have to wait within a round. */
+  async #waitIfNeeded(isRoundOver: boolean): Promise<void> {
+    // Many long polls fail together, so their retries are paced. `admit` returns a promise if this one must wait.
     const pacerDelay = this.#sender.isLongPoll ? this.#options.pollRetries.admit() : null;
     if (pacerDelay !== null) return this.#waitInterruptibly(pacerDelay);
     if (!isRoundOver) return;

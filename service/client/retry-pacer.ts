@@ -13,10 +13,10 @@ const MAX_WINDOW = 256;
 export class RetryPacer {
   readonly #clock: Clock;
   readonly #waiting = new Queue<() => void>();
-  /** The number of waiting long polls that the next interval releases. */
-  #window = MIN_WINDOW;
-  /** The number of long polls that may still be retried in this interval without waiting. */
-  #left = MIN_WINDOW;
+  /** The window: how many of the waiting long polls are released when the next interval begins. */
+  #releasePerInterval = MIN_WINDOW;
+  /** How many long polls that fail during this interval may still be retried at once, without joining the queue. */
+  #immediateRetriesLeft = MIN_WINDOW;
   #timer: TimerHandle | undefined;
 
   constructor(clock: Clock) {
@@ -24,14 +24,14 @@ export class RetryPacer {
   }
 
   /**
-   * Records a failed long poll. Returns null if it may be retried now, and otherwise a promise that resolves when it
-   * may.
+   * Call this for each failed long poll. The failure shrinks the window to its minimum. Returns null if it may be
+   * retried now, and otherwise a promise that resolves when it may.
    */
   admit(): Promise<void> | null {
-    this.#window = MIN_WINDOW;
+    this.#releasePerInterval = MIN_WINDOW;
     this.#timer ??= this.#clock.setTimeout(this.#nextInterval, INTERVAL_MS);
-    if (this.#left === 0) return new Promise((resolve) => this.#waiting.push(resolve));
-    this.#left--;
+    if (this.#immediateRetriesLeft === 0) return new Promise((resolve) => this.#waiting.push(resolve));
+    this.#immediateRetriesLeft--;
     return null;
   }
 
@@ -41,12 +41,12 @@ export class RetryPacer {
   }
 
   readonly #nextInterval = (): void => {
-    const count = Math.min(this.#window, this.#waiting.length);
+    const count = Math.min(this.#releasePerInterval, this.#waiting.length);
     for (let i = 0; i < count; i++) this.#waiting.shift()?.();
 
-    // `#left` is used only after a new failure, and a failure shrinks the window to its minimum.
-    this.#left = Math.max(MIN_WINDOW - count, 0);
-    this.#window = Math.min(2 * this.#window, MAX_WINDOW);
+    // `#immediateRetriesLeft` is used only after a new failure, and a failure shrinks the window to its minimum.
+    this.#immediateRetriesLeft = Math.max(MIN_WINDOW - count, 0);
+    this.#releasePerInterval = Math.min(2 * this.#releasePerInterval, MAX_WINDOW);
     this.#timer = count === 0 ? undefined : this.#clock.setTimeout(this.#nextInterval, INTERVAL_MS);
   };
 }

@@ -4,6 +4,8 @@ const NO_END = -1;
 /**
  * Leader discovery: chooses the server that a client tries next. Each round tries every server once, and at most one of
  * them twice. So two servers whose leader hints name each other can neither trap the client nor hide a third server.
+ *
+ * An `end` is the index of an endpoint in the client's list. A `server` is a server's id, as in a leader hint.
  */
 export class Route {
   /** The index of the endpoint to try next. */
@@ -18,6 +20,7 @@ export class Route {
   /** The last round of the leader search in which a server was tried twice. Each round allows that only once. */
   #lastRoundWithRepeat = 0;
 
+  /** `ends` is the number of endpoints. `ids` holds the id of the server behind each, as far as it is known. */
   constructor(ends: number, ids: readonly number[] = []) {
     this.#serverAt = Array.from({ length: ends }, (_, end) => ids[end]);
     this.#triedInRound = new Array<number>(ends).fill(0);
@@ -59,7 +62,7 @@ export class Route {
    */
   moveOn(hint: number | null, isLarge = false): boolean {
     const ends = this.#triedInRound.length;
-    const hinted = hint === null ? NO_END : this.#positionOf(hint);
+    const hinted = hint === null ? NO_END : this.#endOf(hint);
     this.#triedInRound[this.target] = this.#round;
 
     // Follow the hint if possible.
@@ -74,9 +77,9 @@ export class Route {
 
     // Otherwise take the next server that has not been tried in this round.
     for (let i = 1; i < ends; i++) {
-      const position = (this.target + i) % ends;
-      if (this.#triedInRound[position] === this.#round) continue;
-      this.target = position;
+      const end = (this.target + i) % ends;
+      if (this.#triedInRound[end] === this.#round) continue;
+      this.target = end;
       return false;
     }
 
@@ -95,7 +98,7 @@ export class Route {
    * Returns the endpoint index of the server with this id, or NO_END. If that server has never replied, this guesses
    * that the endpoints are in the order of the servers' ids.
    */
-  #positionOf(server: number): number {
+  #endOf(server: number): number {
     const known = this.#serverAt.indexOf(server);
     if (known >= 0) return known;
 
@@ -103,6 +106,7 @@ export class Route {
     const serverAtTarget = this.#serverAt[this.target];
     const guess = serverAtTarget === undefined ? server : this.target + server - serverAtTarget;
 
+    // A mere guess does not justify a second try of an endpoint, so it must not have been tried in this round.
     const exists = guess >= 0 && guess < this.#triedInRound.length;
     const isUnidentified = exists && this.#serverAt[guess] === undefined;
     return isUnidentified && this.#triedInRound[guess] !== this.#round ? guess : NO_END;

@@ -88,9 +88,11 @@ export class RpcSender implements CopySender {
     const { servers } = this.#options;
     this.lastTarget = servers.route.target;
     this.leaderHint = null;
+    // A long poll's timeout may exceed the estimate. `#onTimer` then sets the timer again for the rest of the time.
     this.#timer ??= this.clock.setTimeout(this.#onTimer, this.#timeout.estimateMs);
 
     return new Promise((resolve, reject) => {
+      // A `Copy` holds the state of the wait, so the attempt needs one even if the pipeline did the sending.
       const copy = new Copy(this, servers, key, resolve, reject);
       this.#beginAttempt(copy);
 
@@ -112,16 +114,20 @@ export class RpcSender implements CopySender {
     this.#inFlight?.abandon();
     this.#inFlight = copy;
 
+    // Record the wait, so that a timeout error can say which server has been silent, and since when. A healthy server
+    // holds a long poll, so no result is due for one yet.
     servers.lastReplies.onSent(target, sentAt);
-    // A healthy server holds a long poll, so waiting for one is no sign of a stall until an attempt has failed.
     if (!this.isLongPoll) servers.lastReplies.onResultDue(this.#batcher.requestKind, target, sentAt);
+
+    // The failure detector ends the attempt early if it finds that another server has become the leader.
     servers.failover.add(copy, sentAt);
   }
 
   #transmit(copy: Copy, method: string, args: unknown, isUrgent: boolean): Promise<Reply | null> {
     let scheduling: CallHint | undefined;
     if (this.isLongPoll) {
-      // The endpoint may queue a long poll. Through the copy, it reports that and learns of a cancellation.
+      // An endpoint that has too many calls in flight queues a long poll. It gets the copy as a handle, through which
+      // it pauses the attempt's timeout, and sees whether the poll has been cancelled meanwhile.
       scheduling = copy;
     } else if (isUrgent) {
       scheduling = "urgent";
@@ -145,6 +151,7 @@ export class RpcSender implements CopySender {
     this.#recordForTimeoutErrors(copy, reply, nowMs);
 
     if (saysServiceIsSharded(reply)) {
+      // If the router takes the calls, the batcher gives up their request, which also ends this attempt.
       const hasRouterTakenCalls = this.#options.redirect(this.#batcher);
       if (hasRouterTakenCalls) return;
     }
@@ -213,7 +220,8 @@ export class RpcSender implements CopySender {
     const timeoutMs = this.#timeout.ms;
     const leftMs = this.#inFlight.sentAt + timeoutMs - this.clock.now();
     if (leftMs > 0) {
-      // `leftMs` is Infinity while a long poll waits in the endpoint's queue.
+      // While a long poll waits in the endpoint's queue, `Copy.setQueued` makes its `sentAt` Infinity. So cap the
+      // delay.
       this.#timer = this.clock.setTimeout(this.#onTimer, Math.min(leftMs, timeoutMs));
       return;
     }
@@ -224,7 +232,8 @@ export class RpcSender implements CopySender {
 }
 
 /**
- * Whether a server has denied the request because it holds a shard map. The pool's router then takes over the calls.
+ * Whether the reply says that the service is sharded. The servers of such a service deny every call that has not been
+ * routed to a shard, and say whether they have the shard map, which the client needs to route its calls.
  */
 function saysServiceIsSharded(reply: Reply | null): boolean {
   return reply?.[0] === Status.denied && reply[DeniedReplyAt.denials][0]?.[DenialAt.hasMap] === true;

@@ -21,22 +21,23 @@ const INITIAL_BYTES = 512 << 10;
 const MAX_BYTES = 4 << 20;
 const MAX_REQUESTS = 256;
 /** A timely reply to a smaller request says nothing about the link's bandwidth. */
-const PROBE_BYTES = 16 << 10;
+const MIN_BYTES_FOR_GROWTH = 16 << 10;
 /** A larger request takes long on any link, so its round trip must not raise the estimate. */
 const MAX_SAMPLE_BYTES = 64 << 10;
 
 /**
- * A delay-based congestion window for a client's pipelined writes (pipeline.ts). It bounds what the sessions of one
- * pool have in flight behind their oldest requests. It doubles in each round trip while replies are timely, and halves
- * while they queue, so that a thin link or a busy leader gets no backlog for other calls to wait behind.
+ * A delay-based congestion window for a client's pipelined writes (pipeline.ts). It bounds the bytes that are sent
+ * ahead while an earlier request awaits its reply, summed over all sessions that share a `BatcherPool`. It doubles in
+ * each round trip while replies are timely, and halves while they queue, so that a thin link or a busy leader gets no
+ * backlog for other calls to wait behind.
  *
- * On a link that is too short for pipelining, the single request in flight grows instead. The window passes its
- * measurements on to request-size.ts, which decides that.
+ * The window also answers how large one request may be (`requestBytes`), because that follows from the same round
+ * trips. It leaves that decision to request-size.ts.
  */
 export class SendWindow {
   /**
-   * The recent minimum time from a write to its reply, or 0 before the first reply. Unlike the batchers' `fastestRttMs`
-   * it leaves reads out: they wait for no sync, so next to them every write on a slow disk would look queued.
+   * The recent minimum time from a write to its reply, or 0 before the first reply. Reads are left out, because they
+   * wait for no disk sync, and next to them every write on a slow disk would look queued.
    */
   rttMs = 0;
   #hasSample = false;
@@ -85,8 +86,8 @@ export class SendWindow {
   }
 
   /**
-   * Records the round trip of a request that waited behind no other of its session. It updates both the size of the
-   * next request and the estimate `rttMs`.
+   * Measures the link, by the round trip of a request that waited behind no other of its session. Only such a sample
+   * can raise the estimate `rttMs`. It also sets the size of the next request.
    */
   sample(bytes: number, rttMs: number): void {
     this.#requestSize.onRoundTrip(bytes, rttMs);
@@ -100,12 +101,15 @@ export class SendWindow {
     this.#hasSample = true;
   }
 
-  /** Records the reply to a pipelined request. The window shrinks if the reply was late, and otherwise may grow. */
+  /**
+   * Resizes the window after the reply to any pipelined request: it shrinks if the reply was late, and otherwise may
+   * grow. The request may have waited behind others, so its round trip can only lower the estimate `rttMs`.
+   */
   onReply(bytes: number, rttMs: number): void {
     this.rttMs = Math.min(this.rttMs, rttMs);
     if (rttMs > QUEUED_RTTS * this.rttMs) {
       this.#resizeBy(-bytes / 2);
-    } else if (bytes >= PROBE_BYTES) {
+    } else if (bytes >= MIN_BYTES_FOR_GROWTH) {
       this.#resizeBy(bytes);
     }
   }

@@ -1,6 +1,8 @@
 // Tells whether a service has stopped answering a client. An operation that times out uses this to decide whether its
-// error should blame the servers. A result is *due* from the moment at which a healthy service would return it without
-// delay, until any result of its kind arrives.
+// error should blame the servers.
+//
+// A result is *due* while a healthy service would return it without delay. For an ordinary request that is as soon as
+// it is sent. For a long poll it is only after an attempt has failed. Any result of the same kind ends the wait.
 
 /** Servers may answer queries while they cannot commit commands, so each kind can stall alone. */
 export type RequestKind = "command" | "query";

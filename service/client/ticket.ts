@@ -11,6 +11,7 @@ export class Ticket implements Holder {
   readonly sequence: number;
   /** The call, or undefined for a claim. */
   readonly call: Call | undefined;
+  /** Only a claim has this. It is called when a later call has to wait for the claim. */
   readonly onBlocking: (() => void) | undefined;
 
   /** The barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
@@ -19,9 +20,14 @@ export class Ticket implements Holder {
   untilOver: Link | undefined;
   waiting: Link | undefined;
 
-  /** For a call with several keys and prefixes, how many of them are known not to be blocked by earlier calls. */
+  /**
+   * A call with many keys and prefixes checks them one by one for earlier calls, and waits at the first conflict. This
+   * counts the ones that it has passed, so that it can resume there.
+   */
   namesPassed = 0;
-  /** How often `KeyOrder.reclaim` had run when `namesPassed` was counted. Each run may block a passed key again. */
+  /**
+   * How often a claim had taken back its keys when `namesPassed` was counted. If that happens again, the count is void.
+   */
   reclaimsSeen = 0;
   /** Whether a claim has let go of its barriers before its end (`Claim.yieldKeys`). */
   hasYielded = false;

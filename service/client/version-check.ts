@@ -6,8 +6,9 @@ import type { Batcher, BatcherOptions } from "./batcher.js";
 import { fail, type Call } from "./call.js";
 
 /**
- * Keeps a client from sending a call that needs a newer state machine version (`rules`) than the cluster has in force,
- * as during a rolling upgrade. An older server would refuse the whole batch that holds such a call.
+ * Keeps a client from sending a call that needs a newer state machine version than the cluster has in force, as during
+ * a rolling upgrade. An older server would refuse the whole batch that holds such a call. The protocol calls that
+ * version "rules": `servers.rules` is the version that is known to be in force, and `methods.rules` asks for it.
  *
  * The client's option `gate` tells which version a call needs. Without that option, no call is too new.
  */
@@ -21,8 +22,9 @@ export class VersionCheck {
   }
 
   /**
-   * Whether a call needs a higher version than the last one that the servers have reported. If the gate throws for the
-   * call, this fails the call and returns false.
+   * Whether a call needs a higher version than the last one that the servers have reported.
+   *
+   * It has one side effect: if the user's `minRules` throws for the call, it fails that call, and returns false.
    */
   readonly isTooNew = (call: Call): boolean => this.#minVersionOrFail(call) > this.#options.servers.rules;
 

@@ -24,6 +24,7 @@ export class WaitingTimer {
   beginRequest(): void {
     const { clock } = this.#options;
     this.#begunAt = clock.now();
+    // For a long poll this fires too early, and `#onTimer` then sets it for the rest of the time.
     this.#timer ??= clock.setTimeout(this.#onTimer, WAITING_MS);
   }
 

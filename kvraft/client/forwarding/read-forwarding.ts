@@ -7,7 +7,7 @@
 // 1. One query, the *probe*, reads the key for all such reads. It waits for no sync, and cannot see their later writes.
 //    When it has its result, the later writes are sent. If it fails, each read is sent after its earlier
 //    writes, as usual (prober.ts). Because the probe is an ordinary query, the server also checks that the client may
-//    read the key, and first expires the key if its TTL has run out.
+//    read the key, and waits for the key's expiry if its TTL has run out.
 // 2. Some results do not reveal what a read needs: an append or a transaction does not return the new value, and no
 //    write returns the version. The Clerk then puts a *logged get*, a read through the log, between the writes
 //    (logged-gets.ts).
