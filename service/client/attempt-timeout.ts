@@ -65,7 +65,8 @@ export class AttemptTimeout {
 function shareRoundTrip(rttMs: number, servers: Servers): void {
   // A faster round trip replaces the fastest one at once. A slower one raises it only a little.
   const slowerByMs = rttMs - servers.fastestRttMs;
-  servers.fastestRttMs += slowerByMs < 0 ? slowerByMs : slowerByMs * RTT_DECAY;
+  const weight = slowerByMs < 0 ? 1 : RTT_DECAY;
+  servers.fastestRttMs += slowerByMs * weight;
 
   servers.sharedTimeoutMs = Math.min(2 * rttMs, MAX_ADAPTED_TIMEOUT_MS);
 }

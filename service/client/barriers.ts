@@ -194,6 +194,11 @@ export function waitAt(barrier: Barrier, ticket: Holder): void {
   barrier.first?.ticket.onBlocking?.();
 }
 
+/** Removes a ticket from the barrier at which it waits, if there is one. */
+export function stopWaiting({ waiting }: Holder): void {
+  if (waiting !== undefined) waiting.barrier.waiters?.remove(waiting);
+}
+
 /**
  * Releases the barriers of all `links`. Appends the tickets that no longer wait to the array `woken`, and returns that
  * array. To save an allocation, `woken` may be undefined, and stays so unless a ticket is woken.

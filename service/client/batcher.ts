@@ -113,7 +113,7 @@ export abstract class Batcher implements CallQueue {
 
     const calls = this.#request?.calls ?? [];
     // Two samples are cheaper than a scan. Results arrive in order, so the last call is normally the last to end. In
-    // case it has been cancelled, check the first call too. A wrong answer only makes the pool choose a worse batcher.
+    // case it has been cancelled, check the first call too.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 

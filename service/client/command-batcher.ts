@@ -49,6 +49,9 @@ const IDLE_FRACTION = 1 / 3;
  * sessions. So the batcher stops pipelining after this many requests without an overlap.
  */
 const PIPELINED_REQUESTS = 16;
+/** On the wire, each hint of a leader is a list of one number. */
+const [OTHERS_WRITE_HINT] = OTHERS_WRITE;
+const [LEAVE_HINT] = LEAVE;
 const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
 /** How a request was sent. */
@@ -311,17 +314,18 @@ export class CommandBatcher extends Batcher {
       }
     }
 
-    this.#followAdvice(reply[OkReplyAt.open]?.[0]);
+    // The field that lists the open queries in other replies carries the leader's hint in a reply to commands.
+    const hint = reply[OkReplyAt.open]?.[0];
+    this.#followHint(hint);
     return results.length;
   }
 
-  /** Acts on the code that a leader may attach to its reply to commands. */
-  #followAdvice(code: number | undefined): void {
+  #followHint(hint: number | undefined): void {
     // Other sessions write too, and large requests of this session would delay them.
-    if (code === OTHERS_WRITE[0]) this.options.window.resetRequestBytes();
+    if (hint === OTHERS_WRITE_HINT) this.options.window.resetRequestBytes();
 
     // Other clients are waiting for a session.
-    if (code === LEAVE[0]) {
+    if (hint === LEAVE_HINT) {
       this.#shouldEndSession = true;
       this.options.onSessionsScarce?.();
     }
@@ -413,7 +417,9 @@ export class CommandBatcher extends Batcher {
     if (this.#session === 0) return;
     const args = [this.#session, this.#token];
     this.#session = 0;
-    for (const _ of this.options.servers.ends) {
+
+    const maxAttempts = this.options.servers.ends.length;
+    for (let attempt = 0; attempt < maxAttempts; attempt++) {
       const reply = await this.send(this.options.methods.endSession, args);
       if (reply?.[0] !== Status.notLeader || reply[NotLeaderReplyAt.leader] === null) return;
       this.tryNextServer(EMPTY_REQUEST);

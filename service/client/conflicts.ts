@@ -23,6 +23,9 @@ import type { Call } from "./call.js";
 import type { Ticket } from "./ticket.js";
 
 export const NO_KEYS: readonly string[] = [];
+/** The values of the parameter `isPrefix`. */
+export const AS_KEY = false;
+export const AS_PREFIX = true;
 
 export class Conflicts {
   readonly #pendingWrites = new Barriers();
@@ -52,7 +55,7 @@ export class Conflicts {
   }
 
   claimIncrement(claim: Ticket, key: string): void {
-    claim.untilOver = this.#claimedIncrements.hold(claim, key, false, claim.untilOver);
+    claim.untilOver = this.#claimedIncrements.hold(claim, key, AS_KEY, claim.untilOver);
   }
 
   /** Claims all keys and prefixes of a command for writing. */
@@ -114,14 +117,14 @@ function holdAll(
   increments: Barriers,
   held?: LinkList,
 ): LinkList {
-  if (span === undefined) return barriers.hold(ticket, key as string, false, held);
+  if (span === undefined) return barriers.hold(ticket, key as string, AS_KEY, held);
 
   let links = held;
   const incrementedKeys = span[Internal.commuting];
   for (const each of span.keys) {
     const table = incrementedKeys?.has(each) === true ? increments : barriers;
-    links = table.hold(ticket, each, false, links);
+    links = table.hold(ticket, each, AS_KEY, links);
   }
-  for (const prefix of span.prefixes ?? NO_KEYS) links = barriers.hold(ticket, prefix, true, links);
+  for (const prefix of span.prefixes ?? NO_KEYS) links = barriers.hold(ticket, prefix, AS_PREFIX, links);
   return links;
 }

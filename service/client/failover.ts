@@ -42,9 +42,10 @@ export class Failover {
   readonly #route: Route;
 
   /**
-   * The attempts that await a reply: those of ordinary requests, and those of long polls. Each field is the sentinel
-   * node of a circular linked list, which makes it cheap to add and remove an attempt. The sentinel's `newer` is the
-   * oldest attempt, and following `newer` from there leads back to the sentinel.
+   * The attempts that await a reply: those of ordinary requests, and those of long polls. Each is a circular linked
+   * list, which makes it cheap to add and remove an attempt. The field is the list's sentinel, which closes the ring:
+   *
+   *   sentinel --newer--> oldest attempt --newer--> ... --newer--> newest attempt --newer--> sentinel
    */
   readonly #requests = new Linked();
   readonly #polls = new Linked();
@@ -117,7 +118,10 @@ export class Failover {
 
   /** Records that `end` has proven to be the leader, and redirects the attempts that wait at other servers. */
   #onLeader(end: number, nowMs: number): void {
-    this.#stalledAt = oldestOf(this.#requests) === undefined ? Infinity : nowMs;
+    // This success ends any stall. The requests that are still waiting count as waiting from now on.
+    const areRequestsWaiting = oldestOf(this.#requests) !== undefined;
+    this.#stalledAt = areRequestsWaiting ? nowMs : Infinity;
+
     if (end === this.#leader && !this.#hasSentElsewhere) return;
     this.#leader = end;
     this.#hasSentElsewhere = false;
@@ -153,7 +157,7 @@ export class Failover {
     if (request === undefined && poll === undefined) return;
 
     let leftMs = SUSPECT_MS;
-    if (request !== undefined) leftMs = this.#probeFrom(this.#stalledAt + SUSPECT_MS, request.target, nowMs);
+    if (request !== undefined) leftMs = this.#sendProbesIfDue(this.#stalledAt + SUSPECT_MS, request.target, nowMs);
     if (poll !== undefined) leftMs = Math.min(leftMs, this.#checkHeartbeat(poll.target, nowMs));
     this.#timer = this.#clock.setTimeout(this.#check, Math.ceil(leftMs));
   };
@@ -166,20 +170,21 @@ export class Failover {
     const quietMs = nowMs - (this.#repliedAt[end] as number);
     if (quietMs < HEARTBEAT_MS) return HEARTBEAT_MS - quietMs;
 
+    // The server's time to answer counts from the first unanswered heartbeat. Later heartbeats must not extend it.
     const firstHeartbeatAt = Math.min(this.#heartbeatAt[end] as number, nowMs);
     this.#heartbeatAt[end] = firstHeartbeatAt;
     // Any cheap RPC will do as a heartbeat. `rules` asks for the server's versions, which it reports at once.
     this.#sendUnlessOutstanding(end, this.#methods.rules, [], nowMs);
-    return this.#probeFrom(firstHeartbeatAt + PROBE_MS, end, nowMs);
+    return this.#sendProbesIfDue(firstHeartbeatAt + PROBE_MS, end, nowMs);
   }
 
   /**
-   * From time `fromMs` on, probes all servers but the suspect for a new leader. Returns the milliseconds until the next
-   * check. A probe asks to end a session that does not exist: in every release a follower refuses that at once, and
-   * only a leader with a majority answers "expired".
+   * If the time `dueAtMs` has come, probes all servers but the suspect for a new leader. Returns the milliseconds until
+   * the next check. A probe asks to end a session that does not exist: in every release a follower refuses that at
+   * once, and only a leader with a majority answers "expired".
    */
-  #probeFrom(fromMs: number, suspect: number, nowMs: number): number {
-    if (nowMs < fromMs) return fromMs - nowMs;
+  #sendProbesIfDue(dueAtMs: number, suspect: number, nowMs: number): number {
+    if (nowMs < dueAtMs) return dueAtMs - nowMs;
     for (const end of this.#ends.keys()) {
       if (end !== suspect) this.#sendUnlessOutstanding(end, this.#methods.endSession, NO_SESSION, nowMs);
     }

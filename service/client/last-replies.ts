@@ -89,7 +89,7 @@ export class LastReplies {
 
     // Any reply clears `#sentAt`. But a server that has just answered a query may still owe the result of a command, or
     // the reverse. That does not hold if its last RPC has failed: the failure then explains the missing result.
-    return this.#failures[end] === undefined ? this.#stalls.dueSinceMsAt(end) : undefined;
+    return this.#failures[end] === undefined ? this.#stalls.owedSinceMsBy(end) : undefined;
   }
 }
 

@@ -39,9 +39,13 @@ export class OrderBarrier {
   takeUnblocked(): readonly Call[] {
     if (this.#calls.length === 0) return NONE;
     const released: Call[] = [];
-    for (let next = this.#calls.at(0); next !== undefined && !isBlocking(next); next = this.#calls.at(0)) {
+    while (this.#calls.length > 0) {
+      const next = this.#calls.at(0) as Call;
+      if (isBlocking(next)) break;
       this.#calls.shift();
-      if (next.isOver || !next.isHeld) continue;
+
+      const isFormerBlocker = !next.isHeld;
+      if (isFormerBlocker || next.isOver) continue;
       next.isHeld = false;
       released.push(next);
     }

@@ -76,7 +76,7 @@ export class Pipeline {
    */
   beginHead(head: Request): EarlyCopy {
     this.#head = head;
-    if (head.early?.end !== this.#leaderEnd) {
+    if (!this.#hasGoneToLeader(head)) {
       this.#goBack();
       head.early = this.#send(head);
     }
@@ -86,7 +86,7 @@ export class Pipeline {
       if (!this.#options.window.hasRoom(bytesOf(request.calls))) break;
       this.#sendLater(request);
     }
-    return head.early;
+    return head.early as EarlyCopy;
   }
 
   /** Ends the wait for the head's early copy. `reply` is null if there is none. */
@@ -108,7 +108,7 @@ export class Pipeline {
 
     // The previous request must have gone to the same server, or that server would see a gap.
     const last = this.#later.at(-1) ?? head;
-    if (last.early?.end !== this.#leaderEnd) return false;
+    if (!this.#hasGoneToLeader(last)) return false;
 
     const commandsInFlight = last.firstSeq + last.calls.length - head.firstSeq;
     if (commandsInFlight > MAX_PIPELINED_COMMANDS) return false;
@@ -134,6 +134,11 @@ export class Pipeline {
   get #leaderEnd(): ClientEnd {
     const { ends, route } = this.#options.servers;
     return ends[route.target] as ClientEnd;
+  }
+
+  /** Whether a request has been sent, and to the server that is now presumed to lead. */
+  #hasGoneToLeader({ early }: Request): boolean {
+    return early !== undefined && early.end === this.#leaderEnd;
   }
 
   #sendLater(request: Request): void {

@@ -127,7 +127,8 @@ export class LongPoller extends Batcher {
   #calls: readonly Call[] = [];
 
   constructor(options: BatcherOptions) {
-    super(options, true);
+    const isLongPoll = true;
+    super(options, isLongPoll);
   }
 
   protected attempt({ calls }: Request): Promise<boolean> {

@@ -48,7 +48,7 @@ export class StallDetector {
   }
 
   /** Returns since when a result has been due from this endpoint, or undefined if none is. */
-  dueSinceMsAt(end: number): number | undefined {
+  owedSinceMsBy(end: number): number | undefined {
     return Object.values(this.#due).find((due) => due.end === end && due.sinceMs < Infinity)?.sinceMs;
   }
 }

@@ -5,6 +5,9 @@ import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
 import type { Batcher, BatcherOptions } from "./batcher.js";
 import { fail, type Call } from "./call.js";
 
+/** The position of the state machine version in a `VersionReport`. */
+const VERSION_IN_FORCE_AT = 3;
+
 /**
  * Keeps a client from sending a call that needs a newer state machine version than the cluster has in force, as during
  * a rolling upgrade. An older server would refuse the whole batch that holds such a call. The protocol calls that
@@ -32,23 +35,25 @@ export class VersionCheck {
    * Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered.
    */
   async check(calls: readonly Call[]): Promise<boolean> {
-    // kvraft's own state machines have the version of their cluster. An embedded store may keep that version low until
-    // a client needs a higher one, so the request also says which version the calls need.
+    // kvraft's own state machines use the cluster version as their version. A store that is embedded in a program
+    // raises that version only on demand, so the request then also says which version the calls need.
     const isForLeader = true;
-    const mayRaiseVersion = this.#options.gate?.followsClusterVersion === true;
-    const args = mayRaiseVersion ? [isForLeader, this.#neededBy(calls)] : [isForLeader];
+    const usesClusterVersion = this.#options.gate?.followsClusterVersion === true;
+    const args = usesClusterVersion ? [isForLeader, this.#neededBy(calls)] : [isForLeader];
     const reply = await this.#batcher.send(this.#options.methods.rules, args);
     if (reply?.[0] !== Status.ok) return false;
 
     // Read `servers` only now, because member discovery may have replaced the list during the request.
     const { gate, servers } = this.#options;
-    const [_maxRules, _maxCluster, _isNew, versionInForce = FIRST_RULES] = reply[OkReplyAt.answers] as VersionReport;
+    const report = reply[OkReplyAt.answers] as VersionReport;
+    const versionInForce = report[VERSION_IN_FORCE_AT] ?? FIRST_RULES;
     // A leader of release 0.1.0 does not report the version in force. A replica in this process may know it.
     const localVersion = gate?.localRules?.() ?? 0;
     servers.rules = Math.max(servers.rules, versionInForce, localVersion);
 
     for (const call of calls.filter(this.isTooNew)) {
-      const why = versionTooLow(this.#minVersionOrFail(call), servers.rules, gate?.followsClusterVersion === true);
+      const needed = this.#minVersionOrFail(call);
+      const why = versionTooLow(needed, servers.rules, usesClusterVersion);
       fail(call, new VersionError(why));
     }
     return true;

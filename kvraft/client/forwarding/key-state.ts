@@ -46,8 +46,10 @@ export interface KeyState {
 }
 
 export function stateOfRow(revision: number, row: TimedKeyValue | null): KeyState {
-  if (row === null) return { revision, value: null, version: 0 };
-  return { revision, value: row[KeyValueAt.value], version: row[KeyValueAt.version] };
+  // A key that does not exist has no row. Its value is null, and its version 0.
+  const value = row && row[KeyValueAt.value];
+  const version = row?.[KeyValueAt.version] ?? 0;
+  return { revision, value, version };
 }
 
 /** Returns the state at the higher revision. At the same revision, it returns `second`. */
