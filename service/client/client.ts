@@ -2,8 +2,7 @@
 // and its batcher, which combines calls into requests and retries them.
 //
 // A call finishes exactly once, by its reply, its timeout or its signal. All pending commands of a client use one
-// batcher, and so one session, because only a session's sequence numbers keep them in order. That includes a command
-// that has timed out: a copy may still be in the network, and must not be applied after a later command.
+// batcher, and so one session, which keeps them in order (batcher-choice.ts).
 //
 // The path of a call:
 //
@@ -36,22 +35,15 @@ import {
   type Runtime,
   type WaitReporter,
 } from "../../runtime/index.js";
-import {
-  endEarly,
-  type Call,
-  type CallOwner,
-  type CallQueue,
-  type CallRouter,
-  type Claim,
-  type RoutingOptions,
-} from "./call.js";
+import { endEarly, type Call, type CallOwner, type CallRouter, type Claim, type RoutingOptions } from "./call.js";
 import { SERVICE_CALL_OPTIONS, type InternalCallOptions, type ServiceCallOptions } from "./call-options.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
 import { OrderBarrier } from "./order-barrier.js";
 import { KeyOrder, type OrderControl, type QueryForwarder } from "./key-order.js";
 import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
-import { LongPoller, type QueryBatcher } from "./query-batcher.js";
+import { BatcherChoice } from "./batcher-choice.js";
+import { LongPoller } from "./query-batcher.js";
 
 /**
  * The options of a `Client` of a replicated service. A subclass may add its own, but `isBatching` and `makeRouter` are
@@ -146,20 +138,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** Gives subclasses access to the client's pool. A "lane" is a batcher. */
   protected readonly lanes: BatcherPool;
   readonly #ownsPool: boolean;
-  /** The batchers that took the last command and the last query. */
-  #commandBatcher: CommandBatcher | undefined;
-  #queryBatcher: QueryBatcher | undefined;
-
-  #pendingCommands = 0;
-  /** The `Call.number` of the newest command. */
-  #lastCommandNumber = 0;
-  /**
-   * A command that fails after it was sent is *in doubt*: a copy may still be in the network. The client must then stay
-   * in the same batcher and session, until a command that it made after the failure has succeeded.
-   *
-   * This is the `#lastCommandNumber` at the time of the failure, or 0 if no command is in doubt.
-   */
-  #inDoubtUpTo = 0;
+  readonly #batcherChoice: BatcherChoice;
 
   readonly #order = new KeyOrder();
   /** The last position given out in this client's call order. It is not the sequence number of a session. */
@@ -192,6 +171,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#pool = pool ?? new BatcherPool(options, OWN_POOL_SIZE);
     this.lanes = this.#pool;
     this.#ownsPool = pool === undefined;
+    this.#batcherChoice = new BatcherChoice(this.#pool);
   }
 
   /** @internal The router that relays this client's calls, if the service has turned out to be sharded. */
@@ -260,7 +240,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    */
   #mayReadLocally(options: InternalCallOptions): boolean {
     if (this.#readLocally === undefined || this.#closing !== undefined) return false;
-    if (this.#pendingCommands > 0 && this.#order.mayFollowCommand(options)) return false;
+    if (this.#batcherChoice.hasPendingCommands && this.#order.mayFollowCommand(options)) return false;
     if (this.#forwarder?.isAnswering(options.key) === true) return false;
     if (options.claim !== undefined) return false;
     if (this.#barrier !== undefined && !this.#barrier.isOpen) return false;
@@ -440,12 +420,13 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     resolve: Call["resolve"],
     reject: Call["reject"],
   ): Call {
-    const carrier = isCommand ? this.#registerCommand(bytes) : this.#carrierForQuery(bytes, options);
+    const choice = this.#batcherChoice;
+    const carrier = isCommand ? choice.addCommand(bytes) : choice.forQuery(bytes, options);
     return {
       owner: this.#owner,
       isCommand,
       carrier,
-      number: this.#lastCommandNumber,
+      number: choice.lastCommandNumber,
       what,
       bytes,
       key: options.key,
@@ -468,7 +449,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const timeoutMs = this.#defaultTimeoutMs;
     if (timeoutMs === Infinity || options.timeoutMs !== undefined) return options;
     const { signal, waits, longPoll = waits } = options;
-    return longPoll === true ? options : { ...(signal && { signal }), timeoutMs };
+    if (longPoll === true) return options;
+    return signal ? { signal, timeoutMs } : { timeoutMs };
   }
 
   #watchDeadline(call: Call, name: string, options: CallOptions, resolve: (result: Promise<never>) => void): void {
@@ -512,36 +494,6 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     };
   }
 
-  /**
-   * Counts a new command, and returns the batcher or router that is to send it. A command uses the same batcher as
-   * earlier unfinished ones. That keeps their order, and ensures that no copy of a cancelled command is applied after a
-   * later command.
-   */
-  #registerCommand(bytes: number): CallQueue {
-    const mayChangeBatcher = this.#pendingCommands === 0 && this.#inDoubtUpTo === 0;
-    this.#pendingCommands++;
-
-    const router = this.#pool[Internal.router];
-    if (router !== undefined) return router;
-
-    this.#lastCommandNumber++;
-    if (mayChangeBatcher || this.#commandBatcher === undefined) {
-      this.#commandBatcher = this.#pool.forCommand(this.#commandBatcher, bytes);
-    }
-    return this.#commandBatcher;
-  }
-
-  /** Returns the batcher or router that is to send a new query. */
-  #carrierForQuery(bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
-    const pool = this.#pool;
-    if (pool[Internal.router] !== undefined) return pool[Internal.router];
-    if (isUrgent === true) return pool.forUrgent(bytes);
-    if (longPoll === true) return pool.forLongPoll();
-
-    this.#queryBatcher = pool.forQuery(this.#queryBatcher, bytes);
-    return this.#queryBatcher;
-  }
-
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
   protected begin(call: Call): void {
     const maySend = this.#order.enter(call);
@@ -553,7 +505,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #orderControl(): OrderControl {
     return {
       commandsOn: (key) => this.#order.commandsOn(key),
-      hasCommandOn: (span) => this.#pendingCommands > 0 && this.#order.hasCommandOn(span),
+      hasCommandOn: (span) => this.#batcherChoice.hasPendingCommands && this.#order.hasCommandOn(span),
       followsPrefixWrite: (query) => this.#order.followsPrefixWrite(query),
       followsClaim: (call) => this.#order.followsClaim(call),
       query: (what, onEnd) =>
@@ -586,7 +538,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #owner: CallOwner = {
     onOver: (call, error) => {
       if (this.#longPolls.size > 0) this.#longPolls.delete(call);
-      if (call.isCommand) this.#onCommandOver(call, error);
+      if (call.isCommand) this.#batcherChoice.onCommandOver(call, error);
 
       this.#sendAll(this.#order.leave(call));
       this.#beginUnblockedCalls();
@@ -616,21 +568,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       const unsent = takeBack();
       this.#sendAll(this.#order.reclaim(call, unsent));
     },
-    moveTo: (batcher: CommandBatcher, count) => {
-      if (count < this.#pendingCommands || this.#inDoubtUpTo > 0) return false;
-      this.#commandBatcher = batcher;
-      return true;
-    },
+    moveTo: (batcher: CommandBatcher, count) => this.#batcherChoice.tryMoveTo(batcher, count),
   };
-
-  #onCommandOver(command: Call, error: Error | undefined): void {
-    this.#pendingCommands--;
-
-    const isInDoubt = error !== undefined && command.wasSent;
-    const resolvesDoubt = error === undefined && command.number > this.#inDoubtUpTo;
-    if (isInDoubt) this.#inDoubtUpTo = this.#lastCommandNumber;
-    if (resolvesDoubt) this.#inDoubtUpTo = 0;
-  }
 
   #beginUnblockedCalls(): void {
     if (this.#barrier === undefined) return;

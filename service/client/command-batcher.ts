@@ -19,23 +19,21 @@ import { decodeResult, type Result } from "../results.js";
 import { bytesOf, fail, markAsSent, settle, slotsOf, type Call } from "./call.js";
 import type { EarlyCopy } from "./copy.js";
 import { randomToken } from "../entries.js";
-import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError } from "../errors.js";
+import { LostAnswerError, SessionExpiredError } from "../errors.js";
 import { Batcher, type BatcherOptions } from "./batcher.js";
 import { hasEnded, type Request } from "./request.js";
 import {
-  DenialAt,
   DeniedReplyAt,
-  HANDLER_FAILED,
   LEAVE,
   NotLeaderReplyAt,
   OkReplyAt,
   OTHERS_WRITE,
   RefusedReplyAt,
   Status,
-  type Denial,
   type Reply,
 } from "../messages.js";
 import { Pipeline } from "./pipeline.js";
+import { deny, isReplyTooLarge } from "./request-errors.js";
 import { VersionCheck } from "./version-check.js";
 
 /**
@@ -449,37 +447,4 @@ export class CommandBatcher extends Batcher {
     this.#nextSeq = 1;
     return true;
   }
-}
-
-/**
- * Fails the calls that the server denied. `isResend` means that an earlier copy may have been applied while the caller
- * still had permission.
- */
-export function deny(calls: readonly Call[], denials: readonly Denial[], isResend: boolean): void {
-  for (const denial of denials) {
-    const error = errorOf(denial);
-    // A denial with a `code` is permanent: no caller may ever make such a call, so no earlier copy was applied.
-    const isPermanent = denial[DenialAt.code] !== undefined;
-    error.maybeApplied = isResend && !isPermanent;
-    fail(calls[denial[DenialAt.index]] as Call, error);
-  }
-}
-
-/** A denial's third field is true if the call needs a higher version, or else may name a temporary condition. */
-function errorOf([, why, cause, permanentCode]: Denial): KvraftError {
-  const code = typeof cause === "string" ? cause : permanentCode;
-  if (code === HANDLER_FAILED) return new RemoteError(code, why);
-  if (code !== undefined) return new KvraftError(code, why);
-  return cause === true ? new VersionError(why) : new NotPermittedError(why);
-}
-
-/** Returns whether a single call of a batch may have caused this error. */
-export function mayBeCausedByOneCall(error: unknown): error is KvraftError {
-  if (error instanceof EncodeError) return true;
-  return isReplyTooLarge(error) || (error instanceof RemoteError && error.code === HANDLER_FAILED);
-}
-
-/** Returns whether the error means that the results do not fit into one message. */
-export function isReplyTooLarge(error: unknown): error is RemoteError {
-  return error instanceof RemoteError && error.code === "BAD_REPLY";
 }

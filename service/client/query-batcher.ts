@@ -10,7 +10,7 @@ import { RemoteError } from "../../labrpc/internal.js";
 import { EncodeError } from "../../runtime/index.js";
 import { decodeResult } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
-import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";
+import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./request-errors.js";
 import { Batcher, type BatcherOptions } from "./batcher.js";
 import { hasEnded, type Request } from "./request.js";
 import { DeniedReplyAt, OkReplyAt, Status, type Denial, type Reply } from "../messages.js";
