@@ -11,8 +11,11 @@ import { OkReplyAt, OTHERS_WRITE, Status, type Reply } from "../messages.js";
 
 /** A session counts as writing for this long after its last write. */
 const RECENT_MS = 1000;
-/** A client lets its next request grow only after one that was larger than this, so other replies need no mark. */
-const GROWING_BYTES = 16 << 10;
+/**
+ * A client lets its next request grow only after one of more than 16 KiB, so other replies need no mark. But `sizeOf`
+ * counts a text's characters, and each may take three bytes.
+ */
+const GROWING_SIZE = (16 << 10) / 3;
 
 export class WriterTracker {
   readonly #clock: Clock;
@@ -38,7 +41,7 @@ export class WriterTracker {
     if (reply[0] !== Status.ok) return reply;
 
     const otherAtMs = session === this.#lastSession ? this.#otherAtMs : this.#lastAtMs;
-    if (this.#clock.now() - otherAtMs >= RECENT_MS || sizeOf(commands) <= GROWING_BYTES) return reply;
+    if (this.#clock.now() - otherAtMs >= RECENT_MS || sizeOf(commands) <= GROWING_SIZE) return reply;
     return [reply[0], reply[OkReplyAt.server], reply[OkReplyAt.answers], OTHERS_WRITE];
   }
 }

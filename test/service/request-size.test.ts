@@ -107,6 +107,15 @@ test("requests stay small while a client in another process writes, and grow aga
     expect(Math.max(...link.requests)).toBeGreaterThan(250);
   }));
 
+test("requests of text with three bytes a character stay small too", () =>
+  overLink(GIGABIT, {}, async ({ link, client, stranger }) => {
+    for (const count of [14, 100]) {
+      await stranger.submit([""]);
+      await Promise.all(Array.from({ length: count }, () => client.submit(["語".repeat(1100)])));
+    }
+    expect(Math.max(...link.requests)).toBeLessThanOrEqual(64);
+  }));
+
 test("requests stay small while another client of the connection writes, and grow again a second later", () =>
   overLink(GIGABIT, {}, async ({ link, neighbour, burst, clock }) => {
     await burst(512);
