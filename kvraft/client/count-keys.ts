@@ -10,7 +10,7 @@ import { countOnServer, unwrappedFacadeOf } from "./shortcuts.js";
  * needs the same permissions as `list`.
  *
  * If `clerk` is your own implementation of `Clerk`, or a wrapper around one, the keys are counted with its `scan`.
- * `timeoutMs` then callOptions each page.
+ * `timeoutMs` then limits each page.
  * @example const orders = await countKeys(kv, "orders/", { from: "orders/2026" });
  */
 export async function countKeys(

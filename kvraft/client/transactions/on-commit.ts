@@ -8,7 +8,7 @@
 // - `Internal.bufferRangeDelete` takes a prefix and `DeleteBounds`.
 // A new kind of write, or a new option, needs a new method, so that its absence from an older `tx` can be detected.
 //
-// A program may pass its own wrapper of the `tx`, such as a proxy. Both methods then return false, and the call throws.
+// Each method returns false if `this` is only a wrapper of a `tx`, such as a proxy. Its caller then throws.
 
 import { Internal, InvalidArgumentError, mustBe, visibleJson } from "../../../runtime/index.js";
 import { checkSurplus } from "../../surplus-arguments.js";
@@ -35,8 +35,8 @@ const OPTIONS: readonly string[] = ["atLeast", "atMost", "ttlMs"] satisfies (key
  * number of transactions can increment one key without a conflict. It needs the rights to read and to write the key.
  *
  * A transaction's writes apply in their order. Each increment counts as one write towards the limit on a transaction's
- * size. If the function reads the key, it gets
- * the sum so far, and conflicts with other writers as after any read. Steady increments can then starve it.
+ * size. If the function reads the key, it gets the sum so far, and conflicts with other writers as after any read.
+ * Steady increments can then starve it.
  *
  * Transactions of one Clerk that only increment a key do not wait for each other on that key. A later transaction may
  * therefore commit first, if the earlier one is still reading other keys or has to run again.
@@ -125,9 +125,8 @@ function notATransaction(call: string): Error {
 }
 
 /**
- * A wrapper of `tx` is refused, because the hidden write would bypass whatever the wrapper does with writes. So the
- * hidden methods are looked up on the prototype. Through `tx` itself, a proxy could supply a method of its own, or bind
- * ours to the real `tx`, and so pass for that.
+ * The hidden methods are looked up on the prototype, so that a wrapper of `tx` is always refused. If they were read
+ * from `tx` itself, a proxy could supply a method of its own, or bind ours to the real `tx`, and so go unnoticed.
  */
 function prototypeOf(tx: unknown): Partial<Attempt> | null {
   return typeof tx === "object" && tx !== null ? (Object.getPrototypeOf(tx) as Partial<Attempt> | null) : null;

@@ -40,9 +40,8 @@ export class WriteBuffer {
   #deleted: DeletedRanges | undefined;
   /**
    * The position of the last *ambiguous* range delete. If there is none, it is `NOT_DELETED`, which is below every
-   * position. `#deleted` compares keys as
-   * bytes, but cluster version 1 compares them as UTF-16. For some non-ASCII bounds the two orders disagree, and then
-   * it is not certain which keys the delete covers.
+   * position. `#deleted` compares keys as bytes, but cluster version 1 compares them as UTF-16. For some non-ASCII
+   * bounds the two orders disagree, and then it is not certain which keys the delete covers.
    */
   #ambiguousAt = NOT_DELETED;
 
