@@ -7,8 +7,10 @@ import type { Result } from "../results.js";
 import { Linked } from "./lru-map.js";
 
 /**
- * Returns undefined if the command numbered `seq` is new, and must be applied. A duplicate must not be applied: it gets
- * the result of its first copy, or null if that is no longer cached.
+ * Looks up the command numbered `seq` in its session, and returns:
+ * - undefined if the command is new, and must be applied;
+ * - the result of its first copy if it is a duplicate;
+ * - null if it is a duplicate whose result is no longer cached.
  */
 export function dedup({ last, results }: Session, seq: number): Result | undefined {
   if (seq > last) return undefined;
@@ -32,8 +34,9 @@ export class Session extends Linked {
   usedAtMs: number;
   /**
    * The cached results of the last request that applied a command, ending at sequence number `last`. A client never
-   * needs an older result, because it normally has only one request in flight. If it pipelines its requests, the leader
-   * extends each request back to the oldest command that has no reply, so that result stays cached too (sequencer.ts).
+   * needs an older result, because it normally has only one request in flight. If it has several in flight, the leader
+   * pads each with placeholders for the earlier commands that have no reply yet, so those results stay cached too
+   * (sequencer.ts).
    */
   results: readonly Result[] = [];
 

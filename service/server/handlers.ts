@@ -30,6 +30,9 @@ import { chain, parseRead, parseWrite } from "./steps.js";
 import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
 import { WriterTracker } from "./write-sharing.js";
 
+/**
+ * A client probes for the leader by ending a session that cannot exist. `NO_SESSION` is that session's `[id, token]`.
+ */
 const [PROBE_SESSION_ID] = NO_SESSION;
 
 export class Handlers<C, R, Q, A> implements Leader<Q, A> {
@@ -76,8 +79,11 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.#upgrader = server.upgrader;
     this.proposer = proposer;
 
+    // The sequencer lets pipelined requests share a log entry, so clients may pipeline only if that is allowed.
     this.#registrar = new Registrar({ ...server, proposer, maxSessions, mayPipeline: isBatching });
+    // If this server stops leading, the clients that wait for a session must be sent to the new leader.
     server.rsm.log.onStateChange(() => this.#registrar.queue.wakeAll());
+
     this.#batcher = new ProposalBatcher(proposer, isBatching ? runtime.atTurnEnd : undefined);
     const hasSmallResult = (command: C): boolean => this.host.hasSmallResult?.(command) === true;
     this.#sequencer = new Sequencer({ ...server, log: server.rsm.log, proposer, hasSmallResult });
@@ -100,7 +106,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
         this.#checkAccess,
         this.#joinRetry,
         this.#throttle,
-        this.#admit,
+        this.#awaitPrecondition,
         this.#annotate,
         this.#checkVersion,
       ],
@@ -170,8 +176,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   };
 
   /**
-   * Applies the host's backpressure. This step comes before `#annotate`, so that a TTL does not run while its write
-   * waits.
+   * Backpressure: the host may hold a write once, to limit the rate of writes. This step comes before `#annotate`,
+   * which may start a TTL, so that the TTL does not run while its write waits.
    */
   readonly #throttle: Step<Write<C>> = (write, proceed) => {
     const held = this.host.throttle?.(write.calls);
@@ -188,14 +194,14 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   };
 
   /**
-   * Lets the host delay a write. Access is checked again afterwards, because the leader or the caller's permissions may
-   * have changed.
+   * Holds a write until the host's precondition for it is true, for example until a new leader has deleted the expired
+   * keys. Access is checked again after each wait, because the leader or the caller's permissions may have changed.
    */
-  readonly #admit: Step<Write<C>> = (write, proceed) => {
+  readonly #awaitPrecondition: Step<Write<C>> = (write, proceed) => {
     const held = this.host.admit?.(write.calls);
     if (!held) return proceed(write);
 
-    const askHostAgain = (): Reply | Promise<Reply> => this.#admit(write, proceed);
+    const askHostAgain = (): Reply | Promise<Reply> => this.#awaitPrecondition(write, proceed);
     return held.then(() => this.#checkAccess(write, askHostAgain), this.#onError);
   };
 
@@ -206,7 +212,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return proceed(calls === write.calls ? write : { ...write, calls });
   };
 
-  /** Refuses commands that need a higher state machine version (`rules`) than is in force. */
+  /** Refuses commands that need a higher state machine version than the one in force, which is `state.rules`. */
   readonly #checkVersion: Step<Write<C>> = (write, proceed) => {
     const refusalNow = (): Reply | null =>
       refuseTooNew(this.id, this.#options.stateMachine, this.#state.rules, write.calls);
@@ -271,8 +277,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     const proposer = this.proposer;
     const [session, token] = parseFields(args, END_SESSION) as [number, string];
 
-    // A client probes for the leader by ending a session that cannot exist (service/client/failover.ts). That needs no
-    // log entry.
+    // A probe for the leader (service/client/failover.ts) needs no log entry.
     if (session === PROBE_SESSION_ID) {
       return proposer.refuseUnlessLeader() ?? (await proposer.passBarrier()) ?? proposer.replyTo(null);
     }
@@ -318,9 +323,9 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   }
 
   /**
-   * Tries to write the log's first version entry, and resolves even if that fails. Returns null if the log already has
-   * one. Normally the first write causes that entry. The key/value host calls this when a watch begins before any
-   * write, because the watch depends on the cluster version.
+   * Begins the log with its first version entry, which is normally written before the first write. The key/value host
+   * calls this for a watch that comes before any write. Returns null if the log already has that entry. The promise
+   * resolves even if the proposal fails.
    */
   beginLog(): Promise<void> | null {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
@@ -336,14 +341,18 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly confirmLeadership = (): Promise<void> | undefined => this.#rsm.log[Internal.confirmLeadership]?.();
   readonly #onError = (error: unknown): Reply => replyToError(this.#rsm.log, error);
 
-  /** A restore or a rebuild takes long, so a server that could not answer afterwards redirects the client at once. */
+  /**
+   * Calls `reply` as soon as the state is readable. A restore or a rebuild takes long, so during one, a server that
+   * cannot serve as the leader redirects the client at once.
+   */
   whenReadable(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
     const refuse = (): Reply | null => (this.#rsm.isRestoring ? this.proposer.refuseUnlessLeader() : null);
     return this.#rsm[Internal.access].whenReadable<Reply>(reply, { refuse, onError: this.#onError });
   }
 
   /**
-   * The full read barrier, by a no-op entry or by ReadIndex. Resolves to null, or to the reply that refuses the read.
+   * The full read barrier: a no-op entry (`EntryKind.pass`) in the read mode "log", and otherwise ReadIndex. Resolves
+   * to null, or to the reply that refuses the read.
    */
   confirm(): Promise<Reply | null> {
     const proposer = this.proposer;

@@ -43,14 +43,14 @@ export interface Host<C, Q, A> {
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
   /**
    * Answers a query. A long poll may always get a promise. Another query may get one only if `mayHold` is true, which
-   * is the default. It is false for a client of release 0.6.0 or older, which would not keep its next writes behind the
-   * waiting query.
+   * is the default. It is false for a client of release 0.6.0 or older. Such a client goes on sending its later writes
+   * while the query waits, so the query could see writes that were issued after it.
    */
   answer(query: Q, caller: Caller | undefined, mayHold?: boolean): A | Promise<A>;
   /**
-   * Returns whether a long poll's result is a *recall*. A replica that finds its state to differ from the others' sends
-   * a recall to cancel the client's watches. A recall shows no data, so it is sent even while the state is being
-   * repaired.
+   * Returns whether a long poll's result is a *recall*, which cancels the client's watches. Replicas compare their
+   * states now and then, and one that turns out to be wrong recalls its watches and replaces its state (rebuild.ts). A
+   * recall shows no data, so it is sent without waiting for the new state.
    */
   isRecall?(result: A): boolean;
   /** Returns whether a query reads only the past, which no later command changes. It may skip the read barrier. */

@@ -23,7 +23,7 @@ export class Linked {
 
 /**
  * An LRU map with numeric keys, built on an intrusive linked list. A Map could keep this order by deleting and
- * inserting a value on each use, but it allocates a new table every few hundred times.
+ * inserting a value on each use, but V8 would then reallocate the Map's hash table every few hundred uses.
  */
 export class LruMap<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();
@@ -53,12 +53,10 @@ export class LruMap<V extends Linked> implements Iterable<V> {
   }
 
   /**
-   * Advances a cursor through the values in LRU order, and returns the value that it reaches. It removes nothing. A
-   * value that is used again moves ahead of the cursor. So session-table.ts can drop the cached results of idle
-   * sessions without visiting a session twice.
+   * Returns the least recently used value that it has not returned since that value's last use. It removes nothing, and
+   * never returns the most recently used value. After uses of A, B and C, three calls return A, B and undefined.
    *
-   * The cursor stops before the most recently used value, whose session has just cached results that its client still
-   * needs. After uses of A, B and C, three calls return A, B and undefined.
+   * With this, the owner can free a part of each value in LRU order, without visiting a value twice.
    */
   sweep(): V | undefined {
     const next = this.#swept.newer;

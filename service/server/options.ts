@@ -13,14 +13,18 @@ import { CLUSTER_VERSION, FIRST_RULES, type ClusterView, type Versions } from ".
  */
 export type ReadMode = "barrier" | "log";
 
-/**
- * Authorizes requests on the leader. `command` judges a command, and `question` judges a query. Both return the reason
- * for a denial, or null to allow the call.
- */
+/** Authorizes requests on the leader. */
 export interface Guard<C, Q> {
-  /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
+  /**
+   * Called first for each request. Return false while the caller's permissions may be out of date, and the server tells
+   * it to try again. Default: true.
+   * @param commands The commands of a write, with null for one that the client has cancelled. Empty for a read.
+   * @param queries The queries of a read. Undefined for a write.
+   */
   canJudge?(caller: Caller, commands?: readonly (C | null)[], queries?: readonly Q[]): boolean;
+  /** Returns the reason why the caller may not send this command, or null to allow it. */
   command(caller: Caller, command: C): string | null;
+  /** Like `command`, for a query. ("Question" is an older word for a query.) */
   question(caller: Caller, query: Q): string | null;
 }
 
@@ -53,9 +57,9 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions
   /** Authorizes each command and query. Default: every caller may send everything. */
   readonly guard?: Guard<C, Q> | undefined;
   /**
-   * A version number for the rules by which `apply` works: the newest state machine version that this server supports.
-   * Raise it with every change to what `apply` does, and
-   * let `apply` follow `context.rules`. It takes effect once all servers support it. Default 1.
+   * The newest version of the state machine that this server supports: a number for the rules by which `apply` works.
+   * Raise it with every change to what `apply` does. A version takes effect once all servers support it, so `apply`
+   * must follow the version in force, which it gets in its second argument as `context.rules`. Default 1.
    */
   readonly rules?: number;
   /** Holds the state machine version at this value or below, so that a server can go back to older code. */

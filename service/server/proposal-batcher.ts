@@ -1,7 +1,8 @@
 // Group commit on the leader: write requests of different client sessions share one log entry. Each request keeps its
 // own sequence numbers and gets its own reply, so sharing an entry changes no result. The entry goes to proposer.ts.
 //
-// A *batch* holds the commands of one request. A *bundle* is an entry with several batches.
+// A *batch* holds the commands of one request, and is this file's input. Its output is a *bundle*: an entry with
+// several batches.
 
 import type { Runtime } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";
@@ -69,9 +70,9 @@ export class ProposalBatcher<C, R> {
 
   async #proposeTogether(waiters: readonly Waiter<C>[]): Promise<void> {
     const batches = waiters.map(({ batch }) => batch);
-    // If the bundle is applied, `proposeCommands` calls the callback, which replies to each request, and resolves to
-    // the callback's null. If not, it resolves to a refusal, which holds for all the requests.
-    const refusal = await this.#proposer.proposeCommands([EntryKind.bundle, batches], (results) => {
+    // There are two outcomes. If the bundle is applied, the callback replies to each request, and `errorReply` is null.
+    // If not, the callback does not run, and `errorReply` says what went wrong.
+    const errorReply = await this.#proposer.proposeCommands([EntryKind.bundle, batches], (results) => {
       waiters.forEach((waiter, i) => {
         const own = results?.[i] as Results;
         // The replicas stop applying an entry once its results reach a size limit. An empty list means that they
@@ -85,11 +86,12 @@ export class ProposalBatcher<C, R> {
       return null;
     });
 
-    // If the log refuses the combined entry, it may still accept most of the requests one by one.
-    if (refusal?.[0] === Status.refused) {
+    // The status "refused" means that the log cannot encode the combined entry. It may still accept most of the
+    // requests one by one.
+    if (errorReply?.[0] === Status.refused) {
       this.#proposeEach(waiters);
-    } else if (refusal !== null) {
-      for (const { resolve } of waiters) resolve(refusal);
+    } else if (errorReply !== null) {
+      for (const { resolve } of waiters) resolve(errorReply);
     }
   }
 }

@@ -41,9 +41,9 @@ export interface ProposerOptions<C, R> {
 
 export class Proposer<C, R> {
   /**
-   * If set, it computes the state's size limits, in place of the fixed ones in the options. It may read the limits
-   * that the log has put into force. Those must be up to date, so with a policy, a new leader first applies the entries
-   * of earlier leaders (`#catchUp`), and only then proposes.
+   * Computes the state's size limits, in place of the fixed ones in the options. A policy may depend on the limits that
+   * earlier leaders have written into the log. So if a policy is set, a new leader applies all earlier entries before
+   * it proposes anything (`#catchUp`).
    */
   limitPolicy: (() => StateLimits) | undefined;
   readonly #rsm: Rsm<Entry<C>, Results>;
@@ -56,9 +56,10 @@ export class Proposer<C, R> {
   /** The last term in which this leader has made sure that the entries of earlier leaders are applied. */
   #caughtUpTerm = 0;
   #catchingUp: Promise<unknown> | undefined;
-  /** The latest time seen in the log, and the local time at which it was seen. */
+  /** The highest log time that `logTime` has seen. */
   #logTimeMs = 0;
-  #logTimeSeenMs = 0;
+  /** The local time at which `logTime` first saw that value, or 0 before its first call. */
+  #seenAtLocalMs = 0;
 
   constructor(options: ProposerOptions<C, R>) {
     this.#options = options;
@@ -148,8 +149,8 @@ export class Proposer<C, R> {
     const { clock, idleMs, limits, state } = this.#options;
     const { term } = this.#log.getState();
     const isLogTimeStale = !hasWaited && clock.now() - this.#settingsAtMs >= idleMs * LOG_TIME_REFRESH_FRACTION;
-    // A limit on the heap is recorded differently from some cluster version on (`limitsUnder`). So a change of the
-    // cluster version can change the limits, if there is such a limit.
+    // The limits to record depend on the cluster version if they include a heap limit, because older cluster versions
+    // have no field for that (`limitsUnder`).
     const hasNewLimits = state.clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
     if (term !== this.#settingsTerm || hasNewLimits || isLogTimeStale) this.#submitSettings().catch(() => {});
   }
@@ -167,8 +168,8 @@ export class Proposer<C, R> {
    */
   async updateLimits(): Promise<void> {
     const textOf = (limits: StateLimits): string => JSON.stringify(writtenLimits(limits));
-    // Proposers that backpressure holds are woken one at a time, each by the proposal of the one before it. So after a
-    // wait for `drained`, this method must submit an entry even if the limits are already in force.
+    // `Rsm.drained` wakes one waiting caller at a time, and that caller's `submit` wakes the next. So after such a
+    // wait, this method must submit an entry even if the limits are already in force, or the others would wait forever.
     let mustWakeNext = false;
     for (;;) {
       if (this.#log.getState().term !== this.#caughtUpTerm) await this.#catchUp();
@@ -217,11 +218,11 @@ export class Proposer<C, R> {
   logTime(): number {
     const { clock, state } = this.#options;
     const now = clock.now();
-    if (state.timeMs > this.#logTimeMs || this.#logTimeSeenMs === 0) {
+    if (state.timeMs > this.#logTimeMs || this.#seenAtLocalMs === 0) {
       this.#logTimeMs = state.timeMs;
-      this.#logTimeSeenMs = now;
+      this.#seenAtLocalMs = now;
     }
-    return this.#logTimeMs + now - this.#logTimeSeenMs;
+    return this.#logTimeMs + now - this.#seenAtLocalMs;
   }
 
   // ---- checks of leadership -----------------------------------------------------------------------------------------
@@ -238,6 +239,7 @@ export class Proposer<C, R> {
   refuseUnlessLeader(): Reply | null {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.#log, failure);
+    // A server that rebuilds its state may still lead, but must not name itself as the leader to try.
     if (this.#rsm[Internal.isRebuilding]) return [Status.notLeader, this.#log.id, this.#rsm[Internal.otherLeader]];
     return this.#log.getState().isLeader ? null : [Status.notLeader, this.#log.id, this.#log.leaderHint()];
   }

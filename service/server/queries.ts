@@ -6,6 +6,10 @@
 // 2. The answer, which the service's `Host` (host.ts) computes. One barrier can release thousands of queries, so they
 //    are answered in time slices (query-slices.ts).
 //
+// A *long poll* is a request with a single query that may wait indefinitely, as a watch does. A reply to an ordinary
+// request lists the positions of the queries that it leaves *unanswered*, mostly because they would have to wait. The
+// client resends each of those alone, as a long poll, so that they do not hold up the others.
+//
 // A slice is measured in units of *work*, not in time. The state machine adds its work to a global counter, so the cost
 // of a call into it is the difference of `workDone()` before and after.
 
@@ -63,9 +67,10 @@ export class QueryHandler<Q, A> {
    */
   readonly #sharedBarrier: () => Promise<Reply | null>;
   /**
-   * The read barrier for historical reads, skipped if a majority confirmed the leader recently. It still waits for the
-   * end of the event-loop tick. The transport keeps one client from starving the others by limiting the requests in
-   * progress, and a request that is answered at once would escape that limit.
+   * The read barrier for historical reads, skipped if a majority confirmed the leader recently.
+   *
+   * Even then the read waits for the end of the tick. The transport limits how many requests a client has in progress.
+   * A request that is answered at once never counts as in progress, so one client could flood the leader with them.
    */
   readonly #historicalBarrier: () => Promise<Reply | null>;
   readonly #waitForTickEnd: () => Promise<void>;
@@ -85,16 +90,16 @@ export class QueryHandler<Q, A> {
   handle(read: Read<Q>): Promise<Reply> {
     const isHistorical = this.#leader.isReady() && read.calls.every(this.#isHistorical);
     const barrier = isHistorical ? this.#historicalBarrier() : this.#sharedBarrier();
-    return barrier.then((refusal) => refusal ?? this.#answerInTurn(read));
+    return barrier.then((refusal) => refusal ?? this.#answerWhenPossible(read));
   }
 
   /**
-   * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases
-   * to expire. It returns null, or resolves to null, if the queries must go through `handle` instead.
+   * Answers urgent queries, such as the keep-alives of leases, without waiting until a backlog of entries is applied.
+   * Any writer can make that backlog long enough for leases to expire. It returns null, or resolves to null, if the
+   * queries must go through `handle` instead.
    *
-   * So a lease's keep-alive need not wait for a large write that is half applied. If it overtakes that write, it can
-   * succeed although another node has already applied the lease's revocation. A lease's first keep-alive under a new
-   * leader does wait for the write.
+   * The price is that the answer may miss a committed entry: a keep-alive can succeed although another node has already
+   * applied the lease's revocation. A lease's first keep-alive under a new leader is never answered early.
    */
   handleEarly(read: Read<Q>): Promise<Reply | null> | null {
     const leader = this.#leader;
@@ -102,8 +107,6 @@ export class QueryHandler<Q, A> {
       if (!leader.isReady() || leader.authorize(read) !== null) return null;
 
       const results = read.calls.map((query) => leader.host.answerEarly?.(query));
-      // The reply lists the positions of the queries that get no result here, and the client resends each as a long
-      // poll.
       const unanswered: number[] = [];
       for (let i = 0; i < results.length; i++) if (results[i] === undefined) unanswered.push(i);
       // If this request already is a long poll, resending it would not help, so it must take the ordinary path.
@@ -118,19 +121,19 @@ export class QueryHandler<Q, A> {
   /**
    * Answers now if no entry is half applied and the time slice has budget left, and otherwise as soon as that is so.
    */
-  #answerInTurn(read: Read<Q>): Reply | Promise<Reply> {
+  #answerWhenPossible(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
     if (this.#slices.isOpen && leader.isReadable()) return this.#answer(read);
-    return this.#waitForTurn(read, read.calls.every(this.#isUrgent));
+    return this.#waitForStateAndSlice(read, read.calls.every(this.#isUrgent));
   }
 
   /**
    * Waits for a readable state, and then for a time slice. If the state is unreadable again by then, it starts over.
    */
-  #waitForTurn(read: Read<Q>, isUrgent: boolean): Reply | Promise<Reply> {
+  #waitForStateAndSlice(read: Read<Q>, isUrgent: boolean): Reply | Promise<Reply> {
     const leader = this.#leader;
     const inLaterSlice = (): Reply | Promise<Reply> =>
-      leader.isReadable() ? this.#answerAfterWait(read) : this.#waitForTurn(read, isUrgent);
+      leader.isReadable() ? this.#answerAfterWait(read) : this.#waitForStateAndSlice(read, isUrgent);
 
     return leader.whenReadable(() => {
       if (this.#slices.isOpen) return this.#answerAfterWait(read);
@@ -209,7 +212,6 @@ export class QueryHandler<Q, A> {
 
   /** Answers a batch of queries, but stops after one time slice of work. The client resends the unanswered ones. */
   #answerAll({ calls: queries, caller, mayHold }: Read<Q>): Reply {
-    // The positions of the queries that get no result here. The client resends each of them as a long poll.
     const unanswered: number[] = [];
 
     // The state machine counts its own work in `workDone()`. `replyWork` counts the building of the reply.
@@ -236,6 +238,7 @@ export class QueryHandler<Q, A> {
       return null;
     };
 
+    // Call `resultOf` for one query after another, until the reply is full or a whole slice of work is spent.
     const results = firstResults(queries, resultOf, () => spent() >= SLICE_WORK);
     this.#slices.charge(spent());
     const { id } = this.#leader;

@@ -41,7 +41,8 @@ export class QuerySlices {
   /** Charges finished query work to the current time slice. */
   charge(work: number): void {
     this.#slicer.spend(work);
-    // Schedule the next time slice when half the budget is spent, so that a steady load of queries never waits for it.
+    // Have the slicer begin a new slice in a later tick, and run the waiting jobs then. Doing so when only half the
+    // budget is spent means that a steady load of queries never waits for it.
     if (this.#slicer.spent >= SLICE_WORK / 2) this.#slicer.defer(this.#nextSlice);
   }
 

@@ -9,7 +9,10 @@ export interface StateCopy {
   readonly data: SnapshotBlob;
 }
 
-/** Stands for the index of a copy that will never be installed. The apply loop then skips all further entries. */
+/**
+ * Stands for the index of a copy that will never be installed, because the server is stopping or has failed. The apply
+ * loop then skips all further entries, which must not be applied to the wrong state.
+ */
 export const NO_COPY = Infinity;
 
 /**
@@ -40,9 +43,9 @@ export class Rebuild {
   }
 
   /**
-   * The apply loop calls this for each entry or snapshot that the log delivers. It waits until the copy is installed,
-   * and ends the rebuild once the log has reached the copy. Resolves to whether the copy already contains `index`,
-   * which the loop must then skip. Both happen at the copy's own index.
+   * Resolves to whether the apply loop must skip `index`, because the copy already contains it. The loop calls this for
+   * each entry or snapshot that the log delivers. It waits until the copy is installed, and ends the rebuild once
+   * `index` has reached the copy's index.
    */
   async advanceTo(index: number): Promise<boolean> {
     const copyIndex = await this.#copyIndex;

@@ -13,7 +13,7 @@ import { CLUSTER_VERSION, FIRST_RULES, versionTooLow } from "../versions.js";
 /** An error's text is cut at this length, because a reply may repeat it for each command of its request. */
 const MAX_CAUSE_LENGTH = 200;
 
-const INVALID =
+const INVALID_COMMAND_MESSAGE =
   "malformed request: the service's isCommand has refused this command. Correct the command, or upgrade the nodes " +
   "if it is of a new kind";
 
@@ -25,12 +25,16 @@ function denialOfThrow(index: number, name: string, cause: unknown): Denial {
   return [index, `the service's ${name} threw for this call (${text}); correct the call or ${name}`, HANDLER_FAILED];
 }
 
-/** Returns the reply that refuses the commands which `isCommand` does not accept, or null if there are none. */
+/**
+ * Returns the reply that refuses the commands which `isCommand` does not accept, or null if there are none. The error
+ * code is HANDLER_FAILED whether `isCommand` returns false or throws.
+ */
 export function refuseInvalid(id: number, isCommand: Check, slots: readonly unknown[]): Reply | null {
   const denials: Denial[] = [];
   for (let index = 0; index < slots.length; index++) {
     try {
-      if (slots[index] !== null && !isCommand(slots[index])) denials.push([index, INVALID, HANDLER_FAILED]);
+      if (slots[index] !== null && !isCommand(slots[index]))
+        denials.push([index, INVALID_COMMAND_MESSAGE, HANDLER_FAILED]);
     } catch (cause) {
       denials.push(denialOfThrow(index, "isCommand", cause));
     }
@@ -62,27 +66,28 @@ export function authorize<C, Q>(id: number, guard: Guard<C, Q> | undefined, requ
 }
 
 /**
- * Returns the reply that refuses the commands which need a higher version than is in force, or null if there are none.
+ * Returns the reply that refuses the commands which need a higher state machine version than the one in force, or null
+ * if there are none. `machine.minRules` returns the version that a command needs.
  */
 export function refuseTooNew<C>(
   id: number,
   machine: Pick<StateMachine<C, unknown>, "minRules" | "followsClusterVersion">,
-  inForce: number,
+  machineVersion: number,
   slots: readonly Slot<C>[],
 ): Reply | null {
-  // `rules` is the state machine version in force, and `minRules` returns the version that a command needs.
-  const rules = Math.max(inForce, FIRST_RULES);
+  // A log without a version entry counts as being of the first version.
+  const version = Math.max(machineVersion, FIRST_RULES);
   // The version of a machine that `followsClusterVersion` is the cluster version. If that is the newest one of this
   // release, no command can need more.
-  if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= CLUSTER_VERSION)) return null;
+  if (machine.minRules === undefined || (machine.followsClusterVersion && version >= CLUSTER_VERSION)) return null;
 
   const denials: Denial[] = [];
   for (const [index, slot] of slots.entries()) {
     try {
       const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
-      if (needed <= rules) continue;
+      if (needed <= version) continue;
       // A denial's third field selects the client's error: `true` means a VersionError, and a string is an error code.
-      denials.push([index, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
+      denials.push([index, versionTooLow(needed, version, machine.followsClusterVersion === true), true]);
     } catch (cause) {
       denials.push(denialOfThrow(index, "minRules", cause));
     }
@@ -94,6 +99,7 @@ export function refuseTooNew<C>(
 export function replyToError(log: ReplicatedLog, error: unknown): Reply {
   if (error instanceof NotLeaderError) return [Status.notLeader, log.id, error.leader];
   if (error instanceof StateMachineError || error instanceof HeapTooSmallError) {
+    // With the list of members, the client can tell when a majority has stopped, and give up.
     return [Status.stopped, log.id, error.message, log.status().members];
   }
   if (error instanceof EncodeError) return [Status.refused, log.id, error.message];

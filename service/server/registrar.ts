@@ -11,8 +11,9 @@ import { SessionShares } from "./session-shares.js";
 import type { Sessions } from "./sessions.js";
 
 /**
- * An entry that opens a session from the reserve carries a limit of this many times `maxSessions`. The leader has
- * already checked the reserve, which is much smaller, so this limit only has to be high enough.
+ * An entry that opens a session names the limit on sessions, which every replica enforces. A session from the reserve
+ * exceeds `maxSessions`, so its entry names this many times that limit. The leader alone enforces the reserve's real
+ * size, which is much smaller.
  */
 const RESERVE_FACTOR = 2;
 
@@ -77,8 +78,8 @@ export class Registrar<C, R> {
           this.shares.note(session as number, token, user);
           return [status, server, [session, idleMs, this.#options.mayPipeline]];
         }
-        // If the entry found no room, its null result became the status "expired". Another client took the free session
-        // first, so queue again.
+        // Here the status "expired" means that the entry found no room (see `Proposer.replyTo`). Another client took
+        // the free session first, so queue again.
         if (reply[0] !== Status.expired) return reply;
       }
 
@@ -87,10 +88,10 @@ export class Registrar<C, R> {
     }
   }
 
-  /** Marks a successful reply to ask the client to end its session, if other clients are waiting for one. */
+  /** Marks a successful reply to ask the client to release its session, if other clients are waiting for one. */
   withReleaseRequest(reply: Reply): Reply {
     if (reply[0] !== Status.ok || !this.queue.takeReleaseRequest()) return reply;
-    // `LEAVE` is the hint that asks for this.
+    // On the wire, the release request is called `LEAVE`.
     return [Status.ok, reply[OkReplyAt.server], reply[OkReplyAt.answers], LEAVE];
   }
 }

@@ -22,13 +22,13 @@ export interface ServerOptions {
   readonly maxRaftState: number;
   /**
    * Makes the size of the log follow the size of the state. Each snapshot writes the whole state, so the next one is
-   * not taken until the log has grown by the size of the last one, even beyond `maxRaftState`. In return, the log
-   * cannot grow freely while a snapshot is written: writes are slowed down if they would outrun it.
+   * not taken until the log has grown by the size of the last one, even beyond `maxRaftState`. The option also bounds
+   * the log: if writes would make it grow too fast while a snapshot is being written, they are slowed down.
    */
   readonly growsWithState?: boolean;
   /**
-   * Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no
-   * limit.
+   * Also take a snapshot after this many entries, because even a small entry takes heap. It has no effect if
+   * `maxRaftState` is -1. Default: no limit.
    */
   readonly maxLogEntries?: number;
   /** The clock and the randomness: those of `simulate`, or `realRuntime()`. */

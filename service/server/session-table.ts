@@ -102,7 +102,8 @@ export class SessionTable implements EvictionPolicy, Iterable<Session> {
    */
   freeResults(): void {
     while (this.#resultBytes > this.#maxResultBytes) {
-      // `sweep` returns the least recently used session whose results have not been evicted since its last use.
+      // `sweep` returns the least recently used session whose results have not been evicted since its last use. It
+      // spares the newest session, which has just cached results that its client still needs.
       const session = this.#sessions.sweep();
       if (session === undefined) return;
       this.#resultBytes -= bytesOf(session.results);
