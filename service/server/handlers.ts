@@ -107,6 +107,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
         this.#joinRetry,
         this.#throttle,
         this.#awaitPrecondition,
+        this.#noteUser,
         this.#annotate,
         this.#checkVersion,
       ],
@@ -205,9 +206,14 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     return held.then(() => this.#checkAccess(write, askHostAgain), this.#onError);
   };
 
-  /** Notes which user the session belongs to, and lets the host amend the commands before they enter the log. */
-  readonly #annotate: Step<Write<C>> = (write, proceed) => {
+  /** Notes which user the session belongs to, so that sessions can be shared fairly among users when they run short. */
+  readonly #noteUser: Step<Write<C>> = (write, proceed) => {
     this.#registrar.shares.note(write.session, write.token, write.caller?.name ?? "");
+    return proceed(write);
+  };
+
+  /** Lets the host amend the commands before they enter the log. */
+  readonly #annotate: Step<Write<C>> = (write, proceed) => {
     const calls = this.host.annotate?.(write.calls, write.caller) ?? write.calls;
     return proceed(calls === write.calls ? write : { ...write, calls });
   };
@@ -240,22 +246,23 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
       write.oldestSeq === undefined
         ? this.#batcher.add([EntryKind.batch, session, this.#proofOf(session, token), firstSeq, calls])
         : this.#sequencer.add(write);
+    return proposed.then((reply) => this.#finishReply(reply, session, firstSeq, calls));
+  }
 
-    const lostResults = this.#state[Internal.lostResults];
-    return proposed.then((reply) => {
-      // `#checkAccess` has made this check before the proposal. But a new leader may not yet have applied the entry
-      // that makes the service refuse such calls, so check again.
-      const refusal = this.#refuseUnserved(calls);
-      if (refusal !== null) return refusal;
+  /** Amends the reply to a write that has been proposed. */
+  #finishReply(reply: Reply, session: number, firstSeq: number, calls: readonly Slot<C>[]): Reply {
+    // `#checkAccess` has made this check before the proposal. But a new leader may not yet have applied the entry that
+    // makes the service stop serving such calls, as when a group becomes sharded. So check again.
+    const refusal = this.#refuseUnserved(calls);
+    if (refusal !== null) return refusal;
 
-      // A reply can carry one hint for the client: "others are writing too", or "release your session". The second
-      // matters more, so it replaces the first.
-      let hinted = this.#writers.mark(reply, session, calls);
-      hinted = this.#registrar.withReleaseRequest(hinted);
+    // A reply can carry one hint for the client: "others are writing too", or "release your session". The second
+    // matters more, so it replaces the first.
+    let hinted = this.#writers.withOthersWriteHint(reply, session, calls);
+    hinted = this.#registrar.withReleaseRequest(hinted);
 
-      // If a result could not be encoded, add the reason.
-      return lostResults.explain(hinted, session, firstSeq);
-    });
+    // If a result could not be encoded, add the reason.
+    return this.#state[Internal.lostResults].explain(hinted, session, firstSeq);
   }
 
   /**
@@ -294,17 +301,20 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   }
 
   /**
-   * Replies with this server's versions (../versions.ts). Another server's poll has no arguments, and is answered at
-   * once. A client asks for the leader's answer, and may name the cluster version that its calls need. The leader then
-   * tries to raise the cluster version to that one before it replies.
+   * Replies with this server's versions (../versions.ts). There are two kinds of caller:
+   * - Another server sends no arguments, and is answered at once.
+   * - A client sends `[true, neededClusterVersion?]`, which only the leader answers. The leader first tries to raise
+   *   the cluster version to the one that the client needs.
    */
   #reportVersions(args: unknown): Reply | Promise<Reply> {
     const report = (): Reply => [Status.ok, this.id, this.#upgrader.report()];
-    const [isForLeader, needed] = Array.isArray(args) ? (args as unknown[]) : [];
-    if (isForLeader !== true) return report();
+    const [isFromClient, neededClusterVersion] = Array.isArray(args) ? (args as unknown[]) : [];
+    if (isFromClient !== true) return report();
 
     return this.#afterVersionsApplied(() =>
-      isCount(needed) ? this.#upgrader.riseTo(needed).then(report, this.#onError) : report(),
+      isCount(neededClusterVersion)
+        ? this.#upgrader.riseTo(neededClusterVersion).then(report, this.#onError)
+        : report(),
     );
   }
 

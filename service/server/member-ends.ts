@@ -12,13 +12,15 @@ export function otherEnds(
   { votersOnly = false } = {},
 ): readonly (ClientEnd | undefined)[] {
   const { servers, me } = options;
-  // By default, a server's id is its position in `servers`, and a member's endpoint is looked up there by its id.
+  // By default, a server's id is its position in `servers`.
   const { ids = servers.map((_, i) => i) } = options;
-  const { endOf = (member) => servers[ids.indexOf(member.id)] } = options;
+  const configuredEndOf = (member: { readonly id: number }): ClientEnd | undefined => servers[ids.indexOf(member.id)];
+  const { endOf = configuredEndOf } = options;
 
   // A user's own consensus engine may not support membership changes. Its members are then the configured servers.
   if (log.members === undefined) return servers.filter((_, i) => i !== me);
 
-  const others = log.members().latest.members.filter(({ id, isVoter }) => id !== log.id && (isVoter || !votersOnly));
-  return others.map((member) => endOf(member));
+  const others = log.members().latest.members.filter(({ id }) => id !== log.id);
+  const wanted = votersOnly ? others.filter(({ isVoter }) => isVoter) : others;
+  return wanted.map((member) => endOf(member));
 }

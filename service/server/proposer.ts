@@ -29,6 +29,9 @@ import { FIRST_RULES, limitsUnder, type Upgrader } from "../versions.js";
  */
 const LOG_TIME_REFRESH_FRACTION = 1 / 6;
 
+/** The results of commands are encoded when they are cached, so a reply takes them as they are. */
+const alreadyEncoded = <T>(result: T): T => result;
+
 export interface ProposerOptions<C, R> {
   readonly rsm: Rsm<Entry<C>, Results>;
   readonly state: Sessions<C, R>;
@@ -120,8 +123,8 @@ export class Proposer<C, R> {
    */
   readonly replyTo = (results: Results): Reply => {
     if (results === null) return [Status.expired, this.#log.id];
-    // `firstResults` keeps as many results as fit into one reply. They are already encoded, so they need no conversion.
-    return [Status.ok, this.#log.id, firstResults(results, (result) => result)];
+    // Send as many of the results as fit into one reply. The client asks again for the rest.
+    return [Status.ok, this.#log.id, firstResults(results, alreadyEncoded)];
   };
 
   /**

@@ -80,8 +80,7 @@ export class QueryHandler<Q, A> {
     const { runtime } = leader;
     this.#slices = new QuerySlices(runtime.clock);
     this.#sharedBarrier = oncePerTick(runtime, () => this.#runBarrier());
-    // There is no work to share here, only the wait. `MICROTASK` is a promise that is already resolved.
-    this.#waitForTickEnd = oncePerTick(runtime, () => MICROTASK);
+    this.#waitForTickEnd = oncePerTick(runtime, doNothing);
     this.#historicalBarrier = oncePerTick(runtime, () =>
       leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#runBarrier(),
     );
@@ -114,8 +113,11 @@ export class QueryHandler<Q, A> {
       return [Status.ok, leader.id, results.map((result) => copyResult(result ?? null)), unanswered];
     };
 
-    const confirmed = read.calls.every(this.#isUrgent) ? leader.confirmLeadership() : undefined;
-    return confirmed?.then(answer, () => null) ?? null;
+    if (!read.calls.every(this.#isUrgent)) return null;
+    const confirmed = leader.confirmLeadership();
+    if (!confirmed) return null;
+    // If the confirmation fails, `handle` will find the right refusal.
+    return confirmed.then(answer, () => null);
   }
 
   /**
@@ -151,11 +153,18 @@ export class QueryHandler<Q, A> {
   #answer(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
     const before = workDone();
-    const retry = (): Reply | Promise<Reply> => leader.authorize(read) ?? this.handle(read);
-    // If the host must first prepare for these queries, it returns a promise, and the request is then handled anew.
-    const prepared = leader.host.prepare?.(read.calls)?.then(() => leader.whenReadable(retry));
+    // If the host must first prepare for these queries, it returns a promise.
+    const preparing = leader.host.prepare?.(read.calls);
+    // Charge for the preparation, and for the fixed cost of the reply. Each answer is charged when it is computed.
     this.#slices.charge(REPLY_WORK + read.calls.length + workDone() - before);
-    return prepared ?? (read.isLongPoll ? this.#answerLongPoll(read) : this.#answerAll(read));
+
+    if (preparing) return preparing.then(() => this.#startOver(read));
+    return read.isLongPoll ? this.#answerLongPoll(read) : this.#answerAll(read);
+  }
+
+  /** Handles a request anew after a wait, from the check of its permissions on. */
+  #startOver(read: Read<Q>): Reply | Promise<Reply> {
+    return this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.handle(read));
   }
 
   async #runBarrier(): Promise<Reply | null> {
@@ -181,14 +190,17 @@ export class QueryHandler<Q, A> {
     // Tell the transport that this request may wait indefinitely. `onRest` is the deprecated name of `onParked`.
     const onParked = caller?.onParked ?? caller?.onRest;
     onParked?.call(caller);
-    return result.then((late): Reply | Promise<Reply> => {
-      if (late === ASK_AGAIN) return [Status.retry, this.#leader.id];
-      // A recall is a result that cancels the client's watches, because this replica has diverged. It shows no data, so
-      // it need not wait until the state is readable.
-      if (this.#leader.host.isRecall?.(late) === true) return this.#replyAfterWriters(late);
-      // The caller may lose its permissions while a long poll waits.
-      return this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late));
-    });
+    return result.then((late) => this.#finishLongPoll(read, late));
+  }
+
+  /** Replies to a long poll that has waited for its result. */
+  #finishLongPoll(read: Read<Q>, result: A): Reply | Promise<Reply> {
+    if (result === ASK_AGAIN) return [Status.retry, this.#leader.id];
+    // A result that only cancels the client's watches shows no data, so it needs none of the checks below.
+    if (this.#leader.host.isRecall?.(result) === true) return this.#replyAfterWriters(result);
+
+    // The caller may have lost its permissions while the poll waited.
+    return this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(result));
   }
 
   /**
@@ -197,6 +209,7 @@ export class QueryHandler<Q, A> {
    */
   readonly #replyAfterWriters = (result: A): Promise<Reply> => {
     const reply = this.#replyOne(result);
+    // `#answer` charged the fixed cost to the slice in which the poll began. The reply is sent in another slice.
     const work = REPLY_WORK + workOf(result);
     const send = (): Reply => this.#chargeForReply(reply, work);
     return this.#waitForTickEnd().then(() => (this.#slices.isOpen ? send() : this.#slices.defer(send)));
@@ -245,6 +258,9 @@ export class QueryHandler<Q, A> {
     return unanswered.length === 0 ? [Status.ok, id, results] : [Status.ok, id, results, unanswered];
   }
 }
+
+/** `MICROTASK` is a promise that is already resolved. */
+const doNothing = (): Promise<void> => MICROTASK;
 
 /** Returns a function whose callers share one run of `work`, which begins at the end of their event-loop tick. */
 function oncePerTick<T>({ atTurnEnd }: Runtime, work: () => Promise<T>): () => Promise<T> {

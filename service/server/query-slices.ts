@@ -63,10 +63,16 @@ export class QuerySlices {
     });
   }
 
+  #nextQueue(): RoundRobinQueue<() => void> {
+    if (this.#urgent.length === 0) return this.#ordinary;
+    if (this.#ordinary.length === 0) return this.#urgent;
+    const isFirstHalf = this.#slicer.spent < SLICE_WORK / 2;
+    return isFirstHalf ? this.#urgent : this.#ordinary;
+  }
+
   readonly #nextSlice = (): void => {
     while (this.isOpen) {
-      const isUrgent = this.#urgent.length > 0 && (this.#slicer.spent < SLICE_WORK / 2 || this.#ordinary.length === 0);
-      const job = (isUrgent ? this.#urgent : this.#ordinary).shift();
+      const job = this.#nextQueue().shift();
       if (job === undefined) return;
       // Charge every deferred job a minimum, so that jobs that answer no query also use up the time slice.
       this.charge(QUERY_WORK);

@@ -86,8 +86,8 @@ export function refuseTooNew<C>(
     try {
       const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
       if (needed <= version) continue;
-      // A denial's third field selects the client's error: `true` means a VersionError, and a string is an error code.
-      denials.push([index, versionTooLow(needed, version, machine.followsClusterVersion === true), true]);
+      const message = versionTooLow(needed, version, /* isCluster */ machine.followsClusterVersion === true);
+      denials.push([index, message, /* isVersion */ true]);
     } catch (cause) {
       denials.push(denialOfThrow(index, "minRules", cause));
     }

@@ -63,12 +63,13 @@ export class Registrar<C, R> {
       const refusal = proposer.refuseUnlessLeader();
       if (refusal !== null) return refusal;
 
-      const hasRoom = (hasQueued || this.queue.isEmpty) && state.hasRoom(maxSessions, proposer.logTime());
-      if (hasRoom || this.shares.mayUseReserve(user)) {
+      const isFirstInLine = hasQueued || this.queue.isEmpty;
+      const getsFreeSession = isFirstInLine && state.hasRoom(maxSessions, proposer.logTime());
+      if (getsFreeSession || this.shares.mayUseReserve(user)) {
         const open = (max: number): Promise<Reply> => proposer.propose([EntryKind.open, token, max], proposer.replyTo);
-        const opening = hasRoom
+        const opening = getsFreeSession
           ? open(maxSessions)
-          : this.shares.whileOpening(user, open(RESERVE_FACTOR * maxSessions));
+          : this.shares.countWhileOpening(user, open(RESERVE_FACTOR * maxSessions));
         const reply = await opening;
 
         // Wake the next waiting client too, because many sessions may have become idle together.

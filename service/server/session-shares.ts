@@ -9,7 +9,7 @@ const PRUNE_INTERVAL_MS = 1000;
 
 /** Users are noted only once this fraction of `maxSessions` is in use. */
 const NOTE_FROM_FRACTION = 1 / 4;
-/** With this many times `maxSessions` noted, many of the noted sessions must have ended, so they are pruned at once. */
+/** The noted sessions are pruned at once if their number reaches `maxSessions` times this, because many have ended. */
 const PRUNE_AT_FACTOR = 2;
 
 interface OpenSessions {
@@ -21,7 +21,7 @@ interface OpenSessions {
 export class SessionShares {
   readonly #table: OpenSessions;
   readonly #clock: Clock;
-  /** The known sessions of each user, and its registrations from the reserve that are in progress. */
+  /** How many sessions each user holds. A session that is being opened from the reserve already counts. */
   readonly #counts: Shares;
   readonly #known = new Map<number, { readonly token: string; readonly user: string }>();
   /** The number of registrations from the reserve that are in progress. */
@@ -57,12 +57,13 @@ export class SessionShares {
     const heldByOthers = total - held;
     if (heldByOthers <= held) return false;
 
+    // The reserve is a quarter of the limit. A user who has sessions already may hold at most half of its free part.
     const inUse = this.#table.size + this.#opening;
     return fitsReserve(limit, inUse, held, /* amount */ 1);
   }
 
   /** Counts a registration from the reserve until it has ended. */
-  async whileOpening<T>(user: string, registration: Promise<T>): Promise<T> {
+  async countWhileOpening<T>(user: string, registration: Promise<T>): Promise<T> {
     this.#opening++;
     this.#counts.change(user, 1);
     try {

@@ -37,7 +37,7 @@ export class WriterTracker {
   }
 
   /** Marks the successful reply to a large request with `OTHERS_WRITE`, if another session has written recently. */
-  mark(reply: Reply, session: number, commands: readonly unknown[]): Reply {
+  withOthersWriteHint(reply: Reply, session: number, commands: readonly unknown[]): Reply {
     if (reply[0] !== Status.ok) return reply;
 
     const otherAtMs = session === this.#lastSession ? this.#otherAtMs : this.#lastAtMs;
