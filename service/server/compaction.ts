@@ -184,7 +184,7 @@ export class Compaction {
       ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isUnthrottled)
       : joinChunks(chunks);
     try {
-      // The log itself decides how many of the compacted entries it keeps for lagging followers.
+      // The log may keep some of the compacted entries for lagging followers (consensus/core/log-retention.ts).
       await this.#log.saveSnapshot(index, this.#countWritten(stream, signal));
     } catch (error) {
       // The signal aborts if a restore or a rebuild replaces the state, which makes this snapshot pointless.

@@ -43,12 +43,16 @@ export function openOldSnapshot<C>(bytes: Uint8Array, chunks: SnapshotChunks, fo
     timeMs: 0,
     // A stored limit of 0 means no limit.
     limits: [0, 0, 0],
+    // The converter may be a user's JavaScript, which can leave out either field despite the type.
     readSessions: () => [...(converted.sessions ?? [])],
     machineChunks: converted.parts ?? chunks,
   };
 }
 
-/** Release 0.1 kept both limits by evicting whole sessions in LRU order, whether they were idle or not. */
+/**
+ * Release 0.1 evicted whole sessions in LRU order, whether they were idle or not. It did so both when there were too
+ * many sessions, and when their cached results were too large.
+ */
 export class OldEvictionPolicy implements EvictionPolicy {
   readonly #table: SessionTable;
 

@@ -29,8 +29,11 @@ interface Header {
   readonly limits: WrittenLimits;
 }
 
-/** The fields of the header chunk. From cluster version 2 on, a tag with the cluster version precedes them. */
-type HeaderFields = [machineVersion: number, sessionChunks: number, timeMs: number, ...limits: WrittenLimits];
+/**
+ * The fields of the header chunk. `rules` is the state machine version, and `chunkCount` counts the chunks of sessions.
+ * From cluster version 2 on, a tag with the cluster version precedes them.
+ */
+type HeaderFields = [rules: number, chunkCount: number, timeMs: number, ...limits: WrittenLimits];
 
 // ---- writing --------------------------------------------------------------------------------------------------------
 
@@ -43,7 +46,10 @@ interface LiveSession {
   readonly results: readonly Result[];
 }
 
-/** A point-in-time copy of a session. It shares the list of results, which is copy-on-write. */
+/**
+ * A point-in-time copy of a session, which becomes a `SessionRow` when it is encoded. Unlike a row, it is cheap to
+ * make, because it shares the list of results, which is copy-on-write.
+ */
 type SessionCopy = readonly [id: number, token: string, last: number, usedAtMs: number, results: readonly Result[]];
 
 /** Returns all chunks of a snapshot. It captures the header and the sessions at once, and not when it is iterated. */
@@ -101,11 +107,11 @@ export function openSnapshot(
   machineChunks: Iterable<Uint8Array>,
 ): OpenedSnapshot {
   const [cluster, fields] = splitClusterTag(decodePooled(header) as unknown[]);
-  const [rules, sessionChunks, timeMs, ...limits] = fields as HeaderFields;
+  const [rules, chunkCount, timeMs, ...limits] = fields as HeaderFields;
 
   const readSessions = (): SessionRow[] => {
     const rows: SessionRow[] = [];
-    for (let i = 0; i < sessionChunks; i++) rows.push(...(decodePooled(takeChunk()) as SessionRow[]));
+    for (let i = 0; i < chunkCount; i++) rows.push(...(decodePooled(takeChunk()) as SessionRow[]));
     return rows;
   };
   return { versions: { cluster, rules }, timeMs, limits, readSessions, machineChunks };

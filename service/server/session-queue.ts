@@ -14,7 +14,8 @@ export const WAKE_SLICE = 256;
 export class SessionQueue {
   readonly #clock: Clock;
   /**
-   * Waiting clients that were woken but found no free session. They are woken again before all others, in LIFO order.
+   * Waiting clients that were woken but found no free session. They keep their place before all others. It is a stack,
+   * because the client that was woken last was at the very front, and returns there.
    */
   readonly #front: (() => void)[] = [];
   readonly #waiting = new Queue<() => void>();
@@ -34,7 +35,7 @@ export class SessionQueue {
     return this.#queuedCount + this.#toWake.length === 0;
   }
 
-  /** The number of clients that still wait for a reason to be woken, which those in `#toWake` already have. */
+  /** The number of waiting clients, without those that `wakeAll` is about to wake. */
   get #queuedCount(): number {
     return this.#front.length + this.#waiting.length;
   }
@@ -65,6 +66,7 @@ export class SessionQueue {
 
     // If an earlier call is still waking clients, its next slice is already scheduled, and wakes these too.
     if (this.#slicer.isWaiting(this.#wakeSlice)) return;
+    // Otherwise begin now, with a full allowance of `WAKE_SLICE` clients.
     this.#slicer.renew();
     this.#wakeSlice();
   }

@@ -43,11 +43,10 @@ export class SessionTable implements EvictionPolicy, Iterable<Session> {
 
   /**
    * Returns the session and marks it as most recently used. Returns undefined if it does not exist or the token is
-   * wrong.
+   * wrong. A null token means that the leader has already verified the client's token.
    */
   touch(id: number, token: Proof, timeMs: number): Session | undefined {
     const session = this.#sessions.get(id);
-    // A null token means that the leader has already verified the client's token.
     if (session === undefined || (token !== null && session.token !== token)) return undefined;
 
     session.usedAtMs = timeMs;
@@ -67,6 +66,7 @@ export class SessionTable implements EvictionPolicy, Iterable<Session> {
    * evict the next client.
    */
   open(id: number, token: string, maxSessions: number, timeMs: number): boolean {
+    // A full table "has room" only if its oldest session is idle.
     while (this.size >= maxSessions && this.hasRoom(maxSessions, timeMs)) this.dropOldest();
     if (this.size >= maxSessions) return false;
 
