@@ -8,32 +8,32 @@
 //
 // The state is not always readable (state-access.ts):
 // - A large entry *pauses* halfway, so that the event loop can run (apply-slices.ts).
-// - A *restore* loads a snapshot, either this server's own at its start, or the leader's.
+// - A *restore* loads a snapshot, either this server's own at its start, or the leader's (restorer.ts).
 // - A *rebuild* replaces a state that has diverged from the other replicas by a copy of another server's (rebuild.ts).
 //
-// compaction.ts decides when to take a snapshot.
+// compaction.ts decides when to take a snapshot. From a start or a restore until the server has caught up with the log,
+// it is *loading*, and heap-guard.ts checks that the state fits into the heap.
 
 import {
   allowShadowing,
   assert,
   CALL_OPTIONS,
   checkOptions,
-  HeapTooSmallError,
   Internal,
   InvalidArgumentError,
   SnapshotBlob,
   type CallOptions,
-  type Runtime,
   type Steps,
 } from "../../runtime/index.js";
 import { Gate, NotLeaderError, type ApplyMsg, type LogOptions, type ReplicatedLog } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/internal.js";
-import { OverloadedError, StateMachineError, StoppedError } from "../errors.js";
-import { openChunks, SnapshotChunks } from "../snapshot-chunks.js";
+import { OverloadedError, StoppedError } from "../errors.js";
 import type { Replicated } from "../state-machine.js";
 import { ApplySlices } from "./apply-slices.js";
 import { Compaction } from "./compaction.js";
+import { failed } from "./machine-failure.js";
 import { NO_COPY, Rebuild, type RebuildSource, type StateCopy } from "./rebuild.js";
+import { Restorer, type SnapshotOrigin } from "./restorer.js";
 import type { MakeLog, ServerOptions } from "./rsm-options.js";
 import { StateAccess } from "./state-access.js";
 import { Waiters } from "./waiters.js";
@@ -61,9 +61,9 @@ export class Rsm<E, R> {
   /** @internal Holds the writes of clients while this server leads and its log has reached its bound. */
   readonly [Internal.gate]: Gate;
   /** @internal Makes readers of the state wait until a paused entry, a restore or a rebuild has finished. */
-  readonly [Internal.access] = new StateAccess(() => this.#unfinishedChange ?? this.#rebuild?.done ?? null);
+  readonly [Internal.access] = new StateAccess(() => this.#obstacleToReading);
   readonly #machine: Replicated<E, R>;
-  readonly #runtime: Runtime;
+  readonly #restorer: Restorer;
   /** Divides the applying of entries into time slices, between which the event loop runs. */
   readonly #slices: ApplySlices;
   readonly #compaction: Compaction;
@@ -77,33 +77,39 @@ export class Rsm<E, R> {
   [Internal.onApplied]: (() => void) | undefined;
   /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
   #restoring: Promise<void> | null = null;
-  /** The snapshot that `#restoring` reads, once it is open. */
-  #chunksBeingRestored: SnapshotChunks | null = null;
   /** The replacement of a diverged state that is in progress (see `rebuild`), or null. */
   #rebuild: Rebuild | null = null;
   #failure: Error | null = null;
 
   /**
    * Starts a server of the log that applies its entries to `machine`. All options are passed on to the log. A subclass
-   * may add its own, but `sendsChecksums` and `onBadSnapshot` are reserved.
+   * may add its own, but must not name them `sendsChecksums` or `onBadSnapshot`, which kvraft itself passes.
    * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
    */
   constructor(machine: Replicated<E, R>, options: ServerOptions & Pick<LogOptions, "sendsChecksums">) {
-    const { servers: peers, persister, maxRaftState, engine = makeRaft } = options;
+    const { servers: peers, persister, maxRaftState, runtime, engine = makeRaft } = options;
     checkMaxRaftState(maxRaftState);
     this.#machine = machine;
-    this.#runtime = options.runtime;
+    this.#restorer = new Restorer({
+      machine,
+      runtime,
+      // The first restore begins below, before the log exists.
+      logBytes: () => this.log?.stateSize() ?? 0,
+      isStopped: () => this.log.status().killed,
+    });
     this.#slices = new ApplySlices(
-      this.#runtime,
+      runtime,
       () => this.log.status(),
       () => this.log.stateSize(),
     );
+
     this.#compaction = new Compaction(this, machine, options, () => this.#snapshotOrFail());
     const { isFull } = this.#compaction;
-    this[Internal.gate] = new Gate(this.#runtime.clock, () => isFull() && this.log.getState().isLeader);
+    this[Internal.gate] = new Gate(runtime.clock, () => isFull() && this.log.getState().isLeader);
+
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
     this.#waiters = new Waiters({
-      clock: this.#runtime.clock,
+      clock: runtime.clock,
       maxBytes: this.#maxPendingBytes,
       getState: () => this.log.getState(),
       hasFailed: () => this.#failure !== null,
@@ -113,7 +119,7 @@ export class Rsm<E, R> {
     const { snapshot } = persister.load();
     if (snapshot !== null) {
       this.#lastApplied = snapshot.index;
-      this.#restoring = this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with") ?? null;
+      this.#restoring = this.#restore(snapshot.data, snapshot.index, "own");
       // Avoid an unhandled rejection: the apply loop and pending reads await this promise and get its error.
       this.#restoring?.catch(() => {});
     }
@@ -149,6 +155,11 @@ export class Rsm<E, R> {
     return this.#restoring ?? this.#slices.applying;
   }
 
+  /** Like `#unfinishedChange`, but it also covers a rebuild, during which the state may be whole but wrong. */
+  get #obstacleToReading(): Promise<void> | null {
+    return this.#unfinishedChange ?? this.#rebuild?.done ?? null;
+  }
+
   /** @internal See `ApplySlices.isBacklogged`. */
   get isBacklogged(): boolean {
     return this.#slices.isBacklogged;
@@ -160,8 +171,8 @@ export class Rsm<E, R> {
   }
 
   /**
-   * @internal The leader, unless that is this server. A server that is being rebuilt may lead for a moment, but serves
-   * nothing.
+   * @internal The server to which clients are redirected during a rebuild: the leader, or null if that is this server.
+   * This server may still lead for a moment, but serves nothing.
    */
   get [Internal.otherLeader](): number | null {
     const leader = this.log.leaderHint();
@@ -221,6 +232,7 @@ export class Rsm<E, R> {
    */
   async read<T>(query: () => T, options?: CallOptions): Promise<T> {
     checkOptions("read", options, CALL_OPTIONS);
+    // During a rebuild the read is refused below, so it need not wait for a barrier.
     if (this.#rebuild === null) await this.log.readBarrier(options);
 
     // The server may fail or begin a rebuild at any time. So check before each wait for a readable state (`refuse`),
@@ -237,10 +249,10 @@ export class Rsm<E, R> {
 
   /**
    * Resolves once entries are accepted again after an OverloadedError, or this server stops leading. The caller must
-   * then call `submit`, which wakes the next waiter. Waking one at a time avoids a thundering herd.
+   * then call `submit`, which wakes the next caller of `drained`. Waking one at a time avoids a thundering herd.
    */
   drained(): Promise<void> {
-    return this.#waiters.drained();
+    return this.#waiters.waitUntilDrained();
   }
 
   /**
@@ -260,7 +272,7 @@ export class Rsm<E, R> {
 
   /** @internal */
   get [Internal.progress](): Progress {
-    return { restored: this.#chunksBeingRestored?.[Internal.progress] ?? 0, savedBytes: this.#compaction.writtenBytes };
+    return { restored: this.#restorer.progress, savedBytes: this.#compaction.writtenBytes };
   }
 
   /** @internal See `Compaction.isInHurry`. */
@@ -275,6 +287,7 @@ export class Rsm<E, R> {
    */
   rebuild(source: RebuildSource): Promise<void> {
     if (this.#rebuild === null) this[Internal.access].reportDivergence();
+    // Test again, because a listener of that report could itself have begun a rebuild.
     this.#rebuild ??= this.#beginRebuild(source);
 
     // Fail the pending proposals, and abort the long reads that still use a view of the wrong state.
@@ -284,11 +297,11 @@ export class Rsm<E, R> {
   }
 
   #beginRebuild(source: RebuildSource): Rebuild {
-    const copyIndex = this.#replaceState(source);
+    const replacing = this.#replaceState(source);
     const onDone = (): void => {
       this.#rebuild = null;
     };
-    return new Rebuild(copyIndex, onDone);
+    return new Rebuild(replacing, onDone);
   }
 
   /** Fetches and installs the copy. Resolves to the last index that it covers, or to `NO_COPY` if there is none. */
@@ -326,7 +339,7 @@ export class Rsm<E, R> {
     try {
       if (this.#restoring !== null) await this.#restoring;
       this.#restoring = null;
-      this.#chunksBeingRestored = null;
+      this.#restorer.end();
 
       const { applyCh } = this.log;
       for await (const first of applyCh) {
@@ -345,8 +358,12 @@ export class Rsm<E, R> {
             () => `entry ${index} was delivered out of order, after entry ${this.#lastApplied}`,
           );
 
-          const unfinished = message.type === "command" ? this.#apply(message) : this.#install(toStateCopy(message));
-          if (unfinished !== undefined) await unfinished;
+          if (message.type === "command") {
+            const paused = this.#apply(message);
+            if (paused !== undefined) await paused;
+          } else {
+            await this.#install(toStateCopy(message));
+          }
         }
         this.#onRunEnded();
       }
@@ -390,8 +407,7 @@ export class Rsm<E, R> {
   #onRunEnded(): void {
     this.#slices.onRunEnded(this.#lastApplied);
 
-    // While this server loads its state and catches up with the log, it checks that the state fits into the heap. Stop
-    // those checks once it has caught up, or at once if the log cannot tell.
+    // Stop the heap checks once this server has caught up with the log, or at once if the log cannot tell.
     if (this.#slices.heapGuard.isLoading) {
       const isBehind = this.log.lag?.().isCurrent === false;
       if (!isBehind) this.#slices.heapGuard.endLoad();
@@ -405,63 +421,22 @@ export class Rsm<E, R> {
 
   /** Replaces the state by the leader's snapshot, or by the copy that a rebuild has fetched. */
   async #install({ index: last, data }: StateCopy): Promise<void> {
-    this.#restoring = this.#restore(data, last, `the snapshot up to entry ${last}`) ?? null;
+    this.#restoring = this.#restore(data, last, "received");
     await this.#restoring;
     this.#restoring = null;
-    this.#chunksBeingRestored = null;
+    this.#restorer.end();
     this.#lastApplied = last;
 
     // The snapshot may or may not include the pending proposals up to its index. Their results are unavailable anyway.
     this.#waiters.abandonUpTo(last);
   }
 
-  /**
-   * Restores a snapshot that ends with the entry `index`. Returns a promise only if the restore is asynchronous. `name`
-   * describes the snapshot in an error.
-   */
-  #restore(data: SnapshotBlob, index: number, name: string): void | Promise<void> {
+  /** Restores a snapshot that ends with the entry `index`. Returns a promise, or null if it has finished already. */
+  #restore(data: SnapshotBlob, index: number, origin: SnapshotOrigin): Promise<void> | null {
     this[Internal.access].endViews();
     this.#slices.heapGuard.beginLoad(index);
     this.#compaction.onRestore(index, data.length);
-
-    // The constructor restores this server's own snapshot before it creates the log.
-    const isOwnSnapshot = this.log === undefined;
-    const restoreMachine = (chunks: SnapshotChunks): void | Promise<void> => {
-      this.#chunksBeingRestored = chunks;
-      chunks[Internal.isOwnSnapshot] = isOwnSnapshot;
-      // As the chunks are read, the runtime checks that the state, and the log that follows it, will fit into the heap.
-      const makeHeapCheck = this.#runtime[Internal.guardHeap];
-      chunks[Internal.guardHeap](makeHeapCheck, () => this.log?.stateSize() ?? 0);
-      return this.#machine.restore(chunks, index);
-    };
-    const fail = (cause: unknown): never => {
-      throw failed(`restore ${name}`, cause);
-    };
-    return data.isInMemory
-      ? this.#restoreFromMemory(data, restoreMachine, fail)
-      : this.#restoreFromDisk(data, restoreMachine, fail);
-  }
-
-  #restoreFromMemory(data: SnapshotBlob, restoreMachine: RestoreMachine, fail: Fail): void | Promise<void> {
-    // The state machine may restore synchronously or not, so its error may be thrown or be a rejection.
-    try {
-      const chunks = new SnapshotChunks(data, this.#runtime);
-      // Now only `chunks` holds the bytes, if they are also on disk, and frees them as the state grows.
-      data.release();
-      const restoring = restoreMachine(chunks);
-      if (restoring instanceof Promise) return restoring.catch(fail);
-    } catch (cause) {
-      fail(cause);
-    }
-  }
-
-  #restoreFromDisk(data: SnapshotBlob, restoreMachine: RestoreMachine, fail: Fail): Promise<void> {
-    const isStreamed = this.#machine[Internal.streamsRestore] === true;
-    const opened = openChunks(data, this.#runtime, isStreamed);
-    // Stopping the server closes the snapshot file, so a read error after that is no failure of the state machine.
-    const onError = (cause: unknown): Promise<never> =>
-      this.log.status().killed ? Promise.reject(new StoppedError("this server was stopped")) : fail(cause);
-    return opened.then(restoreMachine).then(() => data.release(), onError);
+    return this.#restorer.restore(data, index, origin);
   }
 
   // ---- failures -----------------------------------------------------------------------------------------------------
@@ -492,20 +467,8 @@ export class Rsm<E, R> {
   }
 }
 
-/** Passes a snapshot's chunks to the state machine. */
-type RestoreMachine = (chunks: SnapshotChunks) => void | Promise<void>;
-/** Throws the error that says which snapshot could not be restored. */
-type Fail = (cause: unknown) => never;
-
 function toStateCopy(message: ApplyMsg & { type: "snapshot" }): StateCopy {
   return { index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) };
-}
-
-/** Wraps what the state machine has thrown in a StateMachineError. A lack of heap keeps its own error. */
-function failed(what: string, cause: unknown): Error {
-  if (cause instanceof HeapTooSmallError) return cause;
-  const why = cause instanceof Error ? cause.message : String(cause);
-  return new StateMachineError(`the state machine failed to ${what}: ${why}`, cause);
 }
 
 // A user's subclass may have a property of its own with the name of this internal getter.

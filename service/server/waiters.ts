@@ -35,7 +35,7 @@ export class Waiters<R> {
   readonly #options: WaitersOptions;
   readonly #byIndex = new RingMap<Waiter<R>>();
   #bytes = 0;
-  /** The callers of `drained`, woken in FIFO order when the backpressure ends. */
+  /** The callers of `waitUntilDrained`, woken in FIFO order when the backpressure ends. */
   readonly #heldProposers = new Queue<() => void>();
   /** Spreads the rejections after a change of term over several ticks. */
   readonly #rejectionSlicer: TimeSlicer;
@@ -136,14 +136,14 @@ export class Waiters<R> {
   }
 
   /** Resolves when it is the caller's turn to propose again. */
-  drained(): Promise<void> {
+  waitUntilDrained(): Promise<void> {
     if (!this.isOverloaded()) return Promise.resolve();
     return new Promise((resolve) => this.#heldProposers.push(resolve));
   }
 
   /**
-   * Wakes the next caller of `drained`, if there is room for an entry. That caller's proposal wakes the one after it. A
-   * failure or a loss of leadership breaks this chain, so then all callers are woken at once.
+   * Wakes the next caller of `waitUntilDrained`, if there is room for an entry. That caller's proposal wakes the one
+   * after it. A failure or a loss of leadership breaks this chain, so then all callers are woken at once.
    */
   wakeProposers(): void {
     if (this.#heldProposers.length === 0 || this.isOverloaded()) return;
