@@ -1,16 +1,13 @@
 // On the leader, puts a client session's pipelined requests (sent without awaiting earlier replies) into the log in
 // order, as ordinary batches that a replica of any release applies.
 //
-// A batch is a list of *slots* with consecutive sequence numbers. A slot holds a command or null. The replicas treat a
-// null slot like any other (sessions.ts), so its effect depends on its sequence number:
-// - If that number has been applied, the slot is a duplicate, and repeats the cached result.
-// - If not, the slot uses up the number, which cancels the command that has it.
+// A session caches only the results of its last batch (sessions.ts). Suppose that commands 1 and 2 have no reply yet,
+// and a request brings command 3. A batch with just that command would evict the results of 1 and 2, which the client
+// may still retry. So the sequencer *pads* the batch with a null for each: [null, null, 3]. The replicas take the nulls
+// for duplicates of 1 and 2, and keep their results.
 //
-// The sequencer needs the first effect, because a session caches only the results of its last batch. For example,
-// commands 1 and 2 have no reply yet, and a request brings command 3. Its batch is [null, null, 3], which keeps the
-// results of 1 and 2 in the cache, in case the client retries them.
-//
-// The sequencer must avoid the second effect. So it proposes that batch only when one of these holds:
+// That works only if 1 and 2 are applied first. A null for a command that is not applied yet *cancels* that command,
+// which is how a client withdraws one. So the sequencer proposes a padded batch only when one of these holds:
 // - Commands 1 and 2 are applied.
 // - They are certain to be applied first: the log is Raft, their entry is of this term, and their results are small.
 //   The size matters because the replicas stop applying a batch once its results fill a reply.
@@ -69,6 +66,10 @@ interface Run<C> {
   safeTerm: number | null;
 }
 
+/** An entry is either applied, and its requests have their replies, or there is a reply that says what went wrong. */
+type Outcome = typeof APPLIED | Reply;
+const APPLIED = "applied";
+
 interface SequencerOptions<C, R> {
   readonly clock: Clock;
   readonly log: ReplicatedLog;
@@ -93,6 +94,7 @@ export class Sequencer<C, R> {
   add({ session, token, firstSeq, oldestSeq = firstSeq, calls }: Write<C>): Promise<Reply> {
     return new Promise((resolve, reject) => {
       const waiter = { firstSeq, oldestSeq, calls, resolve, reject };
+      // The token may be wrong, or this may be a new leader that has not applied the session's opening yet.
       if (!this.#options.state.isOwner(session, token)) return resolve(this.#sendAgain);
 
       const hasJoined = this.#join(session, waiter);
@@ -103,8 +105,9 @@ export class Sequencer<C, R> {
   /** Adds a request to a run, with the parked ones that follow it. Returns false if an earlier request is missing. */
   #join(session: number, first: Waiter<C>): boolean {
     let run = this.#runs.get(session);
-    if (run?.nextSeq !== first.firstSeq) {
-      if (!this.#needsNoEarlierEntry(session, first)) return false;
+    // A request that does not continue the session's run must begin a new one.
+    if (run === undefined || run.nextSeq !== first.firstSeq) {
+      if (!this.#isIndependent(session, first)) return false;
       run = { session, waiters: [], nextSeq: first.firstSeq, oldestSeq: first.oldestSeq, proposed: 0, safeTerm: null };
       this.#runs.set(session, run);
     }
@@ -144,8 +147,11 @@ export class Sequencer<C, R> {
     return this.#options.proposer.replyTo([]);
   }
 
-  /** Whether each command before a request is applied, or the client has stopped waiting for all of them. */
-  #needsNoEarlierEntry(session: number, { firstSeq, oldestSeq }: Waiter<C>): boolean {
+  /**
+   * Whether a request can be proposed regardless of the entries in flight. That is so if its batch needs no padding, or
+   * if all commands before it are applied.
+   */
+  #isIndependent(session: number, { firstSeq, oldestSeq }: Waiter<C>): boolean {
     const awaitsNoEarlierReply = firstSeq === oldestSeq;
     if (awaitsNoEarlierReply) return true;
 
@@ -173,8 +179,8 @@ export class Sequencer<C, R> {
     const { log, proposer } = this.#options;
     const first = run.waiters[0] as Waiter<C>;
     const { term } = log.getState();
-    const needsNoEarlierEntry = this.#needsNoEarlierEntry(run.session, first);
-    if (!needsNoEarlierEntry && run.safeTerm !== term) return false;
+    const isIndependent = this.#isIndependent(run.session, first);
+    if (!isIndependent && run.safeTerm !== term) return false;
 
     const group = firstGroup(run.waiters);
     const commands = group.flatMap(({ calls }) => calls);
@@ -182,38 +188,41 @@ export class Sequencer<C, R> {
     // The token is null, because `add` has verified it.
     const batch: Batch<C> = [EntryKind.batch, run.session, null, first.oldestSeq, slots];
 
-    // The proposal's outcome is the null that this callback returns once the entry is applied, or else a refusal.
-    const replyToGroup = (results: Results): null => {
+    const replyToGroup = (results: Results): typeof APPLIED => {
       for (const { firstSeq, calls, resolve } of group) {
         const from = firstSeq - first.oldestSeq;
         resolve(proposer.replyTo(results?.slice(from, from + calls.length) ?? null));
       }
-      return null;
+      return APPLIED;
     };
 
-    // `outcome` is null, and no promise, if the log cannot take the entry at once.
-    const outcome = proposer.appendNow(batch, replyToGroup);
-    run.safeTerm = outcome !== null && this.#willBeAppliedWhole(run.session, commands) ? term : null;
-    // An entry that waits for the log may be appended in a later term, when the entries before it are gone. So it may
-    // wait there only if it depends on none of them.
-    if (outcome === null && !needsNoEarlierEntry) return false;
+    let outcome = proposer.appendNow(batch, replyToGroup);
+    if (outcome !== null) {
+      // The entry is in the log.
+      run.safeTerm = this.#willBeAppliedWhole(run.session, commands) ? term : null;
+    } else {
+      // The log cannot take the entry at once. An entry that waits for the log may be appended in a later term, when
+      // the entries before it are gone. So it may wait there only if it depends on none of them.
+      run.safeTerm = null;
+      if (!isIndependent) return false;
+    }
 
     run.waiters.splice(0, group.length);
-    void this.#awaitOutcome(run, group, outcome ?? proposer.proposeCommands(batch, replyToGroup));
+    outcome ??= proposer.proposeCommands(batch, replyToGroup);
+    void this.#awaitOutcome(run, group, outcome);
     return true;
   }
 
-  /**
-   * Waits for a proposed entry, and then continues the run. `outcome` resolves to null if the entry was applied, in
-   * which case its requests already have their replies. Otherwise it resolves to the reply that says what went wrong.
-   */
-  async #awaitOutcome(run: Run<C>, group: readonly Waiter<C>[], outcome: Promise<Reply | null>): Promise<void> {
+  /** Waits for a proposed entry, and then continues the run. */
+  async #awaitOutcome(run: Run<C>, group: readonly Waiter<C>[], pending: Promise<Outcome>): Promise<void> {
     run.proposed++;
     try {
-      const refusal = await outcome;
-      // If the log refuses the entry, it may still accept each request alone.
-      const reply = refusal?.[0] === Status.refused ? this.#sendAgain : refusal;
-      if (reply !== null) for (const { resolve } of group) resolve(reply);
+      const outcome = await pending;
+      if (outcome !== APPLIED) {
+        // The status "refused" means that the log cannot encode the entry. It may still accept each request alone.
+        const reply = outcome[0] === Status.refused ? this.#sendAgain : outcome;
+        for (const { resolve } of group) resolve(reply);
+      }
     } catch (error) {
       for (const { reject } of group) reject(error);
     }
@@ -231,7 +240,8 @@ export class Sequencer<C, R> {
     // A batch ends early once its results fill a reply, so both the repeated and the new results must be small.
     const cachedResults = state[Internal.sessionOf](session)?.results ?? [];
     if (bytesOf(cachedResults) > MAX_REPEATED_BYTES) return false;
-    // A cancelled command (null) may have a result of any size, from an earlier copy of its request.
+    // `commands` has no padding, so a null is a command that the client has cancelled. It may have a result of any
+    // size, from an earlier copy of its request.
     return commands.every((command) => command !== null && hasSmallResult(command));
   }
 }

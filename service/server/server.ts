@@ -14,7 +14,7 @@ import { handlerOptionsOf, maxVersionsOf, type ServiceOptions } from "./options.
 import type { RebuildSource } from "./rebuild.js";
 import { Rsm, type Progress } from "./rsm.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
-import type { Frozen, WaitLimits } from "./state-access.js";
+import type { Frozen, WaitHooks } from "./state-access.js";
 import { NO_LIMITS, type StateLimits } from "../state-machine.js";
 import { FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader, type Versions } from "../versions.js";
 import { supports } from "../features.js";
@@ -58,16 +58,23 @@ export class ReplicatedService<C, R, Q, A> {
   readonly [Internal.isBatching]: boolean;
 
   constructor(options: ServiceOptions<C, R, Q, A>) {
+    // Unknown options are refused, except for a subclass, which may have options of its own.
     const handlerOptions = handlerOptionsOf(options, /* isSubclass */ new.target !== ReplicatedService);
-    const { stateMachine, rules: newestRules = FIRST_RULES, old: oldFormat, watch: wrapState } = options;
-    const { sessionIdleMs: idleMs = SESSION_IDLE_MS, limits = NO_LIMITS, runtime } = options;
+    const { stateMachine, sessionIdleMs: idleMs = SESSION_IDLE_MS, limits = NO_LIMITS, runtime } = options;
     const maxVersions = maxVersionsOf(options);
 
-    this.#state = new Sessions<C, R>(stateMachine, { newestRules, idleMs, ...(oldFormat && { old: oldFormat }) });
-    // §8: the no-op at the start of a term lets a new leader answer reads, and commit what it inherits, at once.
+    // `rules` is the newest state machine version, and `old` converts the data of release 0.1.
+    const { rules = FIRST_RULES, old } = options;
+    this.#state = new Sessions<C, R>(stateMachine, { newestRules: rules, idleMs, ...(old && { old }) });
+
+    // As in §8 of the Raft paper, a no-op at the start of a term lets a new leader answer reads, and commit what it
+    // inherits, at once.
     const config = { ...options.config, noopOnElection: true };
     const sendsChecksums = (): boolean => supports(this.#state.clusterVersion, "transferChecksums");
-    this.#rsm = new Rsm(wrapState?.(this.#state) ?? this.#state, { ...options, config, sendsChecksums });
+    // The option `watch` may wrap the state, to observe the calls to it.
+    const { watch } = options;
+    const observedState = watch?.(this.#state) ?? this.#state;
+    this.#rsm = new Rsm(observedState, { ...options, config, sendsChecksums });
     this.raft = this.#rsm.log;
 
     const { electionTimeoutMaxMs } = resolveReplicaConfig(config);
@@ -80,6 +87,8 @@ export class ReplicatedService<C, R, Q, A> {
     this[HANDLERS] = new Handlers(handlerOptions, parts, isBatching);
     this.service = this[HANDLERS].serve();
   }
+
+  // ---- status -------------------------------------------------------------------------------------------------------
 
   /** The number of open client sessions. */
   get sessions(): number {
@@ -103,6 +112,7 @@ export class ReplicatedService<C, R, Q, A> {
    * longer.
    */
   get isCaughtUp(): boolean {
+    // A custom log may not report its lag, and then counts as having none.
     return !this.isRestoring && (this.raft.lag?.().ms ?? 0) <= this.#lagLimitMs;
   }
 
@@ -110,6 +120,7 @@ export class ReplicatedService<C, R, Q, A> {
    * Stricter than `isCaughtUp`: a leader is known, and this server has applied up to the leader's last reported commit.
    */
   get isCurrent(): boolean {
+    // A custom log may not report its lag, and then counts as current.
     const { isCurrent = true, ms = 0 } = this.raft.lag?.() ?? {};
     return isCurrent && ms <= this.#lagLimitMs && !this.isRestoring;
   }
@@ -124,6 +135,8 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.isRestoring;
   }
 
+  // ---- access to the state, for the node that hosts this service ----------------------------------------------------
+
   /** @internal Whether the state may be read: no snapshot is being restored, and no entry is half applied. */
   get isReadable(): boolean {
     return this.#rsm[Internal.access].isReadable;
@@ -137,10 +150,10 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal See `StateAccess.whenReadable`. */
   whenReadable(read: () => void): void;
   /** @internal */
-  whenReadable<T>(read: () => T | Promise<T>, limits: WaitLimits<T>): T | Promise<T>;
+  whenReadable<T>(read: () => T | Promise<T>, limits: WaitHooks<T>): T | Promise<T>;
   /** @internal */
-  whenReadable(read: () => unknown, limits?: WaitLimits<unknown>): unknown {
-    return this.#rsm[Internal.access].whenReadable(read, limits as WaitLimits<unknown>);
+  whenReadable(read: () => unknown, limits?: WaitHooks<unknown>): unknown {
+    return this.#rsm[Internal.access].whenReadable(read, limits as WaitHooks<unknown>);
   }
 
   /** @internal See `StateAccess.freeze`. */
@@ -163,6 +176,8 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#state;
   }
 
+  // ---- comparing and repairing replicas -----------------------------------------------------------------------------
+
   /**
    * @internal Makes every replica hash its state, and resolves to the index of that log entry. Rejects as `Rsm.submit`
    * does.
@@ -181,6 +196,8 @@ export class ReplicatedService<C, R, Q, A> {
   rebuild(source: RebuildSource): Promise<void> {
     return this.#rsm.rebuild(source);
   }
+
+  // ---- reads and snapshots ------------------------------------------------------------------------------------------
 
   /** @internal See `Rsm.onApplied`. */
   set [Internal.onApplied](listener: (() => void) | undefined) {
@@ -217,7 +234,12 @@ export class ReplicatedService<C, R, Q, A> {
     this.#rsm[Internal.hurrySnapshots](isInHurry);
   }
 
-  /** Proposes a command of the server itself, if it is the leader. This is fire-and-forget: errors are ignored. */
+  // ---- the server's own commands, and its life cycle ----------------------------------------------------------------
+
+  /**
+   * Proposes a command of the server itself, if it is the leader. This is fire-and-forget: errors are ignored, and the
+   * command is dropped under backpressure.
+   */
   protected propose(command: C): void {
     this.#rsm.submit([EntryKind.plain, command]).catch(() => {});
   }
@@ -237,7 +259,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** Starts the part that raises the versions in the log, up to `max`, once all members support them. */
   #startUpgrader(options: ServiceOptions<C, R, Q, A>, max: Versions, electionTimeoutMaxMs: number): Upgrader {
-    const wasEmpty = this.raft.status().lastIndex === 0;
+    const startedWithEmptyLog = this.raft.status().lastIndex === 0;
     return new Upgrader({
       clock: options.runtime.clock,
       log: this.raft,
@@ -245,10 +267,11 @@ export class ReplicatedService<C, R, Q, A> {
       method: `${options.name}.${Method.rules}`,
       pollTimeoutMs: Math.max(electionTimeoutMaxMs, MIN_POLL_TIMEOUT_MS),
       max,
-      // A node with several consensus groups tells each what the others know of the cluster version. A lone service has
-      // only its own log to go by.
-      view: options.clusterView ?? { isNew: () => wasEmpty, reachedVersion: () => FIRST_CLUSTER_VERSION },
+      // The view says whether this node is new, and which cluster version its other consensus groups have reached. A
+      // lone service has no other groups, and is new if it started with an empty log.
+      view: options.clusterView ?? { isNew: () => startedWithEmptyLog, reachedVersion: () => FIRST_CLUSTER_VERSION },
       inForce: () => this.versions,
+      // Whether the state is still empty.
       isEmpty: () => this.lastApplied === 0,
       readBarrier: () => this.#rsm.read(() => null),
       propose: ({ cluster, rules }) => this.#rsm.submit([EntryKind.rules, ...clusterTag(cluster), rules]),

@@ -68,8 +68,8 @@ export interface SessionsOptions<C> {
   /** Converts the entries and snapshots that release 0.1 wrote. */
   readonly old?: OldFormat<C>;
   /**
-   * Maximum bytes of cached command results. Numeric results are not counted. Beyond it, results are evicted in LRU
-   * order.
+   * Maximum bytes of cached command results ("answers"). Numeric results are not counted. Beyond it, results are
+   * evicted in LRU order.
    */
   readonly maxAnswerBytes?: number;
   /** A session that has been idle for this long may be evicted for a new one. */
@@ -81,7 +81,8 @@ export const SESSION_IDLE_MS = 30_000;
 
 /** The work of decoding a command and caching its result, as it is charged to the current time slice. */
 const COMMAND_WORK = 2;
-const MAX_RESULT_BYTES = 64 << 20;
+/** The default limit on the cached results of all sessions together. */
+const DEFAULT_CACHE_BYTES = 64 << 20;
 /** An entry applies no more commands once its results have this size. All replicas must agree on it. */
 const MAX_ENTRY_RESULT_BYTES = 16 << 20;
 
@@ -112,9 +113,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   constructor(machine: StateMachine<C, R>, options: SessionsOptions<C> = {}) {
     this.#machine = machine;
+    // Some state machines, such as the key/value store, use the cluster version as their own version.
     this.#maxMachineVersion = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
     this.#oldFormat = options.old ?? PLAIN_FORMAT;
-    this.#sessions = new SessionTable(options.idleMs ?? SESSION_IDLE_MS, options.maxAnswerBytes ?? MAX_RESULT_BYTES);
+    this.#sessions = new SessionTable(options.idleMs ?? SESSION_IDLE_MS, options.maxAnswerBytes ?? DEFAULT_CACHE_BYTES);
     this.#oldEviction = new OldEvictionPolicy(this.#sessions);
   }
 
@@ -177,13 +179,15 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /** @internal Like `apply`, but as a generator, which yields wherever the caller may pause for the event loop. */
-  *[Internal.applyInSteps](stored: Entry<C>, { index, term }: LogPosition): Steps<Results> {
-    const entry = inCurrentFormat(stored, this.#machineVersion, this.#oldFormat);
+  *[Internal.applyInSteps](written: Entry<C>, { index, term }: LogPosition): Steps<Results> {
+    const entry = inCurrentFormat(written, this.#machineVersion, this.#oldFormat);
     const context = { index, term, rules: this.#machineVersion, limits: this.#limits };
 
     switch (entry[0]) {
-      case EntryKind.batch:
-        return (yield* this.#applyBatches([entry], context))[0] as Results;
+      case EntryKind.batch: {
+        const resultsByBatch = yield* this.#applyBatches([entry], context);
+        return resultsByBatch[0] as Results;
+      }
       case EntryKind.bundle:
         return yield* this.#applyBatches(entry[BundleEntryAt.batches], context);
       case EntryKind.open:
@@ -191,7 +195,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.end:
         return this.#end(entry[EndEntryAt.session], entry[EndEntryAt.token]);
       case EntryKind.pass:
-        // A no-op, which serves as the read barrier in the read mode "log".
+        // A no-op. With the option `readMode: "log"`, the leader commits one before it answers queries.
         return [];
       case EntryKind.compare:
         this[Internal.onCompare]?.(index, entry[CompareEntryAt.isUrgent]);
@@ -277,7 +281,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         } else if (command === null) {
           results[i] = null;
         } else {
-          // Pause if the time slice is used up. Only a state machine that has `stepsOf` allows a pause within an entry.
+          // The apply loop runs in time slices (apply-slices.ts). `charge` counts work against the current slice, and
+          // `mustPause` says if that is used up. Only a state machine that has `stepsOf` allows a pause within an
+          // entry.
           if (mustPause() && machine[Internal.stepsOf] !== undefined) yield;
           this[Internal.newCommands]++;
           charge(COMMAND_WORK);
@@ -285,6 +291,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
           // A long command comes as steps, between which it can pause too.
           const steps = machine[Internal.stepsOf]?.(command, context);
           const returned = steps === undefined ? machine.apply(command, context) : yield* steps;
+          // Encode the result for the cache. If that fails, the result is "lost": it becomes null, and the reason is
+          // noted.
           results[i] = this[Internal.lostResults].toCached(session.id, firstSeq + i, returned);
         }
 
@@ -340,23 +348,24 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** @internal `restore` also takes a snapshot that is still on disk. */
   readonly [Internal.streamsRestore] = true;
 
+  /** Restores a snapshot. Its first chunks have a header and the sessions, and the rest are the state machine's. */
   restore(chunks: SnapshotChunks): void | Promise<void> {
-    return chunks[Internal.isBuffered] ? this.#restore(chunks, () => chunks.take()) : this.#restoreFromDisk(chunks);
+    return chunks[Internal.isBuffered] ? this.#restoreWith(chunks, () => chunks.take()) : this.#restoreFromDisk(chunks);
   }
 
   async #restoreFromDisk(chunks: SnapshotChunks): Promise<void> {
-    const ownChunks = await takeSessionChunks(chunks);
+    const sessionChunks = await takeSessionChunks(chunks);
     // A state machine that cannot stream its chunks from disk needs all of them in memory first.
     if (this.#machine[Internal.streamsRestore] !== true) await chunks[Internal.prefetch](/* isAll */ true);
-    return this.#restore(chunks, () => ownChunks.shift() as Uint8Array);
+    return this.#restoreWith(chunks, () => sessionChunks.shift() as Uint8Array);
   }
 
-  /** `take` returns the next of the chunks that precede the state machine's. */
-  #restore(chunks: SnapshotChunks, take: () => Uint8Array): void | Promise<void> {
-    const first = take();
+  /** `takeChunk` returns the header, and then each chunk of sessions. `chunks` then has the state machine's left. */
+  #restoreWith(chunks: SnapshotChunks, takeChunk: () => Uint8Array): void | Promise<void> {
+    const first = takeChunk();
     const { versions, timeMs, limits, readSessions, machineChunks } = chunks.isOld
       ? openOldSnapshot(first, chunks, this.#oldFormat)
-      : openSnapshot(first, take, chunks);
+      : openSnapshot(first, takeChunk, chunks);
     this.#checkVersions(versions, "the snapshot");
     const rows = readSessions();
 

@@ -11,8 +11,8 @@ export interface Frozen<T> {
   readonly signal: AbortSignal;
 }
 
-/** Limits the wait of a reader that has a caller to answer. */
-export interface WaitLimits<T> {
+/** Hooks with which a reader can cut its wait short, because it has a caller to answer. */
+export interface WaitHooks<T> {
   /** Called before each wait. Any result but null is returned in place of the read's. */
   readonly refuse?: () => T | Promise<T> | null;
   /**
@@ -24,7 +24,7 @@ export interface WaitLimits<T> {
   readonly onError?: (error: unknown) => T;
 }
 
-const IN_BACKGROUND: WaitLimits<void> = { onError: () => {} };
+const IN_BACKGROUND: WaitHooks<void> = { onError: () => {} };
 
 export type ReadableState = Pick<StateAccess, "isReadable" | "whenReadable" | "freeze">;
 
@@ -52,17 +52,17 @@ export class StateAccess {
    * promise.
    */
   whenReadable(read: () => void): void;
-  whenReadable<T>(read: () => T | Promise<T>, limits: WaitLimits<T>): T | Promise<T>;
-  whenReadable(read: () => unknown, limits: WaitLimits<unknown> = IN_BACKGROUND): unknown {
+  whenReadable<T>(read: () => T | Promise<T>, hooks: WaitHooks<T>): T | Promise<T>;
+  whenReadable(read: () => unknown, hooks: WaitHooks<unknown> = IN_BACKGROUND): unknown {
     const change = this.#changeInProgress();
     if (change === null) return read();
 
-    const refusal = limits.refuse?.() ?? null;
+    const refusal = hooks.refuse?.() ?? null;
     if (refusal !== null) return refusal;
 
-    const wait = limits.timed?.() ?? change;
-    const retry = (): unknown => this.whenReadable(read, limits);
-    return wait.then(retry, limits.onError);
+    const wait = hooks.timed?.() ?? change;
+    const retry = (): unknown => this.whenReadable(read, hooks);
+    return wait.then(retry, hooks.onError);
   }
 
   /**
@@ -74,8 +74,9 @@ export class StateAccess {
   }
 
   /**
-   * Calls `listener` when the state turns out to be wrong, just before its views end. It is for readers that outlive an
-   * installed snapshot, as watches do. Returns a function that removes the listener.
+   * Calls `listener` when the state turns out to be wrong, just before its views end. A watch needs this: it
+   * continues after a snapshot is installed, but must be cancelled if what it has reported may be wrong. Returns a
+   * function that removes the listener.
    */
   onDiverged(listener: () => void): () => void {
     this.#divergenceListeners.add(listener);

@@ -14,6 +14,8 @@ import {
 } from "../entries.js";
 import type { Reply } from "../messages.js";
 
+// ---- requests -------------------------------------------------------------------------------------------------------
+
 /** A request with commands. A command that the client has cancelled is null. */
 export interface Write<C> {
   readonly kind: "write";
@@ -34,15 +36,16 @@ export interface Read<Q> {
   /** Whether the request has a single query, which may wait a long time for its result, as a watch does. */
   readonly isLongPoll: boolean;
   /**
-   * Whether the server may turn an ordinary query into a long poll, for example a read of a key that is due to expire.
-   * It is false for a client of release 0.6.0 or older. That client would send its next writes meanwhile, and they
-   * would overtake the query.
+   * Whether the server may make an ordinary query wait, which the client then resends as a long poll. For example, a
+   * read of a key whose TTL has run out waits until the key is deleted. It is false for a client of release 0.6.0 or
+   * older, which would send its next writes meanwhile, so that they would overtake the query.
    */
   readonly mayHold: boolean;
 }
 
 /** Checks the form of a request. Its commands are checked one by one afterwards, so that a bad one fails alone. */
 export function parseWrite<C>(args: unknown, caller: Caller | undefined): Write<C> {
+  // `REQUEST` has the checks of the four usual fields. A pipelined request has `oldestSeq` as a fifth.
   const isPipelined = Array.isArray(args) && args.length === REQUEST.length + 1;
   const fields = parseFields(isPipelined ? args.slice(0, -1) : args, REQUEST);
   const [session, token, firstSeq, slots] = fields as RequestArgs<unknown>;
@@ -55,18 +58,23 @@ export function parseWrite<C>(args: unknown, caller: Caller | undefined): Write<
 
 export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery: Check): Read<Q> {
   const [queries, longPollFlag, undefinedAt] = Array.isArray(args) ? (args as unknown[]) : [];
-  const calls = parseList(Array.isArray(undefinedAt) ? withUndefined(queries, undefinedAt) : queries, isQuery) as Q[];
+  // A list cannot hold undefined on the wire. So a client sends such queries as null, and lists their positions.
+  const original = Array.isArray(undefinedAt) ? withUndefined(queries, undefinedAt) : queries;
+  const calls = parseList(original, isQuery) as Q[];
 
-  // The flag is true for a long poll. For an ordinary read it is null, or false from a client of 0.6.0 or older.
-  return { kind: "read", calls, caller, isLongPoll: longPollFlag === true, mayHold: longPollFlag !== false };
+  // For an ordinary read, the flag is null. Clients of 0.6.0 or older send false instead, which identifies them.
+  const isLongPoll = longPollFlag === true;
+  const isOldClient = longPollFlag === false;
+  return { kind: "read", calls, caller, isLongPoll, mayHold: !isOldClient };
 }
 
-/** A list cannot hold undefined on the wire. So a client sends such queries as null, and lists their positions. */
 function withUndefined(queries: unknown, positions: readonly unknown[]): unknown {
   if (!Array.isArray(queries)) return queries;
   const absent = new Set(positions);
   return queries.map((query: unknown, position) => (absent.has(position) ? undefined : query));
 }
+
+// ---- middleware -----------------------------------------------------------------------------------------------------
 
 type Next<T> = (request: T) => Reply | Promise<Reply>;
 /**

@@ -61,6 +61,9 @@ const JUMP_MS = 1000;
 const REFRESH_MS = 1000;
 const MAX_AGE_MS = 60_000;
 
+/** A time is a whole number of milliseconds. A voter without a wall clock answers null instead. */
+const isTime = (answer: unknown): answer is number => isCount(answer);
+
 export class WallClocks {
   readonly #options: WallClockOptions;
   #bounds: Bounds | undefined;
@@ -75,8 +78,8 @@ export class WallClocks {
   }
 
   /**
-   * Whether the last poll is recent enough for `latestMs`. One of an earlier term is not, because that term may have
-   * ended with a pause of the machine, which stops both its clocks.
+   * Whether the last poll is recent enough for `latestMs`. A poll from an earlier term never counts as recent: that
+   * term may have ended because the machine was paused, and a pause stops both of its clocks.
    */
   get isFresh(): boolean {
     const bounds = this.#bounds;
@@ -107,12 +110,18 @@ export class WallClocks {
     return Math.abs(wallMs - monotonicMs) > JUMP_MS;
   }
 
-  /** The total time for which this server's machine has been suspended. */
+  /**
+   * The total time for which this server's machine has been suspended. The monotonic clock misses that time, so the
+   * expiry of leases counts its downtime anew when this grows.
+   */
   get suspendedMs(): number {
     return this.#options.runtime.suspendedMs?.() ?? 0;
   }
 
-  /** Starts a poll if the last one is old, or if a clock was set. */
+  /**
+   * Starts a poll if the last one is old, or if this server's two clocks have moved apart since it ended. This reacts
+   * to much smaller differences than `hasJumped`, because a needless poll does no harm.
+   */
   refresh(): void {
     if (this.#needsPoll()) void this.poll();
   }
@@ -122,8 +131,8 @@ export class WallClocks {
 
     const [monotonicMs, wallMs] = this.#elapsedSince(this.#bounds.ended);
     const isOld = !this.isFresh || monotonicMs > REFRESH_MS;
-    const wasClockSet = Math.abs(wallMs - monotonicMs) > TOLERANCE_MS;
-    return isOld || wasClockSet;
+    const haveClocksMovedApart = Math.abs(wallMs - monotonicMs) > TOLERANCE_MS;
+    return isOld || haveClocksMovedApart;
   }
 
   /** Returns an upper bound of the present time, or 0 if there is none. It calls `refresh`. */
@@ -146,8 +155,13 @@ export class WallClocks {
     return done;
   }
 
-  /** Ends the poll in progress: adopts its best bounds so far, if any, clears its timer, and resolves its promise. */
+  /** Call this when the server stops. It ends the poll in progress, so that no timer is left. */
   close(): void {
+    this.#endPoll();
+  }
+
+  /** Adopts the poll's best bounds so far, if any, clears its timer, and resolves its promise. */
+  #endPoll(): void {
     if (this.#timer !== undefined) this.#options.runtime.clock.clearTimeout(this.#timer);
     this.#bounds = this.#candidate ?? this.#bounds;
     this.#poll?.resolve();
@@ -161,7 +175,7 @@ export class WallClocks {
     const { leadingTerm, method, runtime, voters } = this.#options;
     const term = leadingTerm();
     // A candidate means that a majority has answered, and the other voters have had the rest of a round to do so.
-    if (this.#candidate !== undefined || term === 0) return this.close();
+    if (this.#candidate !== undefined || term === 0) return this.#endPoll();
 
     const poll = this.#poll;
     const others = voters();
@@ -174,16 +188,16 @@ export class WallClocks {
       answers.push(answer);
       if (answers.length < majority) return;
 
-      // A voter without a wall clock answers null. The majority with the lowest times shows at most `latestMs`, and the
+      // The majority with the lowest times shows at most `latestMs`, and the
       // majority with the highest times shows at least `earliestMs`.
-      const times = answers.filter(isCount).sort((a, b) => a - b);
+      const times = answers.filter(isTime).sort((a, b) => a - b);
       const latestMs = times[majority - 1] ?? 0;
       const earliestMs = times.at(-majority) ?? 0;
       this.#candidate = { term, began, latestMs, ended: this.#now(), earliestMs };
 
       const haveAllAnswered = answers.length >= voterCount;
       const doClocksAgree = latestMs > 0 && latestMs - earliestMs <= TOLERANCE_MS;
-      if (haveAllAnswered || doClocksAgree) this.close();
+      if (haveAllAnswered || doClocksAgree) this.#endPoll();
     };
 
     if (others.length > 0) this.#timer = runtime.clock.setTimeout(this.#round, ROUND_MS);
