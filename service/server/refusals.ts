@@ -33,8 +33,9 @@ export function refuseInvalid(id: number, isCommand: Check, slots: readonly unkn
   const denials: Denial[] = [];
   for (let index = 0; index < slots.length; index++) {
     try {
-      if (slots[index] !== null && !isCommand(slots[index]))
+      if (slots[index] !== null && !isCommand(slots[index])) {
         denials.push([index, INVALID_COMMAND_MESSAGE, HANDLER_FAILED]);
+      }
     } catch (cause) {
       denials.push(denialOfThrow(index, "isCommand", cause));
     }
