@@ -109,7 +109,8 @@ export class JobClock {
   }
 
   /**
-   * Notes that the job has begun to go by this clock. From now on, a poll without a majority leaves the time as it is.
+   * Notes that the job has begun to go by this clock. From now on, a poll without a majority leaves the time as it is,
+   * unless that time is behind the job's last run.
    */
   establish(): void {
     this.#isEstablished = true;

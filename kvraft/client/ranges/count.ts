@@ -43,8 +43,8 @@ async function countPages(client: StoreClient, span: Span, nextOptions: () => Se
   let reader = new PageReader(client, LIST, range, undefined);
   await reader.next(nextOptions());
 
-  // A page of one key usually comes with the total. If it does not, the server is old, so read the range again without
-  // a limit (0), until the total is known:
+  // A page of one key usually comes with the total. If it does not, the server or the cluster version is old, so read
+  // the range again without a limit (0), until the total is known:
   //
   // - A server up to release 0.7.0 reports the total with a page of the maximum size.
   // - In cluster version 1 no page has it, and the reader counts all keys itself.

@@ -95,7 +95,7 @@ export class Watches {
 
   /** Returns the store's next revision, and finds out whether the cluster has streams. */
   async probe(prefix: string, options: InternalCallOptions): Promise<number> {
-    // A query for the changes from revision 0 is a probe. It returns no changes, and a new server appends a flag.
+    // A query for the changes from revision 0 is a probe. If the cluster has streams, the reply carries a flag.
     const [next, , streamsFlag] = await query(this.client, [QueryKind.changes, prefix, 0], options);
     // The stream for a store without shards records the answer. A sharded store always has streams.
     this.streams.plain.onProbe(streamsFlag === HAS_STREAMS);

@@ -15,8 +15,8 @@ export interface SavedPage<T> {
 }
 
 /**
- * Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects first, if
- * the snapshot must save those items one by one and not as part of a page.
+ * Joins leaves into pages of about `maxBytes`. `unpack` may turn some records of a leaf into objects first. The store
+ * does so for leased items with long keys, which a snapshot must save one by one (key-refs.ts).
  */
 export function* savedPages<T extends MapItem>(
   leaves: Iterable<Leaf<T>>,
