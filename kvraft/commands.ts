@@ -400,7 +400,7 @@ export type ListResult = readonly [
   /**
    * If a replica's state is found to differ from the others', the cluster issues a *recall*: a notice that data up to
    * `revision` may have been served wrongly. This field has the last recall. If its `index` rises between two pages,
-   * the client starts the list over.
+   * a list at or before that revision must start over.
    */
   recall?: readonly [index: number, revision: number],
 ];

@@ -1,7 +1,7 @@
 // The results of the queries `sizes` and `leases`, with which the command line surveys a store: it pages through the
 // sizes of the keys, or through the leases. Each page shows the latest revision, so no compaction can interrupt a
 // survey. A key or lease that stays unchanged meanwhile appears exactly once. The exception is a lease without keys,
-// which may appear twice.
+// which may appear more than once.
 
 import type { Int64 } from "./etcd-commands.js";
 

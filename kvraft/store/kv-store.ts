@@ -114,8 +114,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   readonly #watchers: Watchers;
   #evictedRevisions = 0;
   /**
-   * etcd's Compact frees the history only down to this size, which the Clerk's reads may rely on. The first Compact
-   * sets it. Until then it is Infinity, so that nothing is freed.
+   * etcd's Compact frees the history only down to this size, which the Clerk's reads may rely on. Each Compact sets
+   * it. Before the first it is Infinity, so that nothing is freed.
    */
   #minHistoryBytes = Infinity;
   #keys = new Keyspace();

@@ -41,8 +41,8 @@ export function* applyTransaction(
   const ops = conditionsHeld ? then : otherwise;
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
 
-  // The dry run finds any refusal other than for the store's total size, such as a missing lease or a value that is too
-  // large. Cluster version 1 has no dry runs.
+  // The dry run finds refusals such as a missing lease or a value that is too large. It ignores the limits of the whole
+  // store: its bytes, its heap and its number of keys. Cluster version 1 has no dry runs.
   const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
   if (dryOps !== null) {
     const dryResult = yield* runBranch(store, ops, withoutStoreLimits(context), conditionsHeld, dryOps);
