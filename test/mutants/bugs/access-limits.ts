@@ -45,7 +45,7 @@ export const accessLimitMutants: readonly Mutant[] = [
   {
     name: "foreign-empty-leases-listed",
     bug: "a user learns the ids of other users' empty leases, and can then revoke them",
-    edits: [["kvraft/server/survey-pages.ts", ' && (prefix === "" || isCallers(lease))', ""]],
+    edits: [["kvraft/server/survey-pages.ts", ' && (prefix === "" || isOwnedByCaller(lease))', ""]],
     scripts: ["test/tools/cli/survey-commands.test.ts"],
   },
   {

@@ -95,7 +95,7 @@ export const accessMutants: readonly Mutant[] = [
     bug: "a client can write in the session of another one, whose number it can guess",
     edits: [
       [
-        "service/server/sessions.ts",
+        "service/server/session-table.ts",
         "if (session === undefined || (token !== null && session.token !== token)) return undefined;",
         "if (session === undefined) return undefined;",
       ],
@@ -183,7 +183,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "attached-to-anothers-lock",
     bug: "a user attaches its key to the lease of a lock that it may not write",
-    edits: [["kvraft/server/lease-guard.ts", "checked.has(id) ?", "checked.size >= 0 ?"]],
+    edits: [["kvraft/server/lease-guard.ts", "isDedicated && checked.has(id)", "isDedicated"]],
     scripts: ["test/kvraft/leases/lease-guard.test.ts"],
   },
   {
@@ -195,13 +195,13 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "foreign-key-takes-the-lease",
     bug: "a key is attached to a lease whose owner may not write it",
-    edits: [["kvraft/server/lease-guard.ts", " ?? ofAttachment(caller, op)", ""]],
+    edits: [["kvraft/server/lease-guard.ts", " ?? checkAttachments(caller, op)", ""]],
     scripts: ["test/kvraft/leases/lease-guard.test.ts"],
   },
   {
     name: "lease-judged-before-catch-up",
     bug: "a new leader allows everything for a lease that it has not applied",
-    edits: [["kvraft/server/lease-guard.ts", "(isCurrent() ||", "(true ||"]],
+    edits: [["kvraft/server/lease-guard.ts", "if (isCurrent())", "if (true)"]],
     scripts: ["test/kvraft/leases/lease-guard.test.ts"],
   },
   {
@@ -231,7 +231,13 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "watch-checked-once",
     bug: "a waiting watch is not checked again when it is answered",
-    edits: [["service/server/queries.ts", "this.#leader.authorize(read) ?? ", ""]],
+    edits: [
+      [
+        "service/server/queries.ts",
+        "this.#leader.authorize(read) ?? this.#replyAfterWriters",
+        "this.#replyAfterWriters",
+      ],
+    ],
     scripts: ["test/security/restarts.test.ts"],
   },
   {

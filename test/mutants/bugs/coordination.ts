@@ -2,7 +2,6 @@ import { INCREMENT_STEP } from "../../../kvraft/internal.js";
 import type { Edit, Mutant } from "../mutant.js";
 
 const HISTORY = "kvraft/store/history/history.ts";
-const KEEPER = "kvraft/server/term-expiry.ts";
 const LEASE = "kvraft/client/leases/lease.ts";
 const LEASES = "kvraft/store/leases/leases.ts";
 const LOCK = "kvraft/client/locks/lock.ts";
@@ -84,7 +83,7 @@ const leaseMutants: readonly Mutant[] = [
     "Promise.resolve(this.store.apply(op as WriteOp, { rules: this.versions.rules, limits: this.limits }))",
   ]),
   seen("lease-ends-with-its-leader", "a new leader ends all leases at once", 400, [
-    KEEPER,
+    "kvraft/server/deadline-scans.ts",
     "time.inheritedDeadlineOf(lease)",
     "time.startedAt",
   ]),
@@ -97,8 +96,8 @@ const leaseMutants: readonly Mutant[] = [
   ),
   seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [
     WRITER,
-    "this.#change(item, own, bytes, context, lease)",
-    "this.#change(item, own, bytes, context, lease || item.lease)",
+    "(item, stored, bytes, context, lease)",
+    "(item, stored, bytes, context, lease || item.lease)",
   ]),
 ];
 
@@ -122,8 +121,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("transaction-checks-nothing", "a transaction writes although others have changed what it read", 400, [
     "kvraft/client/transactions/transactor.ts",
-    "[OpKind.transaction, conditions, ops, []]",
-    "[OpKind.transaction, [], ops, []]",
+    "[OpKind.transaction, conditions, thenOps,",
+    "[OpKind.transaction, [], thenOps,",
   ]),
   seen("lost-transaction-is-done", "a transaction reports success after a conflict", 400, [
     TRANSACTION,
@@ -132,13 +131,13 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("transaction-in-several-revisions", "each write of a transaction gets its own revision", 40, [
     WRITER,
-    "if (this.#steps.length === 0) this.#revision++;",
+    "if (this.#undoLog.length === 0) this.#revision++;",
     "this.#revision++;",
   ]),
   seen("pages-of-several-revisions", "each page of a list shows the newest revision", 1500, [
     "kvraft/client/ranges/ranges.ts",
-    "keysOnly, flags }, at)",
-    "keysOnly, flags }, this.#at === undefined ? at : 0)",
+    "(wanted), at)",
+    "(wanted), this.#requestedRevision === undefined ? at : 0)",
   ]),
   seen("past-without-what-is-gone", "a list of an earlier revision lacks keys that were deleted since", 1500, [
     READS,
@@ -171,9 +170,9 @@ const incrementMutants: readonly Mutant[] = [
     const cached = increments ? undefined : dedup(session, firstSeq + i);`,
   ]),
   seen("put-of-sum-ignores-bounds", "below cluster version 5, a transaction puts a sum that is out of bounds", 200, [
-    "kvraft/client/transactions/write-buffer.ts",
-    "boundedSumOf(value, write, ",
-    "boundedSumOf(value, [write[0], write[1], write[2], null, null], ",
+    "kvraft/client/transactions/sums.ts",
+    "boundedSumOf(state.value, write, ",
+    "boundedSumOf(state.value, [write[0], write[1], write[2], null, null], ",
   ]),
 ];
 
@@ -182,7 +181,7 @@ const bulkMutants: readonly Mutant[] = [
     "large-transaction-ignores-version",
     "a transaction of over 1,024 writes is accepted below cluster version 6",
     200,
-    ["kvraft/command-table.ts", "if (isLargeTransaction(op)) version = SINCE.largeTransactions;", ""],
+    ["kvraft/command-table.ts", "isLargeTransaction(op) ? SINCE.largeTransactions : 1", "1"],
   ),
   seen("put-overtakes-range-delete", "a transaction's second put of a key is moved ahead of a range delete", 200, [
     "kvraft/client/transactions/write-buffer.ts",
@@ -211,17 +210,13 @@ const lockMutants: readonly Mutant[] = [
     "lock-lost-in-silence",
     "a partitioned holder is not notified that its lock is lost",
     1500,
-    [LEASE, "    this.#isConfirmed = true;\n    this.#armExpiryTimer();\n", "    this.#isConfirmed = true;\n"],
-    [
-      LEASE,
-      "    if (this.#isConfirmed && !this.#isReleased && !this.#isLost && this.#mayHaveExpired) this.#lose();\n",
-      "",
-    ],
+    [LEASE, 'this.#state = "held";\n    this.#armExpiryTimer();', 'this.#state = "held";'],
+    [LEASE, 'if (this.#state === "held" && !this.#isReleased && this.#mayHaveExpired) this.#giveUp();', ""],
   ),
   seen("lease-lost-in-silence", "a lease's owner is not notified that it has expired", 400, [
     LEASE,
-    "    this.#isLost = true;\n    this.#abort();\n",
-    "    if (this.isClosed) this.#abort();\n",
+    'this.#state = "lost";\n    this.#abortSignal();',
+    "if (this.isClerkClosed) this.#abortSignal();",
   ]),
   seen("waiter-misses-the-release", "a lock waiter misses a release that comes right after its check", 1500, [
     LOCK,

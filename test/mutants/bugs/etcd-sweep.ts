@@ -22,8 +22,8 @@ export const etcdSweepMutants: readonly Mutant[] = [
   ]),
   found("etcd-ignore-lease-detaches", "a put with ignore_lease detaches the key from its lease", 100, [
     WRITES,
-    "? lease : (item as Item).lease;",
-    "? lease : 0;",
+    "keepsLease ? (item as Item).lease :",
+    "keepsLease ? 0 :",
   ]),
   found("etcd-compaction-moves-back", "a compaction at an older revision lowers the mark", 50, [
     WRITES,
@@ -37,12 +37,12 @@ export const etcdSweepMutants: readonly Mutant[] = [
   ]),
   found("etcd-version-never-restarts", "a key that is created again continues its old version", 50, [
     RANGES,
-    "modified || 1, version - base, lease]",
-    "modified || 1, version + 0 * base, lease]",
+    "etcdVersionOf(item), lease]",
+    "item.version, lease]",
   ]),
   found("etcd-old-count-is-present", "a range at an earlier revision counts the present keys", 50, [
-    READS,
-    "count += Number(before !== null) - Number(keys.get(key) !== undefined);",
+    "kvraft/store/etcd/past-keys.ts",
+    "count += Number(existedBefore) - Number(existsNow);",
     "count += 0;",
   ]),
   found("etcd-reads-lost-history", "a range is read at a revision that has left the history", 100, [

@@ -14,18 +14,18 @@ const tested = (name: string, bug: string, edit: Edit): Mutant => ({
 export const loadSheddingMutants: readonly Mutant[] = [
   tested("any-timeout-overloads", "a caller that gives up in the queue makes the key count as overloaded", [
     SHEDDING,
-    "if (hasTurn || this.isShed) ",
+    "if (isInTurn || this.isShed) ",
     "",
   ]),
   tested("overload-lapses", "an overload ends although transactions are still shed", [
     SHEDDING,
-    "hasTurn || this.isShed",
-    "hasTurn",
+    "isInTurn || this.isShed",
+    "isInTurn",
   ]),
   tested("late-batch-inflates-the-turn", "each member of a batch that times out raises the estimate of a turn", [
     SHEDDING,
-    "hasTurn && this.turnSoFarMs > contended.turnMs",
-    "hasTurn",
+    "this.turnSoFarMs > contended.turnMs",
+    "true",
   ]),
   tested("shed-transaction-commits", "a transaction commits after it has given up its place", [
     CONTENDER,

@@ -113,7 +113,7 @@ export const memberChangeMutants: readonly Mutant[] = [
   ]),
   ofDriver("version-ignores-learners", "a version rises although a learner does not support it", [
     "service/server/member-ends.ts",
-    "(isVoter || !votersOnly)",
-    "(isVoter || (votersOnly && false))",
+    "votersOnly ? others",
+    "true ? others",
   ]),
 ];

@@ -5,27 +5,29 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "read-overtakes-own-write",
     bug: "a read does not wait for its client's earlier writes of the key",
-    edits: [["service/client/key-order.ts", "this.#pendingAt(name, isPrefix, sequence) ??", ""]],
+    edits: [
+      ["service/client/key-order.ts", "this.#conflicts.findPendingCommand(name, isPrefix, sequence)", "undefined"],
+    ],
     scenario: "popular",
     sweep: 10,
   },
   {
     name: "write-overtakes-own-read",
     bug: "a write does not wait for its client's earlier reads of the key",
-    edits: [["service/client/key-order.ts", "this.#commands.find(name, isPrefix, sequence)", "undefined"]],
+    edits: [["service/client/conflicts.ts", "this.#readsAndBlocked.find(name, isPrefix, sequence)", "undefined"]],
     scenario: "popular",
     sweep: 10,
   },
   {
     name: "read-overtakes-own-range-delete",
     bug: "a read between two writes is answered before its client's earlier range delete has ended",
-    edits: [["kvraft/client/forwarding/prober.ts", "this.#host.control.followsRange(read.call)", "false"]],
+    edits: [["kvraft/client/forwarding/prober.ts", "this.#host.control.followsPrefixWrite(read.call)", "false"]],
     scripts: ["test/kvraft/client/forwarding/popular-key.test.ts"],
   },
   {
     name: "job-runs-periods-before-its-creation",
     bug: "a job that was created by a clock that is behind catches up periods that never existed",
-    edits: [["kvraft/client/jobs/every.ts", "pendingMs < beganMs - TOLERANCE_MS", "false"]],
+    edits: [["kvraft/client/jobs/planner.ts", "pendingMs < correctedMs - TOLERANCE_MS", "false"]],
     scenario: "scheduled",
     sweep: 100,
   },
@@ -52,14 +54,14 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-rises-without-all",
     bug: "the cluster version rises although a server has not answered",
-    edits: [["service/versions.ts", "const mayChoose = others.length === asked ||", "const mayChoose = true ||"]],
+    edits: [["service/versions.ts", "mayChooseCluster = haveAllAnswered ||", "mayChooseCluster = true ||"]],
     scripts: ["test/server/simulated/upgrades.test.ts"],
     sweep: 400,
   },
   {
     name: "version-rises-before-other-groups",
     bug: "a group that has removed an old node raises the cluster version while another group still has that node",
-    edits: [["service/versions.ts", "const next = mustWait ?", "const next = mustWait && now.cluster < 0 ?"]],
+    edits: [["service/versions.ts", "const next = hasUnpolledMembers ?", "const next = false ?"]],
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {
@@ -77,19 +79,25 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-adopted-with-old-member",
     bug: "a group adopts the cluster version of another that has removed one of its members",
-    edits: [["service/versions.ts", "reached ?? view.reachedVersion()", "reached ?? 1, view.reachedVersion()"]],
+    edits: [["service/versions.ts", "view[Internal.versionReachedWith]?.(members) ?? ", ""]],
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {
     name: "version-of-the-newest-server",
     bug: "the cluster version rises as soon as one server supports it",
-    edits: [["service/versions.ts", "Math.min(...reports.map(([, max =", "Math.max(...reports.map(([, max ="]],
+    edits: [
+      [
+        "service/versions.ts",
+        "commonClusterVersion(reports)",
+        "Math.max(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max))",
+      ],
+    ],
     sweep: 400,
   },
   {
     name: "version-not-in-the-snapshot",
     bug: "a snapshot does not record the cluster version",
-    edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...header", "...header"]],
+    edits: [["service/server/session-chunks.ts", "...clusterTag(versions.cluster), ...fields", "...fields"]],
     sweep: 40,
   },
   {
@@ -101,7 +109,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "store-rises-to-the-newest",
     bug: "an embedded store rises further than its call needs",
-    edits: [["service/versions.ts", "Math.max(this.#goal, needed)", "CLUSTER_VERSION"]],
+    edits: [["service/versions.ts", "Math.max(this.#wantedCluster, needed)", "CLUSTER_VERSION"]],
     scripts: ["test/server/open-store/resting-version.test.ts"],
   },
 ];

@@ -66,14 +66,18 @@ export const progressMutants: readonly Mutant[] = [
     name: "settings-crowd-out-a-write",
     bug: "the leader's periodic settings take the room for which a write has waited",
     edits: [
-      ["service/server/proposer.ts", "this.propose(entry, onResults, false)", "this.propose(entry, onResults, true)"],
+      [
+        "service/server/proposer.ts",
+        "this.#submit(entry, hasWaited).then(onResults",
+        "this.#submit(entry, false).then(onResults",
+      ],
     ],
     scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {
     name: "transaction-requeues-forever",
     bug: "a transaction joins its wait queue again each time that a slow commit costs it the lease",
-    edits: [["kvraft/client/clerk.ts", 'passed, "untilLeaseIsLost")', 'passed, "untilHeld")']],
+    edits: [["kvraft/client/clerk.ts", '"untilLeaseIsLost")', '"untilHeld")']],
     scripts: ["test/kvraft/client/slow-commits.test.ts"],
   },
   {

@@ -82,7 +82,7 @@ export const regressionMutants: readonly Mutant[] = [
     name: "reverted-slow-disk-pause",
     bug: "a leader takes an expiry that has waited for the disk for a pause of its process, and holds all calls",
     edits: [
-      ["kvraft/server/term-expiry.ts", "const at = Math.max(now, Math.min(", "const at = Math.max(0, Math.min("],
+      ["kvraft/server/term-expiry.ts", "Math.max(now, nextWorkAt)", "Math.max(0, nextWorkAt)"],
       ["kvraft/server/term-expiry.ts", "this.#onTimer, at - now)", "this.#onTimer, Math.max(0, at - now))"],
     ],
     scripts: ["test/server/simulated/slow-expiry.test.ts"],
@@ -90,7 +90,9 @@ export const regressionMutants: readonly Mutant[] = [
   {
     name: "reverted-slow-disk-throttle",
     bug: "a leader takes the commit time of an expiry for a backlog, and throttles the writes with a TTL",
-    edits: [["kvraft/server/term-expiry.ts", "this.#hasBacklog && this.lagMs > LATE_MS", "this.lagMs > LATE_MS"]],
+    edits: [
+      ["kvraft/server/term-expiry.ts", "this.#batches.hasBacklog && this.lagMs > LATE_MS", "this.lagMs > LATE_MS"],
+    ],
     scripts: ["test/server/simulated/slow-expiry.test.ts"],
   },
   {
@@ -153,7 +155,7 @@ export const regressionMutants: readonly Mutant[] = [
     name: "reverted-own-replies",
     bug: "a batcher takes the late reply to one request for the reply to another",
     edits: [
-      ["service/client/batcher.ts", "(isOk && this.#inFlight?.key === key)", "(isOk && this.#inFlight !== null)"],
+      ["service/client/rpc-sender.ts", "(isOk && this.#inFlight?.key === key)", "(isOk && this.#inFlight !== null)"],
     ],
     scripts: ["test/service/session-end.test.ts"],
   },

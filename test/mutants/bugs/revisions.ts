@@ -16,7 +16,7 @@ const told = (name: string, bug: string, sweep: number, ...edits: readonly Edit[
 /** Bugs that make results inconsistent with the order of revisions. */
 export const revisionMutants: readonly Mutant[] = [
   told("write-names-the-revision-before", "a write says that it made the revision before its own", 40, [
-    "kvraft/store/revisions.ts",
+    WRITER,
     "? 0 - revision : revision;",
     "? 0 - revision : revision - 1;",
   ]),
@@ -27,19 +27,16 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("read-names-the-last-change", "a read names the revision that last changed its key, not the one it saw", 40, [
     CLERK,
-    "options?.onRevision?.(result[0]);",
-    "options?.onRevision?.(result[1]?.[4] ?? result[0]);",
+    "options?.onRevision?.(revision);",
+    "options?.onRevision?.(result[1]?.[4] ?? revision);",
   ]),
   told("list-of-two-revisions", "a list has its first key from one revision, and the others from a later one", 400, [
     "kvraft/client/ranges/ranges.ts",
-    "const [revision, page, more, total] = result;",
-    "const [revision, first, more, total] = result;\n" +
-      "    const request = listQueryOf({ span: this.#rest, limit, keysOnly, flags }, at);\n" +
-      "    const next = (await query(this.#client, request, call)) as ListResult;\n" +
-      "    const page = [...first.slice(0, 1), ...next[1].slice(1)];",
+    "return this.#takeRows(result, wanted);",
+    "const [revision, first, more, total] = result;\n    const next = (await query(this.#client, listQueryOf(this.#rangeOfNextPage(wanted), at), call)) as ListResult;\n    return this.#takeRows([revision, [...first.slice(0, 1), ...next[1].slice(1)], more, total], wanted);",
   ]),
   told("transaction-misses-a-delete", "a transaction does not see that a key it has read was deleted since", 400, [
-    "kvraft/store/items/items.ts",
+    "kvraft/store/items/conditions.ts",
     "  if (field === Field.value) {",
     "  if (item === undefined) return true;\n  if (field === Field.value) {",
   ]),
@@ -55,12 +52,12 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("refused-write-makes-a-revision", "a conditional put that is refused makes a revision all the same", 40, [
     WRITER,
-    "return stored === op[PutIfAt.version] ? this.#putWithLease(op, item, context) : 0 - stored;",
-    "return stored === op[PutIfAt.version] ? this.#putWithLease(op, item, context) : (this.#next(), 0 - stored);",
+    ": 0 - storedVersion;",
+    ": (this.#openRevision(), 0 - storedVersion);",
   ]),
   told("expiry-without-a-revision", "a key's expiry reuses the revision of the last write", 40, [
     WRITER,
-    "=== id) this.#delete(item, this.#next(), context);",
+    "=== id) this.#delete(item, this.#openRevision(), context);",
     "=== id) this.#delete(item, this.#revision, context);",
   ]),
 ];

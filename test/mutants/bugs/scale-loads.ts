@@ -47,13 +47,13 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   expiring("expiry-proposed-again", "a leader proposes an expiry again while it is in the log", 200, [
     KEEPER,
-    "this.#batches.push(dueAt);",
-    "this.#batches.push(dueAt);\n    for (const id of ids) this.deadlines.release(id);",
+    "this.#batches.add(dueAt);",
+    "this.#batches.add(dueAt);\n    for (const id of ids) this.deadlines.release(id);",
   ]),
   expiring("deadline-heap-never-sifts-up", "a short TTL waits behind the longer ones that were put before it", 200, [
     "kvraft/server/deadline-heap.ts",
-    "while (hole > 0 && ",
-    "while (false && ",
+    "while (hole > 0)",
+    "while (false)",
   ]),
   expiring("ttl-queue-loses-the-rest", "the TTLs that are not due leave the queue with those that are", 200, [
     "kvraft/store/tree/priority-list.ts",
@@ -62,8 +62,8 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   expiring("downtime-not-counted", "a new leader continues the TTL clock where the last one has left it", 100, [
     KEEPER,
-    "wallClocks, atMs, earliestMs)",
-    "wallClocks, atMs, Math.min(0, earliestMs))",
+    "this.#startTime(), majorityWallMs)",
+    "this.#startTime(), Math.min(0, majorityWallMs))",
   ]),
   expiring("downtime-by-the-fastest-clock", "one wall clock that is ahead lengthens the downtime", 200, [
     WALL_CLOCKS,
@@ -127,13 +127,13 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   watched("restored-append-loses-length", "a restore forgets how long a text was before an append", 50, [
     "kvraft/store/snapshots/restored-state.ts",
-    'typeof cell === "number" ? cell : -1;',
-    'typeof cell === "number" ? 0 : -1;',
+    "? cell : WHOLE_VALUE;",
+    "? 0 : WHOLE_VALUE;",
   ]),
   watched("old-list-misses-deleted-keys", "a list far in the past lacks the keys that were deleted since", 200, [
     HISTORY,
-    "for (const { key } of isReverse ? this.#index.below(bound) : this.#index.from(bound)) {",
-    "for (const { key } of [] as KeyChanges[]) {",
+    "isReverse ? this.#byKey.below(bound) : this.#byKey.from(bound)",
+    "[] as KeyChanges[]",
   ]),
   watched("next-page-skips-a-revision", "a watch that catches up in pages loses a revision between them", 100, [
     "kvraft/store/reads.ts",

@@ -2,10 +2,9 @@ import type { Edit, Mutant } from "../mutant.js";
 
 const LEADER_READS = "consensus/core/leader-reads.ts";
 const LEADER = "raft/core/leader.ts";
-const CLIENT = "service/client/client.ts";
 const COMMANDS = "service/client/command-batcher.ts";
 const READS = "consensus/core/reads.ts";
-const SETTLE = "    const answered = this.#settle(";
+const SETTLE = "    const answered = this.#endCalls(";
 const RSM = "service/server/rsm.ts";
 const SEQUENCER = "service/server/sequencer.ts";
 const SESSIONS = "service/server/sessions.ts";
@@ -185,7 +184,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "pipeline-overtakes",
     bug: "a pipelined request is proposed although an earlier one is missing",
-    edits: [[SEQUENCER, "return firstSeq === oldestSeq ||", "return firstSeq >= oldestSeq ||"]],
+    edits: [[SEQUENCER, "= firstSeq === oldestSeq;", "= firstSeq >= oldestSeq;"]],
     scripts: pipeline,
   },
   {
@@ -203,7 +202,9 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "writes-of-one-client-go-apart",
     bug: "a client that waits for a reply sends its next write in another session, which may overtake the first",
-    edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt", "this.#commands++ >= 0 && this.#newestInDoubt"]],
+    edits: [
+      ["service/client/batcher-choice.ts", "this.#pendingCommands === 0 && this.#inDoubtUpTo", "this.#inDoubtUpTo"],
+    ],
     scripts: ["test/kvraft/client/clerks.test.ts"],
     sweep: 1000,
   },
@@ -211,9 +212,13 @@ export const serviceMutants: readonly Mutant[] = [
     name: "waiters-by-index-alone",
     bug: "a call gets the result of whichever entry ends up at its index, even after leadership was lost",
     edits: [
-      [RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""],
-      [RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"],
-      [RSM, "truncated from this log.\n        this.#reject(index, true);", "truncated from this log."],
+      ["service/server/waiters.ts", 'if (waiter.term !== term) return this.reject(index, "replaced");', ""],
+      [
+        "service/server/waiters.ts",
+        "if (waiter.term === term) continue;",
+        "if (waiter.term >= 0 || term < 0) continue;",
+      ],
+      [RSM, 'this.#waiters.reject(index, "maybeApplied");', ""],
     ],
     scripts: machine,
     sweep: 3000,

@@ -2,7 +2,6 @@ import type { Mutant } from "../mutant.js";
 
 const FOLLOWER = "raft/core/follower.ts";
 const RSM = "service/server/rsm.ts";
-const SESSIONS = "service/server/sessions.ts";
 const STORE = "kvraft/store/kv-store.ts";
 const snapshots = ["test/raft/snapshot.test.ts", "test/raft/reconcile.test.ts", "test/stories/snapshots.test.ts"];
 const store = ["test/kvraft/store/store.test.ts", "test/kvraft/server/server.test.ts"];
@@ -101,7 +100,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-without-sessions",
     bug: "a snapshot leaves the sessions out",
-    edits: [[SESSIONS, "chunksOf(this.#sessions)", "chunksOf([])"]],
+    edits: [["service/server/session-chunks.ts", "copyIntoChunks(sessions)", "copyIntoChunks([])"]],
     scripts: [...store, ...clerks],
     sweep: 200,
     blackBox: 200,
@@ -123,14 +122,14 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "sessions-not-restored",
     bug: "a server that restarts or installs a snapshot does not restore its sessions",
-    edits: [[SESSIONS, "this.#sessions.add(id, session);", "void token;"]],
+    edits: [["service/server/session-table.ts", "this.#sessions.add(id, session);", "void token;"]],
     scripts: [...store, ...clerks],
     sweep: 1000,
   },
   {
     name: "snapshot-forgotten-at-restart",
     bug: "a server that restarts begins with an empty state at its snapshot's index",
-    edits: [[RSM, 'this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with")', "null"]],
+    edits: [[RSM, 'this.#restore(snapshot.data, snapshot.index, "own")', "null"]],
     scripts: [...machine, ...clerks],
     sweep: 1000,
     blackBox: 1000,
@@ -141,8 +140,8 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [
       [
         STORE,
-        "    while (restored.finish());\n",
-        "    for (const item of this.entries()) if (!restored.keyspace.items.get(item.key)) restored.keyspace.add(item);\n",
+        "while (restored.finish()) {",
+        "for (const item of this.entries()) {\n      if (!restored.keyspace.items.get(item.key)) restored.keyspace.add(item);",
       ],
     ],
     scripts: store,
@@ -157,11 +156,7 @@ export const snapshotMutants: readonly Mutant[] = [
         "    this.#lastApplied = message.index;\n      if (this.#waiters.size > 0)",
         "    if (this.#waiters.size > 0)",
       ],
-      [
-        RSM,
-        "    this.#compaction.snapshotIfLarge();",
-        "    this.#compaction.snapshotIfLarge();\n    this.#lastApplied = message.index;",
-      ],
+      [RSM, "this.#compaction.onApplied();", "this.#compaction.onApplied();\n      this.#lastApplied = message.index;"],
     ],
     scripts: [...machine, ...clerks],
     sweep: 1000,
