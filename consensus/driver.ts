@@ -15,7 +15,7 @@ import {
   BytePool,
   CALL_OPTIONS,
   checkOptions,
-  encodeBriefly,
+  encodeIntoSharedBuffer,
   EncodeError,
   forkRandom,
   Internal,
@@ -54,7 +54,7 @@ import type { OpenCall } from "./pending.js";
 import { ReadCalls } from "./read-calls.js";
 import { removalPoll } from "./removal.js";
 import { blobOf, checkSnapshotIndex, collectChunks } from "./snapshot-input.js";
-import { TransferCalls, wishOf } from "./transfer-calls.js";
+import { TransferCalls, transferOptionsOf } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
 import type { ApplyMessages, Lag, ReplicatedLog, ReplicaStatus } from "./types.js";
 
@@ -240,7 +240,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (this.#isKilled || !state.isLeader()) return { index: -1, term: state.term, isLeader: false };
 
     // The result is short-lived: the next encoding overwrites it. `#entryPool.own` makes the lasting copy.
-    const bytes = encodeBriefly(command, "command");
+    const bytes = encodeIntoSharedBuffer(command, "command");
     if (bytes.length > this.#maxEntryBytes) {
       const limit = `the limit for a log entry is ${this.#maxEntryBytes}`;
       throw new EncodeError(`the command takes ${bytes.length} bytes, but ${limit}; write less at a time`);
@@ -375,7 +375,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #beginTransfer(callId: number, target: number | undefined, options: CallOptions): void {
     // kvraft's own callers may attach internal options (transfer-calls.ts). With `keepsWaiting`, the core goes on
     // waiting for a stalled target as long as that function returns true. It must stop once the call is cancelled.
-    const coreOptions = { ...wishOf(options), preferred: this[Internal.preferredLeaders] };
+    const coreOptions = { ...transferOptionsOf(options), preferred: this[Internal.preferredLeaders] };
     const callerKeepsWaiting = coreOptions.keepsWaiting;
     if (callerKeepsWaiting !== undefined) {
       coreOptions.keepsWaiting = () => this.#transfers.has(callId) && callerKeepsWaiting();

@@ -7,7 +7,7 @@ import { EntryType, HeadAt } from "./core/index.js";
  * reads older commands back from disk on demand ("paging"). With `streamsSnapshot`, a large snapshot stays in its file
  * too.
  */
-export function pagingOf(memoryBytes: number, streamsSnapshot: boolean): PagingOptions {
+export function pagingOptionsOf(memoryBytes: number, streamsSnapshot: boolean): PagingOptions {
   return {
     memoryBytes,
     streamsSnapshot,

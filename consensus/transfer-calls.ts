@@ -15,11 +15,11 @@ const WISH = Symbol("transfer wish");
  * Adds internal options to the public `options` of `transferLeadership`. They travel under a symbol, so a
  * `ReplicatedLog` that a program has implemented itself does not see them.
  */
-export function withWish(wish: TransferWish, options?: CallOptions): CallOptions {
+export function withTransferOptions(wish: TransferWish, options?: CallOptions): CallOptions {
   return Object.assign({ [WISH]: wish }, options);
 }
 
-export function wishOf(options: CallOptions & { readonly [WISH]?: TransferWish }): TransferWish {
+export function transferOptionsOf(options: CallOptions & { readonly [WISH]?: TransferWish }): TransferWish {
   return options[WISH] ?? {};
 }
 

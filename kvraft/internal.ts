@@ -47,9 +47,9 @@ export { MAX_TTL_MS } from "./values.js";
 
 // ---- the client -----------------------------------------------------------------------------------------------------
 
-export { sizeOf } from "./client/arguments.js";
+export { sizeOf } from "./client/request-size.js";
 export type { MethodCall, CallFacts, Dispatch, Method } from "./client/call-table.js";
-export { remainingOf, type StoreClient } from "./client/calls.js";
+export { remainingOptionsOf, type StoreClient } from "./client/calls.js";
 export { Clerks } from "./client/clerks.js";
 export { withDefaultTimeout } from "./client/default-timeout.js";
 export { ClerkFacade, facadeOf } from "./client/facade.js";
@@ -58,7 +58,7 @@ export { wasAborted } from "./client/leases/checked-signal.js";
 export { DEFAULT_TTL_MS } from "./client/leases/lease.js";
 export { awaitEntry, readValue, unwrappedFacadeOf } from "./client/shortcuts.js";
 export { Surveyor } from "./client/surveyor.js";
-export { fromJson } from "./client/values.js";
+export { fromJson } from "./client/json.js";
 
 // For users' tests: makes calls wait until a store has caught up with fake timers.
 export { fakeTimeGate } from "./client/fake-time-gate.js";

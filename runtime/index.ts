@@ -95,7 +95,7 @@ export {
   timeOfDay,
   warnOutsideRun,
 } from "./real.js";
-export { encode, encodeBriefly, EncodeError, isWellFormed } from "./encoding/codec.js";
+export { encode, encodeIntoSharedBuffer, EncodeError, isWellFormed } from "./encoding/codec.js";
 export { decode, DecodeError, decodePooled, valuesDecoded, valuesIn } from "./encoding/decode.js";
 export {
   allOf,

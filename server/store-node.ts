@@ -1,7 +1,13 @@
 // Helpers for the single node behind an embedded store: its options, its shutdown when the store's clerk closes, and
 // the errors of calls after it has failed. open-store.ts uses them, and so does a store that several processes share.
 
-import { remainingOf, StoppedError, type ClerkFacade, type MethodCall, type Dispatch } from "../kvraft/internal.js";
+import {
+  remainingOptionsOf,
+  StoppedError,
+  type ClerkFacade,
+  type MethodCall,
+  type Dispatch,
+} from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { HeapTooSmallError, type CallOptions, type Clock, type Runtime } from "../runtime/index.js";
 import type { NodeOptions } from "./parts/node-options.js";
@@ -38,7 +44,7 @@ export function stopAfterClosing(
     let timeLeft: CallOptions = { timeoutMs: 0 };
     try {
       await (next(call) as Promise<void>).catch(ignoreStopped);
-      timeLeft = remainingOf(clock, beganAt, options);
+      timeLeft = remainingOptionsOf(clock, beganAt, options);
     } finally {
       await (stopping ??= stop(timeLeft));
     }

@@ -75,7 +75,7 @@ export type Entry<C> =
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
 
 // The positions of the fields in each kind of entry above. Position 0 is the kind. The last two of a settings entry's
-// limits are not listed: `limitsIn` (state-machine.ts) reads them.
+// limits are not listed: `decodeLimits` (state-machine.ts) reads them.
 export const OpenEntryAt = { token: 1, maxSessions: 2 } as const;
 export const EndEntryAt = { session: 1, token: 2 } as const;
 export const BundleEntryAt = { batches: 1 } as const;
@@ -158,9 +158,9 @@ const isPositiveInteger: Check = (value) => isCount(value) && value > 0;
 const isToken: Check = (value) => typeof value === "string" && value.length === TOKEN_LENGTH;
 
 // The checks for the arguments of the methods "Request", "Register" and "EndSession", one for each argument.
-export const REQUEST: readonly Check[] = [isPositiveInteger, isToken, isPositiveInteger, Array.isArray];
-export const REGISTER: readonly Check[] = [isToken];
-export const END_SESSION: readonly Check[] = [isPositiveInteger, isToken];
+export const REQUEST_CHECKS: readonly Check[] = [isPositiveInteger, isToken, isPositiveInteger, Array.isArray];
+export const REGISTER_CHECKS: readonly Check[] = [isToken];
+export const END_SESSION_CHECKS: readonly Check[] = [isPositiveInteger, isToken];
 
 /**
  * Dummy "EndSession" arguments with which a client probes for the leader. The leader recognizes them, and replies
@@ -175,7 +175,7 @@ export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as
 export const NEVER_OPENED = [Number.MAX_SAFE_INTEGER - 1, "-".repeat(TOKEN_LENGTH)] as const;
 
 /** Validates the arguments of one of the three session methods above, given its checks. @throws InvalidArgumentError */
-export function parseFields(args: unknown, checks: readonly Check[]): readonly unknown[] {
+export function parseSessionArgs(args: unknown, checks: readonly Check[]): readonly unknown[] {
   if (Array.isArray(args) && args.length === checks.length && checks.every((check, i) => check(args[i]))) return args;
   throw malformed("a valid session token, and positive integers as session id and sequence number");
 }

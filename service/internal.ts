@@ -20,7 +20,7 @@ export { SequenceQueue, type Sequenced } from "./client/sequence-queue.js";
 
 // The server.
 export { ASK_AGAIN, type Host, type Permit } from "./server/host.js";
-export { otherEnds } from "./server/member-ends.js";
+export { otherEndpoints } from "./server/member-ends.js";
 export { DEFAULT_MAX_SESSIONS, REPLICA_OPTIONS } from "./server/options.js";
 export type { CopyStore, StateCopy } from "./server/rebuild.js";
 export { checkMaxRaftState, DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";

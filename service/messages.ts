@@ -124,16 +124,3 @@ export const LEAVE: readonly number[] = [-1];
  * Clients before 0.12.0 ignore it.
  */
 export const OTHERS_WRITE: readonly number[] = [-2];
-
-/**
- * The leader's record of a request that it has proposed and not answered yet, by which it recognizes a retry. The
- * record is never sent.
- */
-export interface InFlightRequest {
-  readonly token: string;
-  readonly firstSeq: number;
-  readonly count: number;
-  /** The number of cancelled commands in the request, which are sent as null. */
-  readonly gaps: number;
-  readonly reply: Promise<Reply>;
-}

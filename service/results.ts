@@ -1,7 +1,7 @@
 // Copies and encodes the results of commands and queries, for replies and for a session's cache, and limits how many go
 // into one reply. A state machine's result may alias its state and change with it, so every result is copied at once.
 
-import { chargeBytes, decode, encodeBriefly, isWellFormed, utf8Length } from "../runtime/index.js";
+import { chargeBytes, decode, encodeIntoSharedBuffer, isWellFormed, utf8Length } from "../runtime/index.js";
 import type { Field } from "../storage/index.js";
 
 /**
@@ -87,8 +87,8 @@ function copyPlain(value: unknown, depth: number): Field | undefined {
 }
 
 function encodeResult(result: unknown): number | Uint8Array {
-  // `encodeBriefly` returns a view of a buffer that its next call overwrites, so the bytes are copied.
-  return typeof result === "number" ? result : new Uint8Array(encodeBriefly(result, "the result"));
+  // `encodeIntoSharedBuffer` returns a view of a buffer that its next call overwrites, so the bytes are copied.
+  return typeof result === "number" ? result : new Uint8Array(encodeIntoSharedBuffer(result, "the result"));
 }
 
 export function decodeResult(result: unknown): unknown {

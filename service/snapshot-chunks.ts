@@ -143,7 +143,7 @@ const decodeLength = (prefix: Uint8Array): number => prefix.reduce((sum, byte) =
  * elements are not checked, because that would consume the list.
  * @throws InvalidArgumentError
  */
-export function listedChunks(method: string, chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+export function checkIsChunkList(method: string, chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   if (!hasMethod(chunks, Symbol.iterator)) throw notChunksError(method, chunks);
   // A Uint8Array is iterable too, but yields numbers. An empty one yields nothing, so it passes as an empty list.
   if (isBytes(chunks) && chunks.length > 0) throw notChunksError(method, chunks);
@@ -151,7 +151,7 @@ export function listedChunks(method: string, chunks: Iterable<Uint8Array>): Iter
 }
 
 function* checkChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
-  for (const chunk of listedChunks("snapshot", chunks)) {
+  for (const chunk of checkIsChunkList("snapshot", chunks)) {
     if (!isBytes(chunk)) throw notChunksError("snapshot", chunk);
     yield chunk;
   }

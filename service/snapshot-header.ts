@@ -21,7 +21,7 @@ export type HeaderFields = readonly [
  * Reads the header chunk and the session chunks from disk. A snapshot of release 0.1 (`isOld`) has only one chunk,
  * which is returned alone.
  */
-export async function takeSessionChunks(chunks: SnapshotChunks): Promise<Uint8Array[]> {
+export async function takeHeaderAndSessions(chunks: SnapshotChunks): Promise<Uint8Array[]> {
   const take = (): Promise<Uint8Array> => chunks[Internal.prefetch]().then(() => chunks.take());
   const header = await take();
   if (chunks.isOld) return [header];

@@ -2,7 +2,7 @@ import { decode, encode, Internal } from "../runtime/index.js";
 import { clusterTag, splitClusterTag } from "./entries.js";
 import type { SessionRow } from "./server/sessions.js";
 import type { HeaderFields } from "./snapshot-header.js";
-import { limitsIn, writtenLimits, type WrittenLimits } from "./state-machine.js";
+import { decodeLimits, encodeLimits, type WrittenLimits } from "./state-machine.js";
 
 const NO_SESSION_CHUNKS = 0;
 
@@ -33,10 +33,10 @@ export function splitSessions(snapshot: Iterable<Uint8Array>): { readonly ids: n
 
 /** Size limits may include their basis: the reports of each member's memory, from which the leader derived them. */
 function withoutMemoryReports(written: WrittenLimits): WrittenLimits {
-  const limits = limitsIn(written);
+  const limits = decodeLimits(written);
   const basis = limits[Internal.basis];
   if (basis === undefined) return written;
 
   const emptyBasis = { ...basis, reports: [] };
-  return writtenLimits({ ...limits, [Internal.basis]: emptyBasis });
+  return encodeLimits({ ...limits, [Internal.basis]: emptyBasis });
 }

@@ -78,8 +78,8 @@ export type WrittenLimits = readonly [
   basis?: unknown,
 ];
 
-/** Converts limits to their stored form. `limitsIn` converts them back. */
-export function writtenLimits({
+/** Converts limits to their stored form. `decodeLimits` converts them back. */
+export function encodeLimits({
   valueBytes,
   stateBytes,
   keys,
@@ -96,8 +96,8 @@ export function writtenLimits({
   return heapBytes === Infinity ? common : [...common, heapBytes];
 }
 
-/** Reads limits from their stored form: the inverse of `writtenLimits`. */
-export function limitsIn([
+/** Reads limits from their stored form: the inverse of `encodeLimits`. */
+export function decodeLimits([
   valueBytes,
   stateBytes,
   keys,

@@ -172,11 +172,11 @@ async function recover(
       finishedSnapshot: false,
       ...(setAside.length > 0 && { setAside }),
     },
-    paging: paging && pagingOf(wal, paging),
+    paging: paging && pagingOptionsOf(wal, paging),
   };
 }
 
-function pagingOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
+function pagingOptionsOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
   const reader = wal.reader as LogReader;
   return {
     memoryBytes,

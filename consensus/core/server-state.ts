@@ -269,7 +269,7 @@ export abstract class ServerState<
    * @internal Lengthens the election timeout if a vote has arrived too late. Call it for each reply to a vote request
    * for `term`. The reply is late if this server has already given up that campaign.
    */
-  noteVoteTime(term: number): void {
+  extendTimeoutIfVoteIsLate(term: number): void {
     if (this.isCampaigning(term, /* preVote */ false)) return;
 
     const before = this.#voteTiming.allowanceMs;
@@ -350,7 +350,7 @@ export abstract class ServerState<
    * that the candidate's log is ahead of this server's. That candidate will refuse this server, so this server gives
    * way whatever its id.
    */
-  giveWayTo(candidate: number, isAhead = false): void {
+  stopPreVotesInFavorOf(candidate: number, isAhead = false): void {
     if (this.earlyElection === null) return;
     if (this.role === "precandidate" && this.me < candidate && !isAhead) return;
     this.earlyElection.stop();

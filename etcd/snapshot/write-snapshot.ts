@@ -117,7 +117,7 @@ function* leaseRows(
 ): Generator<void, Rows> {
   const sorted = new PackedMap();
   const idBytes = Buffer.alloc(LEASE_ID_BYTES);
-  const ttlClockMs = leases.ttlClock.readAt(nowMs);
+  const ttlClockMs = leases.ttlClock.readingAfterDowntime(nowMs);
   const confirmed = [nowMs - ttlClockMs, ttlClockMs] as const;
   let count = 0;
   for (const lease of granted) {

@@ -44,7 +44,7 @@ export function* readPage(
     for (; ; history.index(MAX_INDEXED_AT_ONCE), slice.spend(MAX_INDEXED_AT_ONCE)) {
       if (slice.isSpent) yield;
       if (store.history !== history || history.oldest > next) return false;
-      if (history.unindexedFor(next) <= MAX_INDEXED_AT_ONCE) return true;
+      if (history.countUnindexedFrom(next) <= MAX_INDEXED_AT_ONCE) return true;
     }
   }
   if (!(yield* pause())) return undefined;

@@ -5,8 +5,6 @@ import { CALL_OPTIONS, checkOptions, InvalidArgumentError, isBytes, isCount, mus
 import { isText } from "../commands.js";
 import { checkSurplus } from "../surplus-arguments.js";
 
-export { sizeOf } from "./request-size.js";
-
 export function checkCount(name: string, count: unknown): void {
   if (!isCount(count)) throw mustBe(name, "a non-negative integer", count);
 }

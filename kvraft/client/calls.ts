@@ -33,7 +33,7 @@ export function query<const Q extends Query>(
 /**
  * Transactions that keep conflicting on a key take turns by means of a *contention lock* (transactions/contention.ts).
  * The lock's name is the key plus this suffix, so that permissions by prefix cover it. Each waiter for the lock has a
- * key of the form `locks/KEY/.transactions/WAITER`, which `callOf` must recognize.
+ * key of the form `locks/KEY/.transactions/WAITER`, which `requestOptionsOf` must recognize.
  */
 export const LOCK_SUFFIX = "/.transactions";
 
@@ -52,7 +52,7 @@ function isContentionLockKey(key: string): boolean {
  * @param route A key or a shard's number that chooses the shard.
  * @param reads For a read of one key, whether the caller needs only the value or also the version. See `readOptionsOf`.
  */
-export function callOf(
+export function requestOptionsOf(
   name: string,
   callOptions: CallOptions | undefined,
   key?: string,
@@ -86,11 +86,11 @@ export function readOptionsOf(
   key: string,
   reads?: Reads,
 ): InternalCallOptions {
-  return callOf(name, options, key, undefined, undefined, reads);
+  return requestOptionsOf(name, options, key, undefined, undefined, reads);
 }
 
 /** Returns the signal and the remaining timeout for a further request of a call that began at `beganAt`. */
-export function remainingOf(clock: Clock, beganAt: number, { signal, timeoutMs }: CallOptions): CallOptions {
+export function remainingOptionsOf(clock: Clock, beganAt: number, { signal, timeoutMs }: CallOptions): CallOptions {
   const left = timeoutMs === undefined ? undefined : Math.max(0, Math.ceil(timeoutMs - (clock.now() - beganAt)));
   return { signal, timeoutMs: left } as CallOptions;
 }

@@ -27,7 +27,7 @@ import type { BatcherPool, ClientOptions, Reads } from "../../service/internal.j
 import { VERSION_GATE } from "../command-versions.js";
 import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
 import type { ReadResult, ResultOf, Value } from "../commands.js";
-import { entryWithLease, type Changes, type Entry } from "../entry.js";
+import { entryOfResult, type Changes, type Entry } from "../entry.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkCount, checkFlag, checkKey, checkValue, Known } from "./arguments.js";
@@ -42,7 +42,16 @@ import type {
   PutOptions,
   TransactionOptions,
 } from "./call-options.js";
-import { accepted, callOf, query, readOptionsOf, remainingOf, submit, textOf, type StoreClient } from "./calls.js";
+import {
+  accepted,
+  requestOptionsOf,
+  query,
+  readOptionsOf,
+  remainingOptionsOf,
+  submit,
+  textOf,
+  type StoreClient,
+} from "./calls.js";
 import { ClientStreams } from "./watches/client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./transactions/compare.js";
 import { SharedContention } from "./transactions/shared-contention.js";
@@ -73,7 +82,7 @@ import type { Transaction } from "./transactions/transaction.js";
 import { runTransaction, type TransactionContext } from "./transactions/transactor.js";
 import type { ContentionStore } from "./transactions/wait-queues.js";
 import { fromJson, toJson } from "./json.js";
-import { lifetimeOf, ownOf, putOf } from "./values.js";
+import { lifetimeOf, copyIfBytes, putOf } from "./values.js";
 import { Watches, type WatchOptions } from "./watches/watch.js";
 
 /** In a query, this stands for the store's latest revision. */
@@ -154,7 +163,11 @@ export class PlainClerk implements Clerk {
   async #write<const Op extends KeyWrite>(name: string, op: Op, options?: KvCallOptions): Promise<ResultOf<Op>> {
     const [, key] = op;
     checkKey(key);
-    const result = accepted<ResultOf<Op>>(name, key, await submit(this.client, op, callOf(name, options, key)));
+    const result = accepted<ResultOf<Op>>(
+      name,
+      key,
+      await submit(this.client, op, requestOptionsOf(name, options, key)),
+    );
     options?.onRevision?.(revisionIn(result));
     return result;
   }
@@ -203,7 +216,10 @@ export class PlainClerk implements Clerk {
       tx.put(key, String(sum));
       return sum;
     };
-    return this.#transact(name, add, { ...remainingOf(clock, beganAt, options), onRevision: options.onRevision });
+    return this.#transact(name, add, {
+      ...remainingOptionsOf(clock, beganAt, options),
+      onRevision: options.onRevision,
+    });
   }
 
   async touch(key: string, ttlMs: number, options?: KvCallOptions): Promise<boolean> {
@@ -231,7 +247,7 @@ export class PlainClerk implements Clerk {
     checkValue(value);
 
     const lifetime = lifetimeOf("putIf", options ?? {}, this.#newTtlLeaseId);
-    const copy = ownOf(value);
+    const copy = copyIfBytes(value);
     const [, result] = await this.#write("putIf", [OpKind.putIf, key, copy, version, ...lifetime], options);
     // The result is the new version, or after a mismatch the negated stored version.
     return { ok: result > 0, version: Math.abs(result) };
@@ -256,7 +272,7 @@ export class PlainClerk implements Clerk {
     );
     const [revision] = result;
     options?.onRevision?.(revision);
-    return entryWithLease(result);
+    return entryOfResult(result);
   }
 
   async list(

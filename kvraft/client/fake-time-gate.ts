@@ -3,7 +3,7 @@
 
 import type { FakeTime } from "../../runtime/index.js";
 import { isWatchOrJob, returnsPromise, type Interceptor, type Method } from "./call-table.js";
-import { ownOf } from "./values.js";
+import { copyIfBytes } from "./values.js";
 
 /** Makes a program's calls wait until a store that follows fake timers has caught up with them. */
 export function fakeTimeGate(fake: FakeTime): Interceptor {
@@ -34,7 +34,9 @@ export function fakeTimeGate(fake: FakeTime): Interceptor {
  * arguments, a list of operations, and an operation such as `["put", key, bytes]`.
  */
 function withCopiedBytes(value: unknown, levels = 3): unknown {
-  return Array.isArray(value) && levels > 0 ? value.map((each) => withCopiedBytes(each, levels - 1)) : ownOf(value);
+  return Array.isArray(value) && levels > 0
+    ? value.map((each) => withCopiedBytes(each, levels - 1))
+    : copyIfBytes(value);
 }
 
 /** The position of `job` in `Clerk.every(name, periodMs, job)`, which runs a function periodically. */

@@ -10,7 +10,7 @@ import type { Entry } from "../entry.js";
 import { CompactedError } from "../errors.js";
 import { checkKey, checkValue } from "./arguments.js";
 import type { ListOptions } from "./call-options.js";
-import { accepted, callOf, query, submit, type StoreClient } from "./calls.js";
+import { accepted, requestOptionsOf, query, submit, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./locks/claims.js";
 import type { Clerk } from "./contract.js";
 import { randomName } from "./ids.js";
@@ -49,7 +49,7 @@ export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease 
       checkKey(key);
       // `putFor` puts the waiter's key with a new lease. Given `queue`, it also counts the waiters ahead in that queue.
       const op = [OpKind.putFor, key, value, lease, ttlMs, queue] as const;
-      const [created, ahead] = accepted("lock", key, await submit(client, op, callOf("lock", options, key)));
+      const [created, ahead] = accepted("lock", key, await submit(client, op, requestOptionsOf("lock", options, key)));
       return { created, ahead };
     },
 
@@ -58,7 +58,7 @@ export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease 
     renew: (lease, options, route) =>
       query(client, [QueryKind.renewLease, lease], { ...leaseCall(options, route), isUrgent: true, isTracked: true }),
     deleteWhileClosing: (key, options) =>
-      submit(client, [OpKind.delete, key], { ...callOf("delete", options, key), isTracked: true }),
+      submit(client, [OpKind.delete, key], { ...requestOptionsOf("delete", options, key), isTracked: true }),
 
     delete: (key, options) => clerk.delete(key, options),
     // `entries` returns all keys with the prefix, whereas `list` returns one page.
@@ -74,7 +74,7 @@ export function lockStoreOf({ client, runtime, clerk, leases, watches, newLease 
 
 /** A request about a lease has no key. In a sharded store, `route` is a key that chooses the shard instead. */
 function leaseCall(options: CallOptions, route: string | undefined): InternalCallOptions {
-  return callOf("lease", options, /* key: */ undefined, /* span: */ undefined, route);
+  return requestOptionsOf("lease", options, /* key: */ undefined, /* span: */ undefined, route);
 }
 
 /**

@@ -6,7 +6,7 @@ import { Internal, type CallOptions } from "../../runtime/index.js";
 import { OpKind, QueryKind, type Query, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { FIRST_EMPTY_LEASE, FIRST_KEY, type SharedLeaseRow, type SizeRow, type SurveyPage } from "../survey.js";
-import { callOf, type StoreClient } from "./calls.js";
+import { requestOptionsOf, type StoreClient } from "./calls.js";
 
 export class Surveyor {
   readonly #client: StoreClient;
@@ -42,7 +42,7 @@ export class Surveyor {
     // A Clerk's lease ids are positive safe integers. etcd's clients may choose others, which need etcd's command.
     const op: WriteOp = typeof id === "number" && id > 0 ? [OpKind.revoke, id] : [OpKind.etcdRevoke, id];
     for (const shard of this.#shards()) {
-      const call = callOf("leases revoke", this.#limits, /* key: */ undefined, /* span: */ undefined, shard);
+      const call = requestOptionsOf("leases revoke", this.#limits, /* key: */ undefined, /* span: */ undefined, shard);
       if ((await this.#client.query([QueryKind.leaseTtl, id], call)) === null) continue;
       const result = await this.#client.submit(op, call);
       return typeof result === "number" && result > 0;
@@ -57,7 +57,7 @@ export class Surveyor {
   ): AsyncGenerator<readonly Row[]> {
     for (const shard of this.#shards()) {
       for (let cursor: string | number | null = first; cursor !== null;) {
-        const call = callOf(name, this.#limits, /* key: */ undefined, /* span: */ undefined, shard);
+        const call = requestOptionsOf(name, this.#limits, /* key: */ undefined, /* span: */ undefined, shard);
         const [next, rows] = (await this.#client.query(queryOf(cursor), call)) as unknown as SurveyPage<Row>;
         yield rows;
         cursor = next;

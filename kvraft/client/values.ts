@@ -5,8 +5,6 @@ import { KEEP_LEASE, OpKind, type SimpleOp, type Value } from "../commands.js";
 import { checkFlag } from "./arguments.js";
 import { checkTtl, type Lease } from "./leases/lease.js";
 
-export { fromJson } from "./json.js";
-
 /** Identifies a lease: a {@link Lease}, or any object with its `id`. */
 export type LeaseId = Pick<Lease, "id">;
 
@@ -68,14 +66,14 @@ export function putOf(
   lifetime: Lifetime | undefined,
   newLease: () => number,
 ): SimpleOp & { readonly 0: typeof OpKind.put } {
-  if (lifetime === undefined) return [OpKind.put, key, ownOf(value)];
-  return [OpKind.put, key, ownOf(value), ...lifetimeOf("put", lifetime, newLease)];
+  if (lifetime === undefined) return [OpKind.put, key, copyIfBytes(value)];
+  return [OpKind.put, key, copyIfBytes(value), ...lifetimeOf("put", lifetime, newLease)];
 }
 
 /**
  * Returns a value that the Clerk owns. A byte array is copied, because the caller may modify it after the call. Any
  * other value is returned as it is.
  */
-export function ownOf<T>(value: T): T | Uint8Array {
+export function copyIfBytes<T>(value: T): T | Uint8Array {
   return isBytes(value) ? new Uint8Array(value) : value;
 }

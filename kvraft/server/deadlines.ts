@@ -9,7 +9,7 @@
 
 import type { Int64 } from "../etcd-commands.js";
 import type { Granted } from "../store/leases/leases.js";
-import { isTtlLease, type TtlLeases } from "../store/leases/ttl-leases.js";
+import { isPackedLease, type TtlLeases } from "../store/leases/ttl-leases.js";
 import { DeadlineHeap } from "./deadline-heap.js";
 
 export class Deadlines {
@@ -40,14 +40,14 @@ export class Deadlines {
   }
 
   get(lease: Granted): number | undefined {
-    if (!isTtlLease(lease)) return this.#heap.get(lease);
+    if (!isPackedLease(lease)) return this.#heap.get(lease);
     const origin = this.#ttlOrigin();
     return origin === Infinity ? undefined : origin + this.#ttls().endOf(lease);
   }
 
   /** Sets a lease's deadline. It does nothing for a key's TTL, whose deadline the store determines. */
   set(lease: Granted, time: number): void {
-    if (!isTtlLease(lease)) this.#heap.set(lease, time);
+    if (!isPackedLease(lease)) this.#heap.set(lease, time);
   }
 
   delete(lease: Granted): void {

@@ -48,7 +48,7 @@ export class LeaderTime {
     this.startedAt = startedAt;
     this.downtimeCountedAt = startedAt;
     this.#leaseClockMs = leases.clockMs;
-    this.#ttlClockMs = ttlClock.readAt(earliestMs);
+    this.#ttlClockMs = ttlClock.readingAfterDowntime(earliestMs);
 
     if (earliestMs === 0) {
       this.#setWallOffset(undefined);

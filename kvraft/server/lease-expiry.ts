@@ -8,7 +8,7 @@ import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { withStamp } from "../stamps.js";
 import type { Granted, LeaseListener } from "../store/leases/leases.js";
-import { isTtlLease } from "../store/leases/ttl-leases.js";
+import { isPackedLease } from "../store/leases/ttl-leases.js";
 import type { LeaseExpiryOptions } from "./expiry-options.js";
 import { TermExpiry } from "./term-expiry.js";
 
@@ -140,7 +140,9 @@ export class LeaseExpiry implements LeaseListener {
   onKept(_id: Int64, _ttlMs: number, lease?: Granted): void {
     if (this.#expiry === null) this.startOrStop();
     this.#expiry?.restart(lease as Granted);
-    if (this.renewalRecord !== undefined && !isTtlLease(lease as Granted)) this.renewalRecord.onKept(lease as Granted);
+    if (this.renewalRecord !== undefined && !isPackedLease(lease as Granted)) {
+      this.renewalRecord.onKept(lease as Granted);
+    }
   }
 
   onEnded(_id: Int64, lease?: Granted): void {

@@ -268,7 +268,7 @@ export class StreamWatch implements Subscription, Subscriber {
     const { history, revision } = stream.host.store;
 
     // The history must be indexed before the watch can read it.
-    if (history.unindexedFor(this.next) > MAX_INDEXED_AT_ONCE) {
+    if (history.countUnindexedFrom(this.next) > MAX_INDEXED_AT_ONCE) {
       history.index(MAX_INDEXED_AT_ONCE);
       stream.host.onReady(stream);
       return WHOLE_BUDGET;

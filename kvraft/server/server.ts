@@ -13,7 +13,7 @@ import {
   HANDLERS,
   Method,
   NO_LIMITS,
-  otherEnds,
+  otherEndpoints,
   REPLICA_OPTIONS,
   ReplicatedService,
   supports,
@@ -221,7 +221,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const leadingTerm = (): number => (this.raft.getState().isLeader ? this.raft.getState().term : 0);
     const clockOptions = {
       runtime,
-      voters: () => otherEnds(options, this.raft, { votersOnly: true }),
+      voters: () => otherEndpoints(options, this.raft, { votersOnly: true }),
       method: `${KV_SERVICE}.${Method.clock}`,
       leadingTerm,
     };
@@ -239,7 +239,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       writers: options.guard?.[Internal.writers],
       hasOwners: options.guard?.writablePrefix !== undefined,
       catchUp: () => (this.hasCaughtUpAsLeader ? null : this.#passBarrier()),
-      ensureClusterVersion: () => this[HANDLERS].beginLog(),
+      ensureClusterVersion: () => this[HANDLERS].ensureVersionEntry(),
       readIndex: () => this.#readIndex(),
     };
   }

@@ -325,7 +325,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
     if (oldest === Infinity) return renewing;
 
-    const unindexedChanges = this.store.history.unindexedFor(oldest);
+    const unindexedChanges = this.store.history.countUnindexedFrom(oldest);
     return renewing ?? this.#prepareHistory(queries, unindexedChanges);
   }
 

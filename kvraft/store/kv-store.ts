@@ -415,7 +415,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   #newWriterAt(revision: number): Writer {
     return new Writer(this.#keys, revision, {
       // The writer calls this whenever a condition compares an item's value with an operand.
-      onValue: (item, operand) => {
+      onValueCompared: (item, operand) => {
         const { onDamagedCopy } = this.#hooks;
         if (onDamagedCopy !== undefined && isDamagedCopy(operand, item)) onDamagedCopy(fromByteString(item.key));
       },

@@ -226,7 +226,7 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
 function indexHistoryFor({ history, revision: latest }: StoreView, revision: number): void {
   if (revision >= latest) return;
   // The read undoes the changes from the next revision on.
-  const unindexedChanges = history.unindexedFor(revision + 1);
+  const unindexedChanges = history.countUnindexedFrom(revision + 1);
   if (unindexedChanges > 0) history.index();
 }
 

@@ -23,7 +23,7 @@ export interface TransactionTarget {
   readonly keys: Keyspace;
   /** The revision that readers see for a key of release 0.1, which stored no revisions. */
   readonly unknownRevision: UnknownRevision;
-  readonly onValue: ValueObserver;
+  readonly onValueCompared: ValueObserver;
   write(op: SimpleOp, context: WriteContext): Steps<number | Refusal>;
   /** A refusal names the step by its `position` in the branch. */
   increment(step: IncrementStep, position: number, context: WriteContext): Steps<number | Refusal>;
@@ -56,13 +56,13 @@ export function* applyTransaction(
 
 function* areMet(
   conditions: readonly (Condition | RangeCondition)[],
-  { keys, unknownRevision, onValue }: TransactionTarget,
+  { keys, unknownRevision, onValueCompared }: TransactionTarget,
 ): Steps<boolean> {
   for (const condition of conditions) {
     if (mustPause()) yield;
     const isMet = isRange(condition)
       ? yield* isUnchanged(condition, keys)
-      : holds(condition, keys.items.get(condition[0]), unknownRevision, onValue);
+      : holds(condition, keys.items.get(condition[0]), unknownRevision, onValueCompared);
     if (!isMet) return false;
   }
   return true;

@@ -97,7 +97,7 @@ const MAX_UNDO_ENTRIES = 8192;
 
 export interface WriterListener {
   /** Called when a command compares a stored value with an operand. */
-  readonly onValue: ValueObserver;
+  readonly onValueCompared: ValueObserver;
   /** Called when a bulk delete has left items for `Keyspace.collect`. */
   onGarbage(): void;
   /**
@@ -131,7 +131,7 @@ export class Writer {
     this.#listener = listener;
     this.#etcdTarget = {
       keys,
-      onValue: listener.onValue,
+      onValueCompared: listener.onValueCompared,
       revision: () => this.#revision,
       put: (key, item, value, lease, context) => this.#put(key, item, value, context, lease),
       deleteRange: (from, to, context) => this.#deleteRange([/* prefix */ "", from, to], context),
@@ -392,7 +392,7 @@ export class Writer {
   #transact(op: TransactionWrite, context: WriteContext): Steps<ResultOf<TransactionWrite> | Refusal> {
     return applyTransaction(op, context, {
       keys: this.#keys,
-      onValue: this.#listener.onValue,
+      onValueCompared: this.#listener.onValueCompared,
       unknownRevision: unknownRevisionIn(context.rules),
       write: (step, stepContext) => this.#writeInSteps(step, stepContext),
       increment: (step, position, stepContext) => this.#incrementStep(step, position, stepContext),

@@ -58,7 +58,7 @@ export function handlePrepareReply(state: PaxosState, from: number, message: Pre
     noteChosen(state, message.commitIndex, from);
     requestChosen(state);
   }
-  if (!message.probe) state.noteVoteTime(message.requestBallot);
+  if (!message.probe) state.extendTimeoutIfVoteIsLate(message.requestBallot);
   if (message.ballot > state.term) {
     // Adopt the higher ballot, so that the next attempt exceeds it.
     state.unheardBallots = 0;

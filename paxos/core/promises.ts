@@ -37,7 +37,7 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
     // livelock, preempting each other with new ballots forever.
     if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
   }
-  if (granted && message.probe) state.giveWayTo(message.sender);
+  if (granted && message.probe) state.stopPreVotesInFavorOf(message.sender);
   // A proposer that lags may have noticed the leader's crash late, and would now grant this server's probe.
   if (!granted && message.probe) state.earlyElection?.resume(state.now);
   const reply = makePrepareReply(state, message, granted, votes, next);

@@ -110,7 +110,7 @@ function adjustEarlyElection(state: RaftState, message: RequestVote, granted: bo
     // both are asking and their logs are equal, the lower id carries on. The candidate's log cannot be behind, because
     // the pre-vote was granted.
     const isCandidateAhead = message.lastLogTerm > state.log.lastTerm || message.lastLogIndex > state.log.lastIndex;
-    state.giveWayTo(message.candidate, isCandidateAhead);
+    state.stopPreVotesInFavorOf(message.candidate, isCandidateAhead);
   } else {
     // This server has refused the candidate, so it tries again to win itself. Its earlier pre-votes may have failed
     // only because the candidate still trusted the leader, and the candidate's request shows that it no longer does.
@@ -139,7 +139,7 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
 /** Records a vote or pre-vote, if it belongs to this server's current campaign. */
 export function handleRequestVoteReply(state: RaftState, from: number, message: RequestVoteReply): void {
   // Note how long the vote took. If it comes after this server has given up that campaign, the election timeout grows.
-  if (!message.preVote) state.noteVoteTime(message.requestTerm);
+  if (!message.preVote) state.extendTimeoutIfVoteIsLate(message.requestTerm);
 
   if (message.term > state.term) {
     // Adopt the term of a refusal too, or a server with a higher term and a shorter log could block every election.

@@ -49,7 +49,7 @@ export function encode(value: unknown, what = "value"): Uint8Array {
 /**
  * Like `encode`, but the next call overwrites the result, so copy it at once. Large values then need no new allocation.
  */
-export function encodeBriefly(value: unknown, what = "value"): Uint8Array {
+export function encodeIntoSharedBuffer(value: unknown, what = "value"): Uint8Array {
   return pack(value, what, RESET_BUFFER_MODE);
 }
 

@@ -1,8 +1,8 @@
 // Keeps all groups of a cluster to one cluster version, the number that says which kinds of entry nodes may write.
 //
 // Each log needs its own version entry, because replicas must switch at the same index. The first such entry is the
-// cluster's decision, and the other groups adopt it. A group polls only its own members (service/versions.ts), but the
-// groups change their members one by one. So two rules protect an old node that is being removed:
+// cluster's decision, and the other groups adopt it. A group polls only its own members (service/server/upgrader.ts),
+// but the groups change their members one by one. So two rules protect an old node that is being removed:
 //
 // - No group chooses a version while another has a member that it has not polled. A group that has stopped or is being
 //   dropped does not count, because it may never remove that member.

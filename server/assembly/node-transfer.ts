@@ -2,7 +2,7 @@
 // consensus/core/transfer.ts). This file checks the request, and decides how long the engine waits for a stalled
 // target.
 
-import { TransferError, withWish } from "../../consensus/index.js";
+import { TransferError, withTransferOptions } from "../../consensus/index.js";
 import { InvalidArgumentError, poll, withDeadline, type CallOptions } from "../../runtime/index.js";
 import type { NodeParts } from "../parts/node-parts.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
@@ -47,7 +47,7 @@ export async function transferFrom(
   // A silent target may only be paused. One that refuses connections is down.
   const mayBeAlive = (): boolean => target === undefined || hasReason(parts.peers.troubleOf(target), "silent");
   const keepsWaiting = (): boolean => clock.now() < giveUpAt && mayBeAlive();
-  await raft.transferLeadership(target, withWish({ keepsWaiting }, options));
+  await raft.transferLeadership(target, withTransferOptions({ keepsWaiting }, options));
 }
 
 /**

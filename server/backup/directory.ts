@@ -7,7 +7,7 @@
 import { readdir } from "node:fs/promises";
 import { basename } from "node:path";
 
-import { pagingOf } from "../../consensus/index.js";
+import { pagingOptionsOf } from "../../consensus/index.js";
 import {
   boolean,
   checkOptions,
@@ -241,7 +241,7 @@ async function readCluster(
     const witness = witnessIn(node, name);
     const files = salvages
       ? undefined
-      : await openStored(path, upgrade, witness, pagingOf(MEMORY_BYTES, true)).catch(advise);
+      : await openStored(path, upgrade, witness, pagingOptionsOf(MEMORY_BYTES, true)).catch(advise);
     if (files !== undefined) opened.push(files);
     const state = files?.state ?? (await readStored(path, upgrade, witness, onDamage).catch(advise));
     // Only the hard state of Paxos has three fields.

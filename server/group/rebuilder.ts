@@ -4,7 +4,7 @@
 // the state from a leader that a majority agrees with, as a backup does. A marker file lasts until the replica's
 // snapshot of the copied state is durable, because a restart would otherwise serve the wrong state again.
 
-import { withWish } from "../../consensus/index.js";
+import { withTransferOptions } from "../../consensus/index.js";
 import { Internal, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
 import type { CopyStore, ReplicatedService, StateCopy } from "../../service/internal.js";
 import type { Directory, DurableStorage } from "../../storage/index.js";
@@ -112,7 +112,7 @@ export class Rebuilder {
     const { raft } = replica;
     await poll(clock, { intervalMs: LEADER_POLL_MS, signal: this.#stopped.signal }, async () => {
       if (!replica.isRebuilding) return true;
-      const options = withWish({ among: this.#trusted });
+      const options = withTransferOptions({ among: this.#trusted });
       if (raft.getState().isLeader) await raft.transferLeadership(undefined, options).catch(() => raft.stepDown());
       return false;
     });

@@ -13,7 +13,7 @@
 // If an operator undoes a removal just as it finishes, the node may still stop with REMOVED. It can be started again
 // with its data.
 
-import { withWish, type MemberList } from "../../consensus/index.js";
+import { withTransferOptions, type MemberList } from "../../consensus/index.js";
 import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { displace, RemovedError } from "../identity/admission.js";
@@ -113,7 +113,7 @@ export class Staying {
     const voters = desired.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
     const transfers = cluster.logs.map(async (log) => {
       if (!log.getState().isLeader || log.members().latest.generation > desired.generation) return;
-      await log.transferLeadership(undefined, withWish({ among: voters }, { timeoutMs: CHECK_MS }));
+      await log.transferLeadership(undefined, withTransferOptions({ among: voters }, { timeoutMs: CHECK_MS }));
     });
     // A transfer that fails is repeated at the next check.
     await Promise.allSettled(transfers);

@@ -13,7 +13,7 @@
 // A directory is outdated if the cluster has since replaced it with another (../peers/outdated.ts). It goes through the
 // same steps, with all its groups.
 
-import { pagingOf } from "../../consensus/index.js";
+import { pagingOptionsOf } from "../../consensus/index.js";
 import { poll, withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import {
   FileWatch,
@@ -280,7 +280,7 @@ export class NodeFiles {
         if (hasRun) await identity.recordEnd(group, end);
       },
       upgrade: (old) => engines[config.engine].upgrade(old, identity.founders),
-      paging: pagingOf(logMemoryBytes, isStore(group)),
+      paging: pagingOptionsOf(logMemoryBytes, isStore(group)),
       disk: observer === undefined ? disk : timedDisk(disk, runtime.clock, observer),
       runtime,
       logger,

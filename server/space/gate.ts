@@ -11,7 +11,7 @@
 // freeing, puts wait, and after 5 s their clients are told to retry. If node 2 becomes full too, puts fail with
 // DISK_FULL. The gate passes deletes throughout.
 
-import { withWish } from "../../consensus/index.js";
+import { withTransferOptions } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { ignoreExpected } from "../../runtime/index.js";
 import { Status, type Denial, type Reply, type Step, type Write } from "../../service/internal.js";
@@ -269,7 +269,7 @@ export class SpaceGate {
       const roomy = activeFollowersOf(group).filter((id) => this.#stateOf(id) === "ok");
       if (!group.isLeader || 2 * roomy.length <= votersOf(group).length) continue;
       group.preference.pause();
-      const options = withWish({ among: roomy }, { timeoutMs: TICK_MS });
+      const options = withTransferOptions({ among: roomy }, { timeoutMs: TICK_MS });
       group.raft.transferLeadership(undefined, options).catch(ignoreExpected).catch(report);
     }
   }

@@ -6,7 +6,7 @@
 // - `oversized` is asked every second, and must hold for five.
 // - `closing` is asked by the `close()` of an `openStore`, after that has waited for the replay's snapshot.
 
-import { remainingOf, type KVServer } from "../../kvraft/internal.js";
+import { remainingOptionsOf, type KVServer } from "../../kvraft/internal.js";
 import { ignoreExpected, Internal, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -135,7 +135,7 @@ export class SnapshotPlanner {
     const gaveUp = new AbortController();
     try {
       if (this.owesSnapshot && limits.timeoutMs !== 0) await this.#awaitOwed(files, limits, gaveUp.signal);
-      const timeoutMs = Math.min(remainingOf(clock, beganAt, limits).timeoutMs ?? Infinity, MAX_CLOSING_MS);
+      const timeoutMs = Math.min(remainingOptionsOf(clock, beganAt, limits).timeoutMs ?? Infinity, MAX_CLOSING_MS);
       if (keeper.state !== "ok" || timeoutMs <= 0) return;
       const compacted = this.#takeClosing(files, timeoutMs, gaveUp.signal).then(() => keeper.rest());
       await withDeadline(clock, "the snapshot before closing", { ...limits, timeoutMs }, compacted);

@@ -12,10 +12,10 @@
 
 import { decode, encode, Internal, isCount, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { END_SESSION, EntryKind, NO_SESSION, parseFields, REGISTER } from "../entries.js";
+import { END_SESSION_CHECKS, EntryKind, NO_SESSION, parseSessionArgs, REGISTER_CHECKS } from "../entries.js";
 import type { Entry, Proof, Slot } from "../entries.js";
-import { Method, Status, type InFlightRequest, type Reply } from "../messages.js";
-import { FIRST_RULES, type Upgrader } from "../versions.js";
+import { Method, Status, type Reply } from "../messages.js";
+import { FIRST_RULES } from "../versions.js";
 import type { Host } from "./host.js";
 import type { HandlerOptions } from "./options.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
@@ -28,12 +28,25 @@ import { Sequencer } from "./sequencer.js";
 import type { Results, Sessions } from "./sessions.js";
 import { chain, parseRead, parseWrite } from "./steps.js";
 import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
+import type { Upgrader } from "./upgrader.js";
 import { WriterTracker } from "./write-sharing.js";
 
 /**
  * A client probes for the leader by ending a session that cannot exist. `NO_SESSION` is that session's `[id, token]`.
  */
 const [PROBE_SESSION_ID] = NO_SESSION;
+
+/**
+ * The leader's record of a request that it has proposed and not answered yet, by which it recognizes a retry.
+ */
+interface InFlightRequest {
+  readonly token: string;
+  readonly firstSeq: number;
+  readonly count: number;
+  /** The number of cancelled commands in the request, which are sent as null. */
+  readonly gaps: number;
+  readonly reply: Promise<Reply>;
+}
 
 export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly id: number;
@@ -276,13 +289,13 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   // ---- sessions, clock and versions ---------------------------------------------------------------------------------
 
   #register(args: unknown, caller: Caller | undefined): Reply | Promise<Reply> {
-    const [token] = parseFields(args, REGISTER) as [string];
+    const [token] = parseSessionArgs(args, REGISTER_CHECKS) as [string];
     return this.proposer.refuseUnlessLeader() ?? this.#registrar.register(token, caller?.name ?? "");
   }
 
   async #endSession(args: unknown): Promise<Reply> {
     const proposer = this.proposer;
-    const [session, token] = parseFields(args, END_SESSION) as [number, string];
+    const [session, token] = parseSessionArgs(args, END_SESSION_CHECKS) as [number, string];
 
     // A probe for the leader (service/client/failover.ts) needs no log entry.
     if (session === PROBE_SESSION_ID) {
@@ -337,7 +350,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
    * calls this for a watch that comes before any write. Returns null if the log already has that entry. The promise
    * resolves even if the proposal fails.
    */
-  beginLog(): Promise<void> | null {
+  ensureVersionEntry(): Promise<void> | null {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
   }
 
@@ -377,7 +390,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
    * Refuses the calls that this service does not serve, whatever the caller's rights. Returns null if there are none.
    */
   #refuseUnserved(calls: readonly (Slot<C> | Q)[]): Reply | null {
-    const denials = this.host.screen?.(calls) ?? null;
+    const denials = this.host.denyUnserved?.(calls) ?? null;
     return denials && [Status.denied, this.id, denials];
   }
 }

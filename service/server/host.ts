@@ -22,7 +22,7 @@ export interface Host<C, Q, A> {
    * Returns a denial for each command or query that this service does not serve, whatever the caller's rights. Returns
    * null if there is none.
    */
-  screen?(calls: readonly (Slot<C> | Q)[]): readonly Denial[] | null;
+  denyUnserved?(calls: readonly (Slot<C> | Q)[]): readonly Denial[] | null;
   /**
    * Backpressure. It is called once for each write. If it returns a promise, the write waits for it and then goes on.
    */

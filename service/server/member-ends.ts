@@ -6,7 +6,7 @@ import type { ServerOptions } from "./rsm.js";
  * Returns an RPC endpoint (`ClientEnd`) for each member of `log` other than this server, or undefined for a member that
  * cannot be reached. Learners are included unless `votersOnly` is set.
  */
-export function otherEnds(
+export function otherEndpoints(
   options: ServerOptions & MemberOptions,
   log: ReplicatedLog,
   { votersOnly = false } = {},

@@ -20,8 +20,9 @@ import { Status, type Reply } from "../messages.js";
 import { replyToError } from "./refusals.js";
 import type { Rsm } from "./rsm.js";
 import type { Sessions, Results } from "./sessions.js";
-import { writtenLimits, type StateLimits } from "../state-machine.js";
-import { FIRST_RULES, limitsUnder, type Upgrader } from "../versions.js";
+import { encodeLimits, type StateLimits } from "../state-machine.js";
+import { FIRST_RULES, limitsUnder } from "../versions.js";
+import type { Upgrader } from "./upgrader.js";
 
 /**
  * The leader renews the log time before a write if its last settings entry is older than this fraction of the session
@@ -170,7 +171,7 @@ export class Proposer<C, R> {
    * Resolves once the limits of `limitPolicy` are in force, without waiting for a write. Rejects as `Rsm.submit` does.
    */
   async updateLimits(): Promise<void> {
-    const textOf = (limits: StateLimits): string => JSON.stringify(writtenLimits(limits));
+    const textOf = (limits: StateLimits): string => JSON.stringify(encodeLimits(limits));
     // `Rsm.drained` wakes one waiting caller at a time, and that caller's `submit` wakes the next. So after such a
     // wait, this method must submit an entry even if the limits are already in force, or the others would wait forever.
     let mustWakeNext = false;
@@ -210,7 +211,7 @@ export class Proposer<C, R> {
     this.#settingsTerm = this.#log.getState().term;
     this.#settingsVersion = state.clusterVersion;
     this.#settingsAtMs = clock.now();
-    return this.#rsm.submit([EntryKind.settings, Math.floor(this.logTime()), ...writtenLimits(this.limits)]);
+    return this.#rsm.submit([EntryKind.settings, Math.floor(this.logTime()), ...encodeLimits(this.limits)]);
   }
 
   /**

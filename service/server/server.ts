@@ -9,14 +9,15 @@ import { needsUniqueIndexes } from "../deprecated-machine.js";
 import { clusterTag, EntryKind, type Entry } from "../entries.js";
 import { Method } from "../messages.js";
 import { Handlers } from "./handlers.js";
-import { otherEnds } from "./member-ends.js";
+import { otherEndpoints } from "./member-ends.js";
 import { handlerOptionsOf, maxVersionsOf, type ServiceOptions } from "./options.js";
 import type { RebuildSource } from "./rebuild.js";
 import { Rsm, type Progress } from "./rsm.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
 import type { Frozen, WaitHooks } from "./state-access.js";
 import { NO_LIMITS, type StateLimits } from "../state-machine.js";
-import { FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader, type Versions } from "../versions.js";
+import { FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
+import { Upgrader } from "./upgrader.js";
 import { supports } from "../features.js";
 
 /**
@@ -263,7 +264,7 @@ export class ReplicatedService<C, R, Q, A> {
     return new Upgrader({
       clock: options.runtime.clock,
       log: this.raft,
-      peers: () => otherEnds(options, this.raft),
+      peers: () => otherEndpoints(options, this.raft),
       method: `${options.name}.${Method.rules}`,
       pollTimeoutMs: Math.max(electionTimeoutMaxMs, MIN_POLL_TIMEOUT_MS),
       max,

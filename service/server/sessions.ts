@@ -43,10 +43,10 @@ import {
   type Entry,
   type Proof,
 } from "../entries.js";
-import { takeSessionChunks } from "../snapshot-header.js";
-import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
+import { takeHeaderAndSessions } from "../snapshot-header.js";
+import { decodeLimits, NO_LIMITS, encodeLimits } from "../state-machine.js";
 import type { ApplyContext, LogPosition, Replicated, StateLimits, StateMachine } from "../state-machine.js";
-import { listedChunks, type SnapshotChunks } from "../snapshot-chunks.js";
+import { checkIsChunkList, type SnapshotChunks } from "../snapshot-chunks.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
 import { supports } from "../features.js";
 
@@ -213,7 +213,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.settings: {
         const [, timeMs, ...limits] = entry;
         this.#timeMs = Math.max(this.#timeMs, timeMs);
-        this.#limits = limitsIn(limits);
+        this.#limits = decodeLimits(limits);
         return [];
       }
       case EntryKind.rules:
@@ -325,7 +325,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
    */
   snapshot(): Iterable<Uint8Array> {
     this[Internal.newCommands] = 0;
-    return this.#withSessions(listedChunks("snapshot", snapshotOf(this.#machine)));
+    return this.#withSessions(checkIsChunkList("snapshot", snapshotOf(this.#machine)));
   }
 
   /** @internal Whether the state machine has a `canonicalSnapshot`. */
@@ -335,13 +335,13 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** @internal Like `snapshot`, but with the same bytes on all replicas. */
   canonicalSnapshot(): Iterable<Uint8Array> {
-    return this.#withSessions(listedChunks("canonicalSnapshot", this.#machine.canonicalSnapshot?.() ?? []));
+    return this.#withSessions(checkIsChunkList("canonicalSnapshot", this.#machine.canonicalSnapshot?.() ?? []));
   }
 
   /** Puts the header and the sessions before the state machine's chunks. */
   #withSessions(machineChunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
     const versions = { cluster: this.#clusterVersion, rules: this.#machineVersion };
-    const header = { versions, timeMs: this.#timeMs, limits: writtenLimits(this.#limits) };
+    const header = { versions, timeMs: this.#timeMs, limits: encodeLimits(this.#limits) };
     return snapshotChunksOf(header, this.#sessions, machineChunks);
   }
 
@@ -354,7 +354,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   async #restoreFromDisk(chunks: SnapshotChunks): Promise<void> {
-    const sessionChunks = await takeSessionChunks(chunks);
+    const sessionChunks = await takeHeaderAndSessions(chunks);
     // A state machine that cannot stream its chunks from disk needs all of them in memory first.
     if (this.#machine[Internal.streamsRestore] !== true) await chunks[Internal.prefetch](/* isAll */ true);
     return this.#restoreWith(chunks, () => sessionChunks.shift() as Uint8Array);
@@ -373,7 +373,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     const adopt = (): void => {
       this.#setVersions(versions);
       this.#timeMs = timeMs;
-      this.#limits = limitsIn(limits);
+      this.#limits = decodeLimits(limits);
       this.#sessions.restore(rows);
     };
     const restoring = restoreInto(this.#machine, machineChunks);

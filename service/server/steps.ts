@@ -3,10 +3,10 @@
 
 import type { Caller } from "../../labrpc/internal.js";
 import {
-  parseFields,
+  parseSessionArgs,
   parseList,
   parseOldestSeq,
-  REQUEST,
+  REQUEST_CHECKS,
   RequestArgsAt,
   type Check,
   type RequestArgs,
@@ -45,9 +45,9 @@ export interface Read<Q> {
 
 /** Checks the form of a request. Its commands are checked one by one afterwards, so that a bad one fails alone. */
 export function parseWrite<C>(args: unknown, caller: Caller | undefined): Write<C> {
-  // `REQUEST` has the checks of the four usual fields. A pipelined request has `oldestSeq` as a fifth.
-  const isPipelined = Array.isArray(args) && args.length === REQUEST.length + 1;
-  const fields = parseFields(isPipelined ? args.slice(0, -1) : args, REQUEST);
+  // `REQUEST_CHECKS` has the checks of the four usual fields. A pipelined request has `oldestSeq` as a fifth.
+  const isPipelined = Array.isArray(args) && args.length === REQUEST_CHECKS.length + 1;
+  const fields = parseSessionArgs(isPipelined ? args.slice(0, -1) : args, REQUEST_CHECKS);
   const [session, token, firstSeq, slots] = fields as RequestArgs<unknown>;
   const oldestSeq = isPipelined ? parseOldestSeq(args[RequestArgsAt.oldestSeq], firstSeq) : undefined;
 

@@ -1,7 +1,7 @@
 // Tells a client that other clients are writing too.
 //
 // A client that believes itself the only writer sends ever larger requests, for throughput
-// (service/client/send-window.ts). But the writes of other clients would wait behind those requests, and a client
+// (service/client/request-size.ts). But the writes of other clients would wait behind those requests, and a client
 // cannot see the clients of other processes. So the leader marks its reply, and the client's next request does not
 // grow.
 

@@ -6,7 +6,7 @@
 // they are in debt, and each request is delayed in proportion to the debt and to its own size. The delay grows until
 // the writers are slow enough.
 
-import { encodeBriefly, type Runtime } from "../../runtime/index.js";
+import { encodeIntoSharedBuffer, type Runtime } from "../../runtime/index.js";
 import { randomToken, type Frozen, type ReadableState } from "../../service/internal.js";
 import type { KvStore, WriteContext, WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
@@ -110,7 +110,7 @@ export class Exports {
       const own = store === undefined ? 0 : this.#debtOf(store);
       if (own <= 0) continue;
       debt = Math.max(debt, own);
-      bytes += encodeBriefly(command).length;
+      bytes += encodeIntoSharedBuffer(command).length;
     }
     return Math.min(MAX_DELAY_MS, Math.floor(DELAY_MS * debt * Math.max(MIN_REQUEST_UNITS, bytes / this.#unitBytes)));
   }

@@ -203,7 +203,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   // ---- requests -----------------------------------------------------------------------------------------------------
 
   /** Denies the plain calls of a request, once the group is sharded. */
-  screen(list: readonly unknown[]): readonly Denial[] | null {
+  denyUnserved(list: readonly unknown[]): readonly Denial[] | null {
     if (!this.#group.isSharded || !list.some(isPlain)) return null;
     const { enrollment, slots } = this.#group;
     const hasMap = slots.has(MAP_SHARD);

@@ -1,7 +1,7 @@
 // Hashes a shard that is moving to another group. The owning group's replicas compare these digests before the move
 // completes (confirmations.ts).
 
-import { encodeBriefly } from "../../runtime/index.js";
+import { encodeIntoSharedBuffer } from "../../runtime/index.js";
 import { extendChecksum } from "../../service/internal.js";
 import { SnapshotDigest, type WriteOp } from "../../kvraft/internal.js";
 
@@ -36,7 +36,7 @@ export class MoveDigest {
   }
 
   addWrite(op: WriteOp): void {
-    this.#writes = extendChecksum(this.#writes, encodeBriefly(op));
+    this.#writes = extendChecksum(this.#writes, encodeIntoSharedBuffer(op));
   }
 
   /** Returns undefined until the stage is complete. */

@@ -10,7 +10,7 @@
 import {
   concatBytes,
   decode,
-  encodeBriefly,
+  encodeIntoSharedBuffer,
   Internal,
   InvariantError,
   mustPause,
@@ -69,7 +69,7 @@ export class Export {
 
   /** Appends a write that has just been applied to `store`. */
   add(store: KvStore, op: WriteOp, { rules, limits: { historyBytes = 0 } }: WriteContext): void {
-    const { length } = encodeBriefly(op);
+    const { length } = encodeIntoSharedBuffer(op);
     let last = this.#unencoded.length === 0 ? undefined : this.#unencoded.at(this.#unencoded.length - 1);
     const [, , lastRules, lastHistoryBytes] = last?.changes ?? [];
     if (last === undefined || last.bytes >= CHANGES_BYTES || lastRules !== rules || lastHistoryBytes !== historyBytes) {
@@ -125,7 +125,7 @@ export class Export {
     if (batch === undefined) return false;
     if (!this.#hasChanges) this.#append(new Uint8Array(0));
     this.#hasChanges = true;
-    this.#append(encodeBriefly(batch.changes));
+    this.#append(encodeIntoSharedBuffer(batch.changes));
     return true;
   }
 

@@ -229,7 +229,7 @@ describe.each(ENGINES.flatMap((engine) => [false, true].map((knowsSizes) => ({ .
         const { cluster, stream } = distantJournal(runtime);
         for (const i of cluster.all) {
           const { host } = cluster.node(i)[HANDLERS];
-          host.screen = (notes) => {
+          host.denyUnserved = (notes) => {
             const at = notes.findIndex((note) => note !== null && note[0] % 50 === 49);
             return at < 0 ? null : [[at, "not this one"]];
           };

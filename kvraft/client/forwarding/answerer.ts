@@ -14,8 +14,8 @@ import { fail, SequenceQueue, SessionExpiredError, settle, type Call, type Endin
 import { isRefusal, KeyValueAt, QueryKind } from "../../commands.js";
 import type { Compacted, EntryResult, ResultOf, Value } from "../../commands.js";
 import { CompactedError } from "../../errors.js";
-import { remainingOf } from "../calls.js";
-import { ownOf } from "../values.js";
+import { remainingOptionsOf } from "../calls.js";
+import { copyIfBytes } from "../values.js";
 import { newerOf, stateAfter, stateOfRow, type KeyState, type Write } from "./key-state.js";
 import { isError, isInFlight, LATEST_REVISION, type Forwarded, type Host, type LoggedGet, type Step } from "./step.js";
 
@@ -75,7 +75,7 @@ export class Answerer {
     if (!step.isInAnswerer) this.add(step);
     if (step !== this.#steps.first) {
       const { clock } = this.#host;
-      const limits = remainingOf(clock, step.beganAt, step.call.options);
+      const limits = remainingOptionsOf(clock, step.beganAt, step.call.options);
       step.unwatch = watchDeadline(clock, "the call", limits, () => this.#deliver(step));
     }
     this.advance();
@@ -147,9 +147,9 @@ export class Answerer {
     // The query of a plain get is its bare key. A caller that also wants the revision sends an `entry` query.
     const query = read.what;
     const isPlainGet = typeof query === "string";
-    if (isPlainGet) return value === null ? null : [ownOf(value), version];
+    if (isPlainGet) return value === null ? null : [copyIfBytes(value), version];
 
-    const row = value === null ? null : [this.#key, ownOf(value), version];
+    const row = value === null ? null : [this.#key, copyIfBytes(value), version];
     return [revision, row];
   }
 

@@ -14,7 +14,7 @@
 import type { Call } from "../../../service/internal.js";
 import { AppendAt, isRefusal, KeyValueAt, OpKind, ReadResultAt } from "../../commands.js";
 import type { EntryResult, KeyValue, ReadResult, TransactionResult, Value } from "../../commands.js";
-import { sizeOf } from "../arguments.js";
+import { sizeOf } from "../request-size.js";
 import { partsOn, revealsValue, stateOfRow, type KeyState } from "./key-state.js";
 import { isError, type Host, type LoggedGet, type Step } from "./step.js";
 

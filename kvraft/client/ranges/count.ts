@@ -6,7 +6,7 @@ import { Internal, type CallOptions, type Clock } from "../../../runtime/index.j
 import type { ServiceCallOptions } from "../../../service/internal.js";
 import type { Span } from "../../commands.js";
 import { CrossFolderError } from "../../errors.js";
-import { callOf, remainingOf, type StoreClient } from "../calls.js";
+import { requestOptionsOf, remainingOptionsOf, type StoreClient } from "../calls.js";
 import { LIST, PageReader } from "./ranges.js";
 
 /** `timeoutMs` limits all requests together. */
@@ -16,10 +16,13 @@ export function countSpan(client: StoreClient, clock: Clock, span: Span, options
 
   const optionsOfNextRequest = (shard: number | undefined): ServiceCallOptions => {
     // The first request gets the caller's own limits, so that the client validates them.
-    const limits = isFirstRequest ? options : remainingOf(clock, beganAt, options);
+    const limits = isFirstRequest ? options : remainingOptionsOf(clock, beganAt, options);
     isFirstRequest = false;
     // `isTracked` marks a request as a part of `client.track` below, which may finish even if the client is closing.
-    return { ...callOf("countKeys", limits, /* key */ undefined, /* span */ undefined, shard), isTracked: true };
+    return {
+      ...requestOptionsOf("countKeys", limits, /* key */ undefined, /* span */ undefined, shard),
+      isTracked: true,
+    };
   };
   const countIn = (shard?: number): Promise<number> => countPages(client, span, () => optionsOfNextRequest(shard));
 

@@ -7,7 +7,7 @@ import { show } from "../../errors.js";
 import { prefixEnd } from "../../keys.js";
 import { spanToDelete } from "./bounds.js";
 import type { DeleteBounds, KvCallOptions } from "../call-options.js";
-import { accepted, callOf, submit, type StoreClient } from "../calls.js";
+import { accepted, requestOptionsOf, submit, type StoreClient } from "../calls.js";
 
 /** The prefixes of the clerk's own keys in ascending order, and the consequence of deleting those. */
 const OWN_KEYS = new Map([
@@ -35,7 +35,7 @@ export async function deleteRange(
   const cuts = cutsOf(prefix, from, before);
   // The call is ordered with this clerk's other calls on any key under the prefix.
   const touched = { keys: [], prefixes: [prefix] };
-  const call = callOf(name, options, /* key */ prefix, touched);
+  const call = requestOptionsOf(name, options, /* key */ prefix, touched);
 
   if (cuts.length === 0) {
     const reply = await submit(client, [OpKind.deleteRange, prefix, from, before], call);

@@ -22,7 +22,7 @@ import { dependsOnOrder } from "../../keys.js";
 import { checkCount, checkFlag } from "../arguments.js";
 import { boundsOfRead, keyAfter, spanOfBounds } from "./bounds.js";
 import type { ListOptions } from "../call-options.js";
-import { callOf, query, remainingOf, type StoreClient } from "../calls.js";
+import { requestOptionsOf, query, remainingOptionsOf, type StoreClient } from "../calls.js";
 import { RemainingKeys, type KeyPage } from "./remaining-keys.js";
 
 /** In a list query, these values mean no limit and the latest revision. */
@@ -333,7 +333,7 @@ export function list(
     // The first request gets the caller's own limits, and each later one what is left of the timeout.
     let limits: CallOptions = options;
     const updateLimits = (): void => {
-      limits = remainingOf(clock, beganAt, options);
+      limits = remainingOptionsOf(clock, beganAt, options);
     };
 
     for (let restarts = 0; ; restarts++) {
@@ -341,7 +341,7 @@ export function list(
       const entries: Entry[] = [];
       try {
         while (!reader.isDone) {
-          const call = { ...callOf("list", limits), isTracked: true };
+          const call = { ...requestOptionsOf("list", limits), isTracked: true };
           const rows = await reader.next(call).finally(updateLimits);
           for (const row of rows) entries.push(entryOf(row));
         }

@@ -8,7 +8,7 @@ import { entryOf, type Entry } from "../../entry.js";
 import { CrossFolderError, show, type CompactedError } from "../../errors.js";
 import { toByteString } from "../../keys.js";
 import type { ListOptions } from "../call-options.js";
-import { callOf, type StoreClient } from "../calls.js";
+import { requestOptionsOf, type StoreClient } from "../calls.js";
 import { isCompaction, PageReader, rangeOf, SCAN } from "./ranges.js";
 
 /** An error quotes a key in full up to this length, so that the caller can paste it. */
@@ -82,9 +82,9 @@ async function* pagesOf(
   const reader = new PageReader(client, SCAN, rangeOf(prefix, options), options.at);
   try {
     for (let isFirst = true; !reader.isDone; isFirst = false) {
-      const rows = await reader.next(callOf("scan", limits));
+      const rows = await reader.next(requestOptionsOf("scan", limits));
       if (isFirst) {
-        await reader.countAhead(callOf("scan", limits));
+        await reader.countAhead(requestOptionsOf("scan", limits));
         options.onRevision?.(reader.revision);
       }
       yield rows;
@@ -111,7 +111,7 @@ class Cursor {
 
   constructor(reader: PageReader, shard: number, limits: CallOptions) {
     this.#reader = reader;
-    this.#call = callOf("scan", limits, /* key */ undefined, /* span */ undefined, shard);
+    this.#call = requestOptionsOf("scan", limits, /* key */ undefined, /* span */ undefined, shard);
   }
 
   get row(): TimedKeyValue {

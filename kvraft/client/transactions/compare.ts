@@ -13,9 +13,9 @@ import { checkArguments, checkKey, Known } from "../arguments.js";
 import { checkTransactionBytes, explainLargeTransaction } from "../request-size.js";
 import { spanToDelete } from "../ranges/bounds.js";
 import type { DeleteBounds, KvCallOptions } from "../call-options.js";
-import { accepted, callOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
+import { accepted, requestOptionsOf, onlyKeyOf, submit, type StoreClient } from "../calls.js";
 import { newLeaseId } from "../ids.js";
-import { ownOf, putOf, type Lifetime } from "../values.js";
+import { copyIfBytes, putOf, type Lifetime } from "../values.js";
 import { warnOnce } from "../warn-once.js";
 
 /**
@@ -68,7 +68,7 @@ export async function compare(
   warnOfOrderedValues(runtime, comparisons);
 
   const ops = [...thenOps, ...otherwiseOps];
-  const sent = submit(client, op, callOf(name, options, /* key: */ undefined, spanOf(conditions, ops)));
+  const sent = submit(client, op, requestOptionsOf(name, options, /* key: */ undefined, spanOf(conditions, ops)));
   let result: Awaited<typeof sent>;
   try {
     result = await sent;
@@ -154,7 +154,7 @@ function checkChoice(what: string, found: string, choices: readonly string[]): v
 function conditionOf(comparison: Comparison): Condition {
   checkSurplus("a comparison of compare", comparison.slice(4));
   const [key, field, relation, operand] = comparison;
-  return [key, Field[field], relation, ownOf(operand)];
+  return [key, Field[field], relation, copyIfBytes(operand)];
 }
 
 /** Encodes an operation for the store. Any elements beyond those of its kind are checked like surplus arguments. */

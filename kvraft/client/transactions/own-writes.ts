@@ -7,7 +7,7 @@ import { KeyMap, KeySet } from "../../../runtime/index.js";
 import { OpKind, type Span, type Value } from "../../commands.js";
 import type { Entry } from "../../entry.js";
 import { toByteString } from "../../keys.js";
-import { ownOf } from "../values.js";
+import { copyIfBytes } from "../values.js";
 import { valueAfter, type Write, type WriteBuffer } from "./write-buffer.js";
 
 /** A key, and the buffered writes that decide its value. */
@@ -51,5 +51,5 @@ export function withWrites(stored: readonly Entry[], written: readonly WrittenKe
 
 /** Returns a key's entry after a buffered put. Its version and revisions are still the stored ones. */
 export function afterPut(key: string, value: Value, stored: Entry | null | undefined): Entry {
-  return { version: 0, created: 0, modified: 0, ...stored, key, value: ownOf(value) };
+  return { version: 0, created: 0, modified: 0, ...stored, key, value: copyIfBytes(value) };
 }

@@ -5,7 +5,7 @@ import { abortingOnReturn, KeyMap, type Runtime } from "../../../runtime/index.j
 import type { Value } from "../../commands.js";
 import type { Change, Changes, Entry } from "../../entry.js";
 import type { KvCallOptions } from "../call-options.js";
-import { ownOf } from "../values.js";
+import { copyIfBytes } from "../values.js";
 import { warnOnce } from "../warn-once.js";
 import { listAndWatch, type Received, type Source } from "./list-and-watch.js";
 
@@ -57,8 +57,8 @@ export function follow(
 function applyChanges(values: Map<string, Value>, { revision, changes }: Changes): Followed {
   for (const change of changes) {
     if (change.type === "put") {
-      // `ownOf` copies bytes, so that the map's value stays intact if the loop modifies the change's value.
-      values.set(change.key, ownOf(change.entry.value));
+      // `copyIfBytes` copies bytes, so that the map's value stays intact if the loop modifies the change's value.
+      values.set(change.key, copyIfBytes(change.entry.value));
     } else {
       values.delete(change.key);
     }

@@ -113,17 +113,17 @@ export function* choosePath(
   keys: Keys,
   [compares, success, failure]: Branches,
   path: boolean[],
-  onValue?: ValueObserver,
+  onValueCompared?: ValueObserver,
 ): Work<void> {
   let succeeded = true;
-  for (const compare of compares) succeeded &&= yield* holds(keys, compare, onValue);
+  for (const compare of compares) succeeded &&= yield* holds(keys, compare, onValueCompared);
   path.push(succeeded);
   for (const step of succeeded ? success : failure) {
-    if (step[0] === StepKind.txn) yield* choosePath(keys, branchesOf(step), path, onValue);
+    if (step[0] === StepKind.txn) yield* choosePath(keys, branchesOf(step), path, onValueCompared);
   }
 }
 
-function* holds(keys: Keys, compare: EtcdCompare, onValue: ValueObserver | undefined): Work<boolean> {
+function* holds(keys: Keys, compare: EtcdCompare, onValueCompared: ValueObserver | undefined): Work<boolean> {
   const [key, rangeEnd, target, result, operand] = compare;
   const isValue = target === CompareTarget.value;
   let isEmpty = true;
@@ -136,7 +136,7 @@ function* holds(keys: Keys, compare: EtcdCompare, onValue: ValueObserver | undef
     const comparedBytes = isValue ? item.bytes + (operand as Value).length : 0;
     yield 1 + comparedBytes / BYTES_PER_WORK;
 
-    if (isValue) onValue?.(item, operand as Value);
+    if (isValue) onValueCompared?.(item, operand as Value);
     const order = isValue
       ? compareValues(item.value, operand as Value)
       : compareOrdered(numberOf(item, target), operand);

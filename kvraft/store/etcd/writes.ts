@@ -42,7 +42,7 @@ import { deletesManyKeys, TxnDryRun, type SimpleStep } from "./txn-dry-run.js";
 export interface EtcdTarget {
   readonly keys: Keyspace;
   /** Called for each comparison with a stored value. It cannot change the outcome. */
-  readonly onValue: ValueObserver;
+  readonly onValueCompared: ValueObserver;
   revision(): number;
   put(key: string, item: Item | undefined, value: StoredValue, lease: Int64, context: WriteContext): number | Refusal;
   deleteRange(from: string, to: string, context: WriteContext): Steps<number>;
@@ -115,7 +115,7 @@ class Txn extends TxnBudget {
     let result: EtcdTxnResult | Failed;
     try {
       const path: boolean[] = [];
-      yield* this.spendOn(choosePath(this.#keys.items.lazy(), txn, path, this.#store.onValue));
+      yield* this.spendOn(choosePath(this.#keys.items.lazy(), txn, path, this.#store.onValueCompared));
       // `flatten` and `#runBranch` each use up the path with `pop`. So it is reversed, and `flatten` gets a copy.
       path.reverse();
       const steps = flatten(txn, path.slice(), []);

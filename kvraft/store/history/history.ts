@@ -352,7 +352,7 @@ export class History {
    * Returns how many changes `index` has yet to add, before a read of those from `revision` on can use it. That is 0 if
    * the read needs no index: it is so recent that it scans the log, or so old that it fails.
    */
-  unindexedFor(revision: number): number {
+  countUnindexedFrom(revision: number): number {
     // Undoing the changes from `oldest` on leads back to the state at `oldest - 1`. Nothing earlier can be read.
     const isCompacted = revision < this.oldest - 1;
     if (isCompacted || this.#isRecent(this.#positionOf(revision))) return 0;

@@ -10,11 +10,11 @@ export function holds(
   condition: Condition,
   item: Item | undefined,
   unknownRevision: UnknownRevision,
-  onValue: ValueObserver,
+  onValueCompared: ValueObserver,
 ): boolean {
   const [, field, relation, operand] = condition;
   if (field === Field.value) {
-    if (item !== undefined && operand !== null) onValue(item, operand as Value);
+    if (item !== undefined && operand !== null) onValueCompared(item, operand as Value);
     const isSame = hasValue(item, operand as Value | null);
     if (relation === "=") return isSame;
     // Values have no order, so "<" and ">" never hold.

@@ -21,7 +21,7 @@
 // leader gives the lock 6 s.
 //
 // From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime
-// (ttl-clock.ts). Such a *TTL lease* (`isTtlLease`) is packed into a page of `ttls`. All other leases are objects.
+// (ttl-clock.ts). Such a *TTL lease* (`isPackedLease`) is packed into a page of `ttls`. All other leases are objects.
 //
 // A lease is *dedicated* if it belongs to one key and ends with it, and *shared* otherwise. The flag for that is
 // `isOwn`, as in "the key's own lease". A lease's `owner` is something else: the user who created it.
@@ -40,7 +40,7 @@ import type { KeyPointer } from "../key-pointers.js";
 import type { KeyRefs } from "../key-refs.js";
 import type { KeyEncoder } from "../stored-commands.js";
 import { TtlClock, ttlStartOf } from "./ttl-clock.js";
-import { isTtlLease, TtlLeases } from "./ttl-leases.js";
+import { isPackedLease, TtlLeases } from "./ttl-leases.js";
 
 export { Granted };
 
@@ -236,7 +236,7 @@ export class Leases {
     }
 
     // For a packed lease, `get` has returned a copy, so the change must be written back.
-    if (isTtlLease(lease)) this.ttls.save(lease);
+    if (isPackedLease(lease)) this.ttls.save(lease);
   }
 
   /** @internal Tells an item's lease of the item's next version. */
@@ -247,7 +247,7 @@ export class Leases {
 
   /** A lease that is packed into a page cannot hold a pointer, so `TtlLeases` keeps one for it. */
   #pointerFor(lease: Granted, item: Item): KeyPointer | undefined {
-    return isTtlLease(lease) ? undefined : this.#keyRefs?.pointerTo(item);
+    return isPackedLease(lease) ? undefined : this.#keyRefs?.pointerTo(item);
   }
 
   /** Detaches a key. Returns the lease if it was dedicated to that key and has therefore ended. */
@@ -277,7 +277,7 @@ export class Leases {
   #afterDetach(lease: Granted): Granted | undefined {
     if (lease.keyCount < 2) this.#large.delete(lease);
     if (lease.isOwn && lease.keyCount === 0) return this.#endLease(lease);
-    if (isTtlLease(lease)) this.ttls.save(lease);
+    if (isPackedLease(lease)) this.ttls.save(lease);
     return undefined;
   }
 
@@ -308,7 +308,7 @@ export class Leases {
   // ---- the tables ---------------------------------------------------------------------------------------------------
 
   #insert(lease: Granted): void {
-    if (isTtlLease(lease)) {
+    if (isPackedLease(lease)) {
       this.ttls.save(lease);
     } else {
       this.#byId.set(lease.id, lease);
@@ -320,7 +320,7 @@ export class Leases {
   }
 
   #remove(lease: Granted): void {
-    if (isTtlLease(lease)) {
+    if (isPackedLease(lease)) {
       this.ttls.delete(lease);
     } else {
       this.#byId.delete(lease.id);

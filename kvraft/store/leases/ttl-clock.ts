@@ -159,7 +159,7 @@ export class TtlClock {
    * Returns the reading at which a new leader resumes the clock: the last reading plus the downtime since then.
    * `minWallMs` is a lower bound of the present wall-clock time. If it is 0, for unknown, no downtime is added.
    */
-  readAt(minWallMs: number): number {
+  readingAfterDowntime(minWallMs: number): number {
     if (minWallMs === 0) return this.ms;
     const deadlines = this.#deadlines ?? this.#deriveDeadlines();
     return this.ms + deadlines.commonDowntimeMs(this.ms, minWallMs);

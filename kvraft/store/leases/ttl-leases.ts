@@ -84,7 +84,7 @@ const TTL_RECORD: RecordFormat<TtlRecord> = {
  *
  * The answer never changes for one `Granted`, because a renewal replaces that object.
  */
-export function isTtlLease({ id, isOwn, owner, epoch, ttlMs }: Granted): boolean {
+export function isPackedLease({ id, isOwn, owner, epoch, ttlMs }: Granted): boolean {
   const hasWholeTimes = Number.isSafeInteger(ttlStartOf(epoch)) && Number.isSafeInteger(ttlMs) && ttlMs >= 0;
   return isOwn && hasWholeTimes && owner === undefined && isPackedId(id);
 }

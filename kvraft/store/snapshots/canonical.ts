@@ -4,7 +4,7 @@
 // That changes where a snapshot's chunks end, the order of its leases, and whether it still has the lease of a deleted
 // key.
 
-import { encodeBriefly } from "../../../runtime/index.js";
+import { encodeIntoSharedBuffer } from "../../../runtime/index.js";
 import { extendChecksum } from "../../../service/internal.js";
 import { costOf, ITEM_BYTES, type Item } from "../items/items.js";
 import type { Keyspace } from "../keyspace.js";
@@ -20,8 +20,8 @@ const ROWS_PER_CHUNK = CHUNK_BYTES / ITEM_BYTES;
 const PAUSE = new Uint8Array(0);
 
 /**
- * Captures the state at the time of the call, and encodes it lazily. `encodeBriefly` reuses its buffer, so each chunk
- * is valid only until the next.
+ * Captures the state at the time of the call, and encodes it lazily. `encodeIntoSharedBuffer` reuses its buffer, so
+ * each chunk is valid only until the next.
  */
 export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion: number): Iterable<Uint8Array> {
   // The history is left out, so its oldest revision is given as the one after the newest.
@@ -32,7 +32,7 @@ export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion
   // is garbage-collected, and must be left out here. So if there is garbage, note which leases still have a key.
   const leasesWithKeys = keys.hasGarbage ? new PackedMap() : null;
   return (function* () {
-    yield encodeBriefly(header);
+    yield encodeIntoSharedBuffer(header);
     yield* itemChunks(items, leasesWithKeys);
     yield* checksumOfLeases(leases, leasesWithKeys);
   })();
@@ -56,11 +56,11 @@ function* itemChunks(items: Iterable<Item | null>, leasesWithKeys: PackedMap | n
     if (lease !== 0) leasesWithKeys?.set(String(lease), 1);
     bytes += costOf(item);
     if (bytes < CHUNK_BYTES) continue;
-    yield encodeBriefly(cells);
+    yield encodeIntoSharedBuffer(cells);
     cells = [];
     bytes = 0;
   }
-  yield encodeBriefly(cells);
+  yield encodeIntoSharedBuffer(cells);
 }
 
 /** Yields pauses, and then one chunk with the sum of the leases' checksums. A sum does not depend on their order. */
@@ -70,8 +70,8 @@ function* checksumOfLeases(leases: Iterable<TimedLeaseRow>, leasesWithKeys: Pack
   for (const row of leases) {
     const [id, , isOwn] = row;
     const hasEnded = isOwn && leasesWithKeys !== null && leasesWithKeys.get(String(id)) === undefined;
-    if (!hasEnded) sum = (sum + extendChecksum(0, encodeBriefly(row))) >>> 0;
+    if (!hasEnded) sum = (sum + extendChecksum(0, encodeIntoSharedBuffer(row))) >>> 0;
     if (++rows % ROWS_PER_CHUNK === 0) yield PAUSE;
   }
-  yield encodeBriefly(sum);
+  yield encodeIntoSharedBuffer(sum);
 }

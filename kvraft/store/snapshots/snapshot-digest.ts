@@ -1,7 +1,7 @@
 // A checksum of a store's snapshot, with which the copies of a moving shard are compared
 // (shards/server/move-digest.ts).
 
-import { decode, encodeBriefly } from "../../../runtime/index.js";
+import { decode, encodeIntoSharedBuffer } from "../../../runtime/index.js";
 import { extendChecksum } from "../../../service/internal.js";
 import { ChunkKind, FORMAT, ITEM_CELLS, TIMED_LEASE_CELLS } from "./store-snapshot.js";
 
@@ -37,7 +37,7 @@ export class SnapshotDigest {
   }
 
   #addRow(row: readonly unknown[]): void {
-    this.#sum = (this.#sum + extendChecksum(0, encodeBriefly(row))) >>> 0;
+    this.#sum = (this.#sum + extendChecksum(0, encodeIntoSharedBuffer(row))) >>> 0;
     this.#rows++;
   }
 }

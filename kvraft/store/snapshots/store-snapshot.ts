@@ -4,7 +4,7 @@
 // (tree/saved-pages.ts), which is much faster to write and to load. A shard always moves as rows, because its target
 // may run an earlier release.
 
-import { encodeBriefly } from "../../../runtime/index.js";
+import { encodeIntoSharedBuffer } from "../../../runtime/index.js";
 import { supports } from "../../../service/internal.js";
 import type { Value } from "../../commands.js";
 import { decodeUtf8, isAscii } from "../../keys.js";
@@ -76,7 +76,7 @@ export const ChunkKind = {
 
 /** The target size of a chunk. A single large item can exceed it. */
 export const CHUNK_BYTES = 256 << 10;
-/** The target size of a chunk with a page. It is small enough for the buffer that `encodeBriefly` reuses. */
+/** The target size of a chunk with a page. It is small enough for the buffer that `encodeIntoSharedBuffer` reuses. */
 const PAGE_CHUNK_BYTES = 224 << 10;
 
 /** The positions of an item's cells. A history row has its revision in front of them. */
@@ -116,7 +116,7 @@ export function* encodeChunks(
   items: Iterable<Item | null>,
   history: Iterable<Past>,
 ): Generator<Uint8Array> {
-  yield encodeBriefly(header);
+  yield encodeIntoSharedBuffer(header);
   // The header of cluster version 1 has only four fields.
   const isVersion2OrLater = header.length > 4;
   yield* leaseRows(leases, isVersion2OrLater);
@@ -136,17 +136,17 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   // out of their page and saved as rows, because a restore attaches each row to its lease again.
   const unpack = keys.items.keyRefs.size > 0 ? withLongKeysUnpacked : undefined;
   return (function* () {
-    yield encodeBriefly(header);
+    yield encodeIntoSharedBuffer(header);
     yield* leaseRows(otherLeases);
 
     // What does not fit into a record, such as an item with a long value, is an object in the tree. Such `objects`
     // follow their page as rows.
     for (const { records, objects } of savedPages(ttlLeaves ?? [], PAGE_CHUNK_BYTES)) {
-      yield encodeBriefly([ChunkKind.ttlPage, records]);
+      yield encodeIntoSharedBuffer([ChunkKind.ttlPage, records]);
       yield* leaseRows(leases.rowsOf(objects.map((record) => leases.ttls.leaseOf(record))));
     }
     for (const { records, objects } of savedPages(itemLeaves, PAGE_CHUNK_BYTES, unpack)) {
-      yield encodeBriefly([ChunkKind.itemPage, records]);
+      yield encodeIntoSharedBuffer([ChunkKind.itemPage, records]);
       yield* itemRows(objects);
     }
     yield* historyRows(history);
@@ -203,9 +203,9 @@ function* pack<T>(
     chunk.push(...cells);
     bytes += size;
     if (bytes < CHUNK_BYTES) continue;
-    yield encodeBriefly(chunk);
+    yield encodeIntoSharedBuffer(chunk);
     chunk = [kind];
     bytes = 0;
   }
-  if (chunk.length > 1) yield encodeBriefly(chunk);
+  if (chunk.length > 1) yield encodeIntoSharedBuffer(chunk);
 }

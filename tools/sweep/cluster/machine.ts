@@ -16,7 +16,7 @@ import {
   type Results,
   type Sessions,
 } from "../../../service/internal.js";
-import { pagingOf, resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
+import { pagingOptionsOf, resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
 import { WallClock } from "./wall-clock.js";
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/internal.js";
@@ -193,7 +193,7 @@ export class KvMachine extends Machine {
           if (this.boot === boot) hub.emit("diskHealth", { server: this.number, health: state });
         },
         ...plan.storage,
-        paging: memoryBytes === undefined ? undefined : pagingOf(memoryBytes, true),
+        paging: memoryBytes === undefined ? undefined : pagingOptionsOf(memoryBytes, true),
       });
       if (this.boot !== boot) return;
       this.storage = storage;
