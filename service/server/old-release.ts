@@ -35,17 +35,26 @@ function isVersionEntry(entry: unknown): boolean {
   return Array.isArray(entry) && entry[0] === EntryKind.rules;
 }
 
-/** Opens a snapshot of release 0.1, which is the single chunk `bytes`. It records no versions, time or limits. */
-export function openOldSnapshot<C>(bytes: Uint8Array, chunks: SnapshotChunks, format: OldFormat<C>): OpenedSnapshot {
+/**
+ * Opens a snapshot of release 0.1, which is the single chunk `bytes`. It records no versions, time or limits. Returns
+ * undefined if the converter does. The caller must then read `bytes` as a header in the current format.
+ */
+export function openOldSnapshot<C>(
+  bytes: Uint8Array,
+  chunks: SnapshotChunks,
+  format: OldFormat<C>,
+): OpenedSnapshot | undefined {
+  // The converter may be a user's JavaScript. Despite the type, it can return null or undefined, or leave out a field.
   const converted = format.snapshot(bytes);
+  if (converted === undefined) return undefined;
+
   return {
     versions: { cluster: FIRST_CLUSTER_VERSION, rules: UNVERSIONED },
     timeMs: 0,
     // A stored limit of 0 means no limit.
     limits: [0, 0, 0],
-    // The converter may be a user's JavaScript, which can leave out either field despite the type.
-    readSessions: () => [...(converted.sessions ?? [])],
-    machineChunks: converted.parts ?? chunks,
+    readSessions: () => [...(converted?.sessions ?? [])],
+    machineChunks: converted?.parts ?? chunks,
   };
 }
 

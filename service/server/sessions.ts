@@ -363,9 +363,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** `takeChunk` returns the header, and then each chunk of sessions. `chunks` then has the state machine's left. */
   #restoreWith(chunks: SnapshotChunks, takeChunk: () => Uint8Array): void | Promise<void> {
     const first = takeChunk();
-    const { versions, timeMs, limits, readSessions, machineChunks } = chunks.isOld
-      ? openOldSnapshot(first, chunks, this.#oldFormat)
-      : openSnapshot(first, takeChunk, chunks);
+    const old = chunks.isOld ? openOldSnapshot(first, chunks, this.#oldFormat) : undefined;
+    const { versions, timeMs, limits, readSessions, machineChunks } = old ?? openSnapshot(first, takeChunk, chunks);
     this.#checkVersions(versions, "the snapshot");
     const rows = readSessions();
 
