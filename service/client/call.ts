@@ -87,7 +87,8 @@ export interface CallOwner {
   onTooNew(call: Call, takeBack: () => Call[]): void;
   /**
    * Offers the client a less crowded batcher for its commands that are still queued, of which there are `count`. The
-   * client refuses by returning false if it has further commands that would stay behind, and so could be overtaken.
+   * client refuses by returning false if moving could reorder its commands: if some would stay behind, or if a copy of
+   * a failed command may still be in the network.
    */
   moveTo(carrier: CallQueue, count: number): boolean;
 }

@@ -232,8 +232,8 @@ export class RpcSender implements CopySender {
 }
 
 /**
- * Whether the reply says that the service is sharded. The servers of such a service deny every call that has not been
- * routed to a shard, and say whether they have the shard map, which the client needs to route its calls.
+ * Whether the reply says that the service is sharded, and that this server has the shard map, which the client needs to
+ * route its calls. The servers of a sharded service deny every call that has not been routed to a shard.
  */
 function saysServiceIsSharded(reply: Reply | null): boolean {
   return reply?.[0] === Status.denied && reply[DeniedReplyAt.denials][0]?.[DenialAt.hasMap] === true;
