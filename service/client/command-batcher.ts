@@ -416,8 +416,8 @@ export class CommandBatcher extends Batcher {
     const args = [this.#session, this.#token];
     this.#session = 0;
 
-    const maxAttempts = this.options.servers.ends.length;
-    for (let attempt = 0; attempt < maxAttempts; attempt++) {
+    const { ends } = this.options.servers;
+    for (let attempt = 0; attempt < ends.length; attempt++) {
       const reply = await this.send(this.options.methods.endSession, args);
       if (reply?.[0] !== Status.notLeader || reply[NotLeaderReplyAt.leader] === null) return;
       this.tryNextServer(EMPTY_REQUEST);

@@ -138,7 +138,7 @@ export class Pipeline {
 
   /** Whether a request has been sent, and to the server that is now presumed to lead. */
   #hasGoneToLeader({ early }: Request): boolean {
-    return early !== undefined && early.end === this.#leaderEnd;
+    return early?.end === this.#leaderEnd;
   }
 
   #sendLater(request: Request): void {
