@@ -45,7 +45,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
       [
         "kvraft/server/lock-waiters.ts",
         "sortItems(items, SortTarget.created,",
-        "sortItems(items.sort((a, b) => (a.key < b.key ? -1 : 1)), SortTarget.version,",
+        "sortItems([...items].sort((a, b) => (a.key < b.key ? -1 : 1)), SortTarget.version,",
       ],
     ],
     scripts: ["test/kvraft/client/watches/streams.test.ts"],
