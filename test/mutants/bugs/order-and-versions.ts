@@ -54,14 +54,14 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-rises-without-all",
     bug: "the cluster version rises although a server has not answered",
-    edits: [["service/versions.ts", "mayChooseCluster = haveAllAnswered ||", "mayChooseCluster = true ||"]],
+    edits: [["service/server/upgrader.ts", "mayChooseCluster = haveAllAnswered ||", "mayChooseCluster = true ||"]],
     scripts: ["test/server/simulated/upgrades.test.ts"],
     sweep: 400,
   },
   {
     name: "version-rises-before-other-groups",
     bug: "a group that has removed an old node raises the cluster version while another group still has that node",
-    edits: [["service/versions.ts", "const next = hasUnpolledMembers ?", "const next = false ?"]],
+    edits: [["service/server/upgrader.ts", "const next = hasUnpolledMembers ?", "const next = false ?"]],
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {
@@ -79,7 +79,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "version-adopted-with-old-member",
     bug: "a group adopts the cluster version of another that has removed one of its members",
-    edits: [["service/versions.ts", "view[Internal.versionReachedWith]?.(members) ?? ", ""]],
+    edits: [["service/server/upgrader.ts", "view[Internal.versionReachedWith]?.(members) ?? ", ""]],
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {
@@ -87,7 +87,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     bug: "the cluster version rises as soon as one server supports it",
     edits: [
       [
-        "service/versions.ts",
+        "service/server/upgrader.ts",
         "commonClusterVersion(reports)",
         "Math.max(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max))",
       ],
@@ -109,7 +109,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "store-rises-to-the-newest",
     bug: "an embedded store rises further than its call needs",
-    edits: [["service/versions.ts", "Math.max(this.#wantedCluster, needed)", "CLUSTER_VERSION"]],
+    edits: [["service/server/upgrader.ts", "Math.max(this.#wantedCluster, needed)", "CLUSTER_VERSION"]],
     scripts: ["test/server/open-store/resting-version.test.ts"],
   },
 ];

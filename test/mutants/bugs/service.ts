@@ -140,7 +140,7 @@ const limitMutants: readonly Mutant[] = [
     edits: [
       [
         SESSIONS,
-        "      this.#timeMs = timeMs;\n      this.#limits = limitsIn(limits);\n",
+        "      this.#timeMs = timeMs;\n      this.#limits = decodeLimits(limits);\n",
         "      this.#timeMs = timeMs;\n",
       ],
     ],
