@@ -2,7 +2,7 @@
 // consecutive attempts are compared. A condition says that a key or range is unchanged since the attempt read it.
 
 import { KeyMap, KeySet } from "../../../runtime/index.js";
-import { ConditionAt, type Condition, type RangeCondition } from "../../commands.js";
+import { ConditionAt, RANGE, type Condition, type RangeCondition } from "../../commands.js";
 
 /** After this many failed attempts, a transaction joins the wait queues of the keys that have changed. */
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
@@ -63,11 +63,16 @@ export class Conflicts {
   }
 
   #noteChanges(conditions: readonly (Condition | RangeCondition)[]): void {
-    const previousRevisions = new KeyMap(this.#conditions.map((each) => [each[ConditionAt.key], revisionOf(each)]));
+    // A key and a range's prefix may have the same text, so each kind has its own map.
+    const keyRevisions = new KeyMap<number>();
+    const rangeRevisions = new KeyMap<number>();
+    const revisionsFor = (condition: Condition | RangeCondition): KeyMap<number> =>
+      condition[ConditionAt.field] === RANGE ? rangeRevisions : keyRevisions;
+    for (const before of this.#conditions) revisionsFor(before).set(before[ConditionAt.key], revisionOf(before));
 
     for (const condition of conditions) {
       const key = condition[ConditionAt.key];
-      const previous = previousRevisions.get(key);
+      const previous = revisionsFor(condition).get(key);
       const revision = revisionOf(condition);
       if (previous === undefined || revision === previous) continue;
 

@@ -118,3 +118,22 @@ test("a transaction that lists a range starves beside inserts, is told why, and 
     await load.stop();
     expect(Number(await lister.get("cart/count"))).toBeGreaterThan(500);
   }));
+
+test("an unchanged key is not blamed for the inserts into a range whose prefix has the same text", () =>
+  forSeeds(1, async (runtime) => {
+    const server = oneServer(runtime);
+    const lister = server.clerk({ warn: () => {} });
+    await lister.put("cart/items/", "the cart's title");
+    const clerks = Array.from({ length: 8 }, () => server.clerk());
+    const load = keepWriting(runtime, clerks, 10, addItem);
+    const count = async (tx) => {
+      await tx.get("cart/items/");
+      const { entries } = await tx.list("cart/items/");
+      await runtime.clock.sleep(10);
+      tx.put("cart/count", String(entries.length));
+    };
+    await runtime.clock.sleep(50);
+
+    await expect(lister.transaction(count, { timeoutMs: 1000 })).rejects.toThrow('the keys under "cart/items/"');
+    await load.stop();
+  }));
