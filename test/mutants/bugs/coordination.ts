@@ -206,13 +206,15 @@ const lockMutants: readonly Mutant[] = [
     "if (before.length < this.#permits) return",
     "if (before.length <= this.#permits) return",
   ]),
-  seen(
-    "lock-lost-in-silence",
-    "a partitioned holder is not notified that its lock is lost",
-    1500,
-    [LEASE, 'this.#state = "held";\n    this.#armExpiryTimer();', 'this.#state = "held";'],
-    [LEASE, 'if (this.#state === "held" && !this.#isReleased && this.#mayHaveExpired) this.#giveUp();', ""],
-  ),
+  {
+    name: "lock-lost-in-silence",
+    bug: "a partitioned holder is not notified that its lock is lost",
+    edits: [
+      [LEASE, 'this.#state = "held";\n    this.#armExpiryTimer();', 'this.#state = "held";'],
+      [LEASE, 'if (this.#state === "held" && !this.#isReleased && this.#mayHaveExpired) this.#giveUp();', ""],
+    ],
+    scripts: ["test/kvraft/client/locks/lost-signals.test.ts"],
+  },
   seen("lease-lost-in-silence", "a lease's owner is not notified that it has expired", 400, [
     LEASE,
     'this.#state = "lost";\n    this.#abortSignal();',

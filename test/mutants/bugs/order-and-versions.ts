@@ -83,6 +83,12 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     scripts: ["test/server/simulated/membership/old-member.test.ts"],
   },
   {
+    name: "version-adopted-through-an-added-group",
+    bug: "an added group that still lists a removed node passes for proof that the node supports its version",
+    edits: [["server/assembly/cluster-view.ts", "atHighest.every(", "atHighest.some("]],
+    scripts: ["test/server/simulated/membership/old-member.test.ts"],
+  },
+  {
     name: "version-of-the-newest-server",
     bug: "the cluster version rises as soon as one server supports it",
     edits: [

@@ -3,6 +3,8 @@ import { expect, test } from "vitest";
 
 import { makeClerk, type Clerk } from "../../../../kvraft/index.js";
 import { clerkStory } from "../../../harness/sim/clerk-story.js";
+import { oneServer } from "../../../harness/sim/distant-clerks.js";
+import { forSeeds } from "../../../harness/sim/seeds.js";
 
 /** `block` moves the clerk's time beyond the default TTL, without running a timer. */
 const story = (tell: (clerk: Clerk, block: () => void) => Promise<void>): Promise<void> =>
@@ -35,6 +37,18 @@ test.each(Object.entries(HOLDERS))("the signal of %s reports the loss at once", 
     });
   }),
 );
+
+test("a holder that only listens, and is cut off before its first renewal, hears of the loss within the TTL", () =>
+  forSeeds(1, async (runtime) => {
+    const server = oneServer(runtime);
+    const lock = await server.clerk().lock("l", { ttlMs: 3000 });
+    const reasons: unknown[] = [];
+    lock.signal.addEventListener("abort", () => reasons.push(lock.signal.reason));
+    server.silence();
+
+    await runtime.clock.sleep(3000);
+    expect(reasons).toMatchObject([{ code: "LOCK_LOST" }]);
+  }));
 
 test("aborted and reason each read the clock, unless the lock was released", () =>
   story(async (clerk, block) => {
