@@ -1,8 +1,6 @@
-// The program from which .ci/run builds a startup snapshot of the newest Node.
-// Node clears `console.Console` when it writes a snapshot. Vitest needs that class, so each start puts it back.
-const { startupSnapshot } = require("node:v8");
+// The program from which .ci/run builds a startup snapshot of the newest Node. It must load no module: with `node:v8`
+// in the snapshot, Node aborts when a worker thread loads it too.
 
+// Node clears `console.Console` when it writes a snapshot. Vitest needs that class, so this ignores the assignment.
 const { Console } = console;
-startupSnapshot.addDeserializeCallback(() => {
-  console.Console = Console;
-});
+Object.defineProperty(console, "Console", { get: () => Console, set: () => {} });
