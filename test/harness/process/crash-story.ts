@@ -52,6 +52,8 @@ export function crashTest(title: string, options: CrashOptions, faults: (scene: 
     const load = new RecordedLoad(() => cluster.connect(), forkRandom(random, "clients"));
     const story = async (): Promise<void> => {
       await cluster.startAll();
+      // Two nodes can elect a leader before the third may vote. Without that leader, they would have no majority.
+      await cluster.allAdmitted();
       load.start(CLIENTS);
       await faults({ engine, cluster, links, load, random: forkRandom(random, "faults") });
       await load.progress();

@@ -168,6 +168,17 @@ export class ProcessCluster extends LocalCluster {
     });
   }
 
+  /** Resolves once every running node may vote. A new node may not, until its peers have confirmed that it is new. */
+  async allAdmitted(): Promise<void> {
+    for (const id of this.runningIds) {
+      await using client = this.connect([id]);
+      await poll(CHANGE_MS, `node ${id} may vote`, async () => {
+        const [{ status }] = await client.status({ timeoutMs: STATUS_MS });
+        return status?.isAdmitted === true;
+      });
+    }
+  }
+
   /** Resolves once all nodes follow one leader, and have stored and applied the same up to the end. */
   async allTheSame(): Promise<void> {
     let seen = "no status";
