@@ -18,7 +18,10 @@ export interface Disk {
   list(directory: string): Promise<string[]>;
   /** Returns the whole content of a file. */
   read(path: string): Promise<Uint8Array>;
-  /** Opens a file: `create` makes a new, empty one and replaces what was there; `read` is for reading only. */
+  /**
+   * Opens a file. `create` makes a new, empty file and replaces what was there. `existing` opens a file that must
+   * already exist, for reading and writing. `read` opens an existing file for reading only.
+   */
   open(path: string, mode: "create" | "existing" | "read"): Promise<DiskFile>;
   /** Renames `from` to `to`, replacing any existing file. The change is durable after `syncDirectory`. */
   rename(from: string, to: string): Promise<void>;
@@ -63,7 +66,10 @@ export interface FileProbe {
   readonly disk: Disk;
   /** Resolves the symbolic links in the path of a directory. */
   realPath?(directory: string): Promise<string>;
-  /** Whether a path names this open file. It may reject with ENOENT instead of resolving to false. */
+  /**
+   * Whether `path` still names, that is, leads to, the open `file`. It may reject with ENOENT instead of resolving to
+   * false.
+   */
   names(path: string, file: DiskFile): Promise<boolean>;
   readonly inspector?: FileInspector;
 }
@@ -74,7 +80,10 @@ export interface FileInspector {
   stamp(path: string): Promise<FileStamp | null>;
   /** Returns the name of a lock's file. */
   nameOf(lock: DiskLock): string;
-  /** Whether an open file still ends where this process has preallocated it to, if it has. Call it between writes. */
+  /**
+   * Whether an open file still has the length that this process has preallocated. It is true for a file that was not
+   * preallocated. Call it between writes.
+   */
   hasOwnLength(file: DiskFile): Promise<boolean>;
 }
 
@@ -90,7 +99,7 @@ export interface DiskLock {
   release(): Promise<void>;
 }
 
-const RECIPE = "kvraft/docs/use/node.md#hot-reloading-and-build-workers";
+const SHARED_STORE_DOCS = "kvraft/docs/use/node.md#hot-reloading-and-build-workers";
 
 /** Another process, or another part of this one, owns the directory. Code `DIRECTORY_LOCKED`. */
 export class DirectoryLockedError extends KvraftError {
@@ -104,9 +113,9 @@ export class DirectoryLockedError extends KvraftError {
       "DIRECTORY_LOCKED",
       isThisProcess
         ? `the data directory ${directory} is already open in this process; close that store first ` +
-            `(if hot reloading runs your module again, pass shared: true to every openStore; see ${RECIPE})`
+            `(if hot reloading runs your module again, pass shared: true to every openStore; see ${SHARED_STORE_DOCS})`
         : `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory ` +
-            `(to use one store from several processes, pass shared: true to openStore in all of them; see ${RECIPE}); ` +
+            `(to use one store from several processes, pass shared: true to openStore in all of them; see ${SHARED_STORE_DOCS}); ` +
             "never delete the lock file, because two writers destroy the data, and a lock ends with its process",
     );
     this.directory = directory;

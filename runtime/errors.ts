@@ -11,11 +11,11 @@ export class KvraftError extends Error {
   maybeApplied = false;
 
   constructor(code: string, message: string, options?: { cause?: unknown }) {
-    // This package's messages quote keys, arguments and other errors, and end up on terminals. A user's subclass keeps
-    // its own text.
-    const isOwn = stableNameOf(new.target) !== undefined;
-    super(isOwn && typeof message === "string" ? visible(message) : message, options);
-    this.name = stableNameOf(new.target) ?? new.target.name;
+    // This package's messages quote keys, arguments and other errors, and end up on terminals, so `visible` escapes
+    // them. A user's subclass, which declares no `kvraftName`, keeps its own text.
+    const isPackageClass = ownKvraftNameOf(new.target) !== undefined;
+    super(isPackageClass && typeof message === "string" ? visible(message) : message, options);
+    this.name = ownKvraftNameOf(new.target) ?? new.target.name;
     this.code = code;
   }
 
@@ -34,7 +34,7 @@ interface ErrorClass {
 }
 
 /** Returns undefined for a user's subclass, which only inherits the field. */
-function stableNameOf(type: ErrorClass): string | undefined {
+function ownKvraftNameOf(type: ErrorClass): string | undefined {
   return Object.hasOwn(type, "kvraftName") ? type.kvraftName : undefined;
 }
 
@@ -42,14 +42,18 @@ function stableNameOf(type: ErrorClass): string | undefined {
 function hasInstance(this: ErrorClass, value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
   if (Function.prototype[Symbol.hasInstance].call(this, value)) return true;
-  let type = (Object.getPrototypeOf(value) as object | null)?.constructor as ErrorClass | undefined;
+
+  // Walk from the value's class up through its base classes, and compare their names with the name of this class.
+  const prototype = Object.getPrototypeOf(value) as object | null;
+  let type = prototype?.constructor as ErrorClass | undefined;
   while (type?.kvraftName !== undefined) {
-    if (type.kvraftName === stableNameOf(this)) return true;
+    if (type.kvraftName === ownKvraftNameOf(this)) return true;
     type = Object.getPrototypeOf(type) as ErrorClass;
   }
   return false;
 }
 
+/** The constructor of an error class that has a fixed code, as `errorOf` returns it. */
 export interface PlainError {
   new (message: string, options?: { cause?: unknown }): KvraftError;
 }
@@ -130,7 +134,10 @@ export function assert(condition: boolean, message: string | (() => string)): as
   if (!condition) throw new InvariantError(typeof message === "string" ? message : message());
 }
 
-/** Ignores an error of this package, such as a timeout or a lost connection, and rethrows any other. */
+/**
+ * Ignores an error of this package, such as a timeout or a lost connection, and rethrows any other. It makes no
+ * exception for an InvariantError, so it does not suit an operation that may throw one.
+ */
 export function ignoreExpected(error: unknown): void {
   if (!(error instanceof KvraftError)) throw error;
 }

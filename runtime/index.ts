@@ -1,6 +1,9 @@
+// What the other layers import from the runtime. README.md lists the parts by topic.
+
 export { SnapshotBlob, type BlobFile } from "./encoding/snapshot-blob.js";
 export { BytePool, bytesIn, concatBytes, isBytes, utf8Length } from "./encoding/bytes.js";
 export { DirectoryLockedError } from "./disk.js";
+// Counting work, so that a long computation can pause for the event loop.
 export {
   charge,
   chargeBytes,
@@ -43,6 +46,8 @@ export {
 } from "./errors.js";
 export { HeapTooSmallError } from "./memory/heap.js";
 export { guardHeap } from "./memory/heap-guard.js";
+// The `timeoutMs` and `signal` options of calls. `refusal` returns the error for a call that must not start, `within`
+// runs several calls under one deadline, and `alarmIn` makes a test's fake timers stop at a deadline.
 export {
   alarmIn,
   closeWithin,
@@ -55,6 +60,7 @@ export {
   type Stall,
 } from "./time/deadlines.js";
 export { pausesOf } from "./time/pauses.js";
+// Explanations of wrong arguments. `endsArgument` checks an array of RPC endpoints, which MIT's labs call "ends".
 export {
   argument,
   endsArgument,
@@ -78,6 +84,7 @@ export { forkRandom, hashString, randomBytes, SeededRandom, withClock } from "./
 export { Queue } from "./collections/queue.js";
 export { ChunkedArray } from "./collections/chunked-array.js";
 export { MICROTASK } from "./time/microtask.js";
+// The production runtime, process warnings and process-wide values.
 export {
   backgroundRuntime,
   emitWarning,
@@ -97,6 +104,8 @@ export {
 } from "./real.js";
 export { encode, encodeIntoSharedBuffer, EncodeError, isWellFormed } from "./encoding/codec.js";
 export { decode, DecodeError, decodePooled, valuesDecoded, valuesIn } from "./encoding/decode.js";
+// Validators of untrusted values, such as `number(0, 1)`. `hidden` keeps a secret out of a validator's errors, and
+// `nearest` finds the name for a "did you mean" hint.
 export {
   allOf,
   hidden,
@@ -115,6 +124,7 @@ export {
   boolean,
 } from "./options/checks.js";
 export type { Check, Checked, Checks } from "./options/checks.js";
+// Tables of settings, with their flags and environment variables.
 export {
   flagOf,
   isFlag,

@@ -4,7 +4,7 @@
 import { InvalidArgumentError } from "./errors.js";
 import type { Clock, Random, Runtime } from "./types.js";
 
-/** 32-bit FNV-1a over the UTF-16 units of `text`, started from `seed`. */
+/** 32-bit FNV-1a over the UTF-16 units of `text`, started from `seed`. The default seed is FNV's offset basis. */
 export function hashString(text: string, seed = 0x811c9dc5): number {
   let hash = seed;
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
@@ -43,12 +43,16 @@ export class SeededRandom implements Random {
     if (!Number.isSafeInteger(seed)) throw new InvalidArgumentError(`seed must be a safe integer, not ${String(seed)}`);
     this.#seed = seed;
     this.#path = path;
+
+    // Fold both halves of the seed and the path into 32 bits. The multipliers are those of MurmurHash3's finalizer.
     const low = seed | 0;
     const high = Math.floor(seed / 2 ** 32) | 0;
     const mix = splitmix32(low ^ Math.imul(high, 0x85ebca6b) ^ Math.imul(path, 0xc2b2ae35));
     this.#a = mix();
     this.#b = mix() ^ high;
     this.#c = mix() ^ path;
+
+    // Discard the first outputs, to mix the state words with each other.
     for (let i = 0; i < 12; i++) this.#uint32();
   }
 
@@ -63,6 +67,7 @@ export class SeededRandom implements Random {
   }
 
   next(): number {
+    // 27 high bits and 26 low bits make the 53 bits of a double.
     const high = this.#uint32() >>> 5;
     const low = this.#uint32() >>> 6;
     return (high * 0x4000000 + low) / 2 ** 53;
@@ -79,6 +84,7 @@ export class SeededRandom implements Random {
     this.#forks ??= new Map();
     const times = this.#forks.get(name) ?? 0;
     this.#forks.set(name, times + 1);
+    // The child's path is a hash that starts from this stream's path, combined with FNV's offset basis.
     return new SeededRandom(this.#seed, hashString(`${name}#${times}`, this.#path ^ 0x811c9dc5));
   }
 }
@@ -95,8 +101,9 @@ export function randomBytes(runtime: Runtime, count: number): Uint8Array {
   return Uint8Array.from({ length: count }, () => random.int(0, 255));
 }
 
-/** Returns `runtime` on another clock. It names the sources of randomness, because a spread misses inherited ones. */
+/** Returns `runtime` on another clock. */
 export function withClock(runtime: Runtime, clock: Clock = runtime.clock): Runtime {
   if (clock === runtime.clock) return runtime;
+  // A spread misses inherited members, so `random` and `randomBytes` are copied explicitly.
   return { ...runtime, clock, random: runtime.random, randomBytes: (count) => randomBytes(runtime, count) };
 }

@@ -1,6 +1,9 @@
-// The production `Runtime` (types.ts): Node's clock, timers, entropy and memory limits. It keeps to real time even
-// while a test runner's fake timers or a simulation have replaced the global functions. The file also has the helpers
+// The production `Runtime` (types.ts): Node's clock, timers, entropy and memory limits. The file also has the helpers
 // for process warnings and for process-wide values.
+//
+// The runtime keeps to real time even while the global functions are replaced, which happens in two ways:
+// - A test runner installs fake timers. `isFakeTimer` detects them, and Node's `scheduler` is used instead.
+// - A simulation installs stand-ins that serve simulated code. `realFunction` returns the original behind a stand-in.
 
 import { randomFillSync, randomInt } from "node:crypto";
 import { tracingChannel } from "node:diagnostics_channel";
@@ -56,11 +59,13 @@ function unrefTimer(timer: NodeJS.Timeout | number): void {
   }
 }
 
+/** One timer in real time. It uses `setTimeout`, or `scheduler.wait` while `setTimeout` is fake. */
 class RealTimer {
   #timeout: NodeJS.Timeout | undefined;
   /** The global `clearTimeout` from when the timer was set. A test runner may have replaced it by a fake since. */
   #clearTimeout = clearTimeout;
-  #waiting: AbortController | undefined;
+  /** Cancels the `scheduler.wait`, if the timer uses it. */
+  #waitController: AbortController | undefined;
 
   set(fn: () => void, ms: number, ref: boolean): void {
     if (!isFakeTimer(setTimeout)) {
@@ -69,7 +74,9 @@ class RealTimer {
       if (!ref) unrefTimer(this.#timeout);
       return;
     }
-    const { signal } = (this.#waiting = new AbortController());
+
+    // `setTimeout` is fake, so wait with the scheduler. `clear` aborts the wait, which then rejects.
+    const { signal } = (this.#waitController = new AbortController());
     const options = { signal, ref };
     const elapsed = realScheduler().wait.call(scheduler, ms, options);
     elapsed.then(
@@ -82,7 +89,7 @@ class RealTimer {
 
   clear(): void {
     if (this.#timeout !== undefined) this.#clearTimeout.call(undefined, this.#timeout);
-    this.#waiting?.abort(null);
+    this.#waitController?.abort(null);
   }
 }
 
@@ -100,11 +107,12 @@ class RealClock implements Clock {
 
   setTimeout(fn: () => void, ms: number): TimerHandle {
     const timer = new RealTimer();
-    const arm = (left: number): void => {
-      if (left > MAX_TIMEOUT_MS) {
-        timer.set(() => arm(left - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS, this.#ref);
+    // A delay that is too long for one of Node's timers becomes a chain of them.
+    const arm = (leftMs: number): void => {
+      if (leftMs > MAX_TIMEOUT_MS) {
+        timer.set(() => arm(leftMs - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS, this.#ref);
       } else {
-        timer.set(fn, Math.max(left, 0), this.#ref);
+        timer.set(fn, Math.max(leftMs, 0), this.#ref);
       }
     };
     arm(ms);
@@ -137,22 +145,24 @@ export function sleepOn(clock: Clock, ms: number, signal?: AbortSignal): Promise
   });
 }
 
-let tickEndCallbacks: (() => void)[] = [];
+let turnEndCallbacks: (() => void)[] = [];
 
-/** Runs `fn` after all I/O callbacks of this event-loop tick. Callbacks that `fn` registers run in the same tick. */
-function atTickEnd(fn: () => void): void {
-  if (tickEndCallbacks.push(fn) === 1) realImmediate(endTick);
+/** Runs `fn` after all I/O callbacks of this event-loop turn. Callbacks that `fn` registers run in the same turn. */
+function atTurnEnd(fn: () => void): void {
+  const isFirst = turnEndCallbacks.push(fn) === 1;
+  if (isFirst) realImmediate(endTurn);
 }
 
-function endTick(): void {
-  let done = 0;
+function endTurn(): void {
+  // Run the callbacks in order. Each is counted before it runs, so that a callback which throws does not run again.
+  let started = 0;
   try {
-    while (done < tickEndCallbacks.length) (tickEndCallbacks[done++] as () => void)();
+    while (started < turnEndCallbacks.length) (turnEndCallbacks[started++] as () => void)();
   } finally {
     // If a callback throws and an uncaughtException handler keeps the process alive, the remaining callbacks must still
     // run.
-    tickEndCallbacks = tickEndCallbacks.slice(done);
-    if (tickEndCallbacks.length > 0) realImmediate(endTick);
+    turnEndCallbacks = turnEndCallbacks.slice(started);
+    if (turnEndCallbacks.length > 0) realImmediate(endTurn);
   }
 }
 
@@ -169,34 +179,40 @@ function secureRandomBytes(count: number): Uint8Array {
     entropy = realFunction(randomFillSync)(new Uint8Array(Math.max(count, ENTROPY_BUFFER_BYTES)));
     entropyUsed = 0;
   }
+
+  // Copy the next `count` bytes, and mark them as used.
   return entropy.slice(entropyUsed, (entropyUsed += count));
 }
 
 /** A smaller step between two clocks is noise. Some systems report their uptime in whole seconds. */
 const MIN_SUSPEND_MS = 1500;
-/**
- * How far the wall clock was ahead of the monotonic clock at the last reading. `bootOffsetMs` is that for the uptime.
- */
-let wallOffsetMs: number | undefined;
-let bootOffsetMs = 0;
+/** How far the wall clock was ahead of the monotonic clock at the last reading, or undefined before the first. */
+let lastWallOffsetMs: number | undefined;
+/** How far the system's uptime was ahead of the monotonic clock when the uptime was last read. */
+let lastUptimeOffsetMs = 0;
 let totalSuspendedMs = 0;
 
 /**
- * A suspend moves both the wall clock and the uptime ahead of the monotonic clock. The wall clock is cheap to read but
- * can also be set, so it only says when to read the uptime.
+ * Returns for how long the system has been suspended since the first call. A suspend moves both the wall clock and the
+ * uptime ahead of the monotonic clock. The wall clock is cheap to read but can also be set, so it only says when to
+ * read the uptime.
  */
 function suspendedMs(): number {
-  const wall = realTimeOfDay() - monotonicMs();
-  const isFirst = wallOffsetMs === undefined;
-  const hasStepped = Math.abs(wall - (wallOffsetMs ?? wall)) >= MIN_SUSPEND_MS;
-  wallOffsetMs = wall;
+  const wallOffsetMs = realTimeOfDay() - monotonicMs();
+  const isFirst = lastWallOffsetMs === undefined;
+  const hasStepped = Math.abs(wallOffsetMs - (lastWallOffsetMs ?? wallOffsetMs)) >= MIN_SUSPEND_MS;
+  lastWallOffsetMs = wallOffsetMs;
   if (!isFirst && !hasStepped) return totalSuspendedMs;
-  const boot = os.uptime() * 1000 - monotonicMs();
-  if (!isFirst && boot - bootOffsetMs >= MIN_SUSPEND_MS) totalSuspendedMs += boot - bootOffsetMs;
-  bootOffsetMs = boot;
+
+  const uptimeOffsetMs = os.uptime() * 1000 - monotonicMs();
+  if (!isFirst && uptimeOffsetMs - lastUptimeOffsetMs >= MIN_SUSPEND_MS) {
+    totalSuspendedMs += uptimeOffsetMs - lastUptimeOffsetMs;
+  }
+  lastUptimeOffsetMs = uptimeOffsetMs;
   return totalSuspendedMs;
 }
 
+/** The memory limit of the process's container, once it has been read. */
 let cgroupBytes: number | undefined;
 
 function memoryBytesOfProcess(): number {
@@ -224,11 +240,17 @@ export function emitWarning(message: string): void {
   }
 }
 
-/** The simulator sets `queue` while simulated code runs, and emits its messages after each batch of events. */
+// The simulator runs in the same process as real code. The next helpers keep the two apart. Their state is
+// `processWide`, so every copy of this module shares it.
+
+/**
+ * The warnings that wait until simulated code has stopped running. The simulator sets `queue` for each batch of events,
+ * and emits its messages afterwards. It is null while no simulated code runs.
+ */
 export const heldWarnings = processWide<{ queue: string[] | null }>("heldWarnings", () => ({ queue: null }));
 
 /**
- * Emits a warning whose listeners run outside any simulation, so that one which reads the clock cannot change a run.
+ * Emits a warning, but not while simulated code runs. Otherwise a listener that reads the clock could change the run.
  */
 export function warnOutsideRun(message: string): void {
   if (heldWarnings.queue === null) {
@@ -255,13 +277,13 @@ export function refuseIfSimulated(runtime: Runtime): void {
 /**
  * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's
  * entropy. `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect
- * it, and neither do a spy on `performance.now` or a simulation's virtual globals.
+ * it, and neither do a spy on `performance.now` or a simulation's stand-ins for the global functions.
  */
 export function realRuntime(seed?: number): Runtime {
   return {
     clock: new RealClock(),
     random: new SeededRandom(seed ?? realFunction(randomInt)(2 ** 47)),
-    atTurnEnd: atTickEnd,
+    atTurnEnd,
     randomBytes: secureRandomBytes,
     timeOfDay: realTimeOfDay,
     suspendedMs,
@@ -290,7 +312,10 @@ export function formatTimeOfDay(timeMs: number): string {
 /** The operating system, as Node.js names it. A browser counts as Linux. */
 export const PLATFORM: string = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";
 
-/** Returns the clock for detecting failures. A skip of fake timers must not look like a peer that has been silent. */
+/**
+ * Returns the clock for detecting failures, which ignores fake timers. A test that advances its fake timers by an hour
+ * moves an in-memory store's clock too (time/following-clock.ts). That must not look like an hour of a peer's silence.
+ */
 export function realClockOf(clock: Clock): Clock {
   return clock[Internal.fake]?.realClock ?? clock;
 }

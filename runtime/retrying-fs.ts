@@ -1,6 +1,6 @@
 // The functions of `node:fs` that fail on Windows while another program, such as a virus scanner, an indexer or a
 // backup, has the file open. On Windows they retry with exponential backoff, and on other systems they are Node's own.
-// A test of the source keeps the product from bypassing them.
+// test/repo/tidy/file-access.ts checks that kvraft's code uses these functions instead of Node's.
 //
 // index.ts does not export this file, because a user's project would then need @types/node to compile.
 
@@ -10,7 +10,10 @@ import type { FileHandle } from "node:fs/promises";
 /** The module is looked up at each call, because a browser has none. */
 const fs = (): typeof Fs => process.getBuiltinModule("node:fs");
 
-/** How long a call retries by default. */
+/**
+ * By default, a call gives up when its next backoff would be longer than this. The backoffs double, so by then the call
+ * has waited about as long in total.
+ */
 const PATIENCE_MS = 16_000;
 
 const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException | undefined)?.code ?? "";
@@ -48,6 +51,7 @@ function retrySync<T>(operation: () => T, isTransient = isInUse, patienceMs = PA
     } catch (error) {
       if (!isTransient(error) || backoffMs > patienceMs) throw error;
     }
+    // This sleeps for `backoffMs`, because nothing notifies the buffer.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, backoffMs);
   }
 }
@@ -92,6 +96,7 @@ export function writeFileSync(path: string, data: string | Uint8Array, options?:
   retrySync(() => fs().writeFileSync(path, data, options), isSharingViolation);
 }
 
+/** Like Node's function, but it gives the stream an `open` that retries. */
 export function createReadStream(
   path: string,
   options: { readonly end?: number; readonly highWaterMark?: number; readonly signal?: AbortSignal },
@@ -105,7 +110,10 @@ export function createReadStream(
   ): void => {
     const attempt = (): Promise<number> =>
       new Promise((resolve, reject) => openOnce(path, "r", (error, fd) => (error ? reject(error) : resolve(fd))));
-    process.getBuiltinModule("node:util").callbackify(() => retry(attempt, isSharingViolation))(done);
+    // The stream expects a callback, and `retry` returns a promise.
+    const util = process.getBuiltinModule("node:util");
+    const openWithCallback = util.callbackify(() => retry(attempt, isSharingViolation));
+    openWithCallback(done);
   };
   return fs().createReadStream(path, { ...options, fs: { open: openRetrying, read, close } });
 }

@@ -16,31 +16,35 @@ export interface Clock {
   setTimeout(fn: () => void, ms: number): TimerHandle;
   /** Cancels a timer. Does nothing if it has already fired or been cancelled. */
   clearTimeout(handle: TimerHandle): void;
-  /** @internal Only the clock of a store in memory has this. */
+  /**
+   * @internal Present if the clock follows a test runner's fake timers. Only the clock of an in-memory store does so,
+   * because tests open such stores.
+   */
   readonly [Internal.fake]?: FakeTime;
-  /** @internal Replaces the default of after-microtasks.ts. */
+  /** @internal Calls `fn` once no microtask is left. Without it, time/after-microtasks.ts uses `process.nextTick`. */
   [Internal.afterMicrotasks]?(fn: () => void): void;
 }
 
 /**
- * @internal The part of a clock that follows a test runner's fake timers. Such a clock stands still, and then skips
- * ahead.
+ * @internal The part of a clock that follows a test runner's fake timers (time/following-clock.ts). The clock stands
+ * still until the test advances the fake time, and then jumps ahead. That jump is called a skip.
  */
 export interface FakeTime {
   /** Whether fake timers have been on at any time. */
   readonly isInUse: boolean;
-  /** A clock that ignores them. */
+  /** A clock that ignores fake timers. */
   readonly realClock: Clock;
   /**
-   * Makes the runner stop at the time that `timeOf` returns, which may change. Returns a function that removes the
+   * Asks for a fake timer at the time that `timeOf` returns, which may change. A test that advances the fake time past
+   * it, such as past a call's deadline, then lets the store act at that time. Returns a function that removes the
    * alarm.
    */
   addAlarm(timeOf: () => number): () => void;
   /** Calls `listener` after each skip, before the overdue timers fire. Returns a function that removes it. */
   onSkip(listener: () => void): () => void;
   /**
-   * Notes that a test has called the store under the fake timers that are on now. Until then the clock sets no alarm on
-   * those timers, because they may belong to another test.
+   * The client calls this for each of the test's calls, to report that the fake timers which are on now belong to this
+   * store's test. Until then the clock sets no alarm on those timers, because they may belong to another test.
    */
   onCall(): void;
   /** Returns a promise if the time has just skipped. A new call must wait for it, in order to see the effects. */
@@ -75,12 +79,18 @@ export interface CallTracer {
   tracePromise(run: () => Promise<unknown>, call: TracedCall): Promise<unknown>;
 }
 
-/** A function for `describeWaiting`. */
+/**
+ * Returns a line for each operation that is waiting, so that a stuck simulation can say what it waits for. A component
+ * registers it with `Runtime.describeWaiting`.
+ */
 export interface WaitReporter {
   (): string[];
   /** @internal How long its oldest call has waited. It is absent if waiting is normal, as on applyCh. */
   [Internal.waitedMs]?: () => number;
-  /** @internal Describes the last calls that a network has refused. */
+  /**
+   * @internal Only the reporter of a simulated network has this. It describes the last calls that the network could not
+   * serve, which may explain why the simulation is stuck.
+   */
   [Internal.refusals]?: () => string[];
 }
 
@@ -89,8 +99,8 @@ export interface Runtime {
   readonly clock: Clock;
   readonly random: Random;
   /**
-   * Optional. Runs `fn` after all I/O callbacks of the current event-loop tick, so that work from all connections can
-   * be batched. Without it, a tick is one message and the microtasks that it triggers.
+   * Optional. Runs `fn` after all I/O callbacks of the current event-loop turn, so that work from all connections can
+   * be batched. Without it, a turn is one message and the microtasks that it triggers.
    */
   atTurnEnd?(fn: () => void): void;
   /**
@@ -114,7 +124,10 @@ export interface Runtime {
   readonly tracer?: CallTracer;
   /** Optional. The name of this machine. With it, the key of each lock names the host and the process that hold it. */
   readonly hostname?: string;
-  /** @internal How many jobs of each name this process runs in the store, to warn of a second one. */
+  /**
+   * @internal Counts the periodic jobs (`Clerk.every`) that this process runs in the store, by name. Starting a second
+   * job of the same name causes a warning.
+   */
   readonly [Internal.runningJobs]?: Map<string, number>;
   /** @internal Counts the calls, watches and jobs that keep the process alive, if this runtime's timers do not. */
   readonly [Internal.processRef]?: { readonly count: number; ref(): void; unref(): void };
@@ -122,7 +135,11 @@ export interface Runtime {
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */
   readonly heapBytes?: number;
-  /** @internal See heap-guard.ts. */
+  /**
+   * @internal Returns a check to call between the steps of loading a state. The check throws HeapTooSmallError before
+   * V8 runs out of heap. `progress` returns the fraction that has been loaded, and `followingBytes` the size of the log
+   * that is still to be replayed. See memory/heap-guard.ts.
+   */
   readonly [Internal.guardHeap]?: (progress?: () => number, followingBytes?: () => number) => () => void;
   /**
    * @internal Returns an error if the caller is simulated code, which must not reach a real store. Its run then fails.
@@ -133,13 +150,13 @@ export interface Runtime {
   /** Optional. The memory of the machine, or the lower limit of the container, in bytes. */
   readonly memoryBytes?: number;
   /**
-   * Simulation only. Registers a function that describes the operations that wait for something other than a timer. The
-   * simulation calls it only if it is stuck. Returns a function that unregisters it.
+   * Simulation only. Registers a function, such as a `WaitReporter`, that describes the operations that wait for
+   * something other than a timer. The simulation calls it only if it is stuck. Returns a function that unregisters it.
    */
   describeWaiting?(reporter: () => string[]): () => void;
   /**
-   * @internal Simulation only. The work after which the apply loop pauses, and for how long, so that small entries
-   * pause too.
+   * @internal Simulation only. Makes the apply loop pause for `pauseMs` after `work` units of work. A low value lets a
+   * simulation test these pauses with small entries, which would normally be applied without a pause.
    */
   readonly [Internal.applySlice]?: { readonly work: number; readonly pauseMs: number } | undefined;
   /** Simulation only. Mixes a number into the run hash, so that two runs can be compared. */

@@ -1,9 +1,12 @@
-// A Map and a Set for users' keys. They avoid two costs of string keys in V8.
+// A Map and a Set for users' keys. They avoid two costs of string keys in V8:
 //
-// V8 hashes a long string by its length alone, so in a plain Map all long keys of one length collide. Node 26 also
-// interns every string that a Map looks up. Millions of keys can pass through small maps between two full garbage
-// collections, and cleaning them out of V8's string table is one long pause. So the longest keys, and the short keys of
-// a small map, are boxed: a binary search finds an object that wraps the key, and the Map hashes that object.
+// 1. V8 hashes a very long string by its length alone, so in a plain Map all such keys of one length collide.
+// 2. Node 26 interns every string that a Map looks up. Millions of keys can pass through small maps between two full
+//    garbage collections, and cleaning them out of V8's string table is one long pause.
+//
+// The remedy for both is to *box* a key: to wrap it in an object, which the Map hashes instead of the string. A binary
+// search in a sorted array finds the box of a key. Very long keys are always boxed, and short keys while the map is
+// small. All other keys go into the Map as strings.
 
 /** The longest string that V8 hashes by its content. */
 export const MAX_HASHED_LENGTH = 16_383;
@@ -13,7 +16,7 @@ export const MAX_HASHED_LENGTH = 16_383;
 const MAX_SMALL_SIZE = 128;
 /** Each step of a binary search reads the keys' common prefix, so hashing a longer key is cheaper. */
 const MAX_SHORT_LENGTH = 256;
-/** A map that has never been larger has nothing to release when it shrinks. */
+/** A map that has never had more keys than this has too little spare memory to be worth a `#shrink`. */
 const MIN_PEAK_SIZE = 32;
 
 /** A key of the inner Map: the string itself, or the boxed string. */
@@ -25,8 +28,12 @@ const ABSENT: Handle = { text: "" };
 /** Like a Map, it iterates in insertion order. */
 export class KeyMap<V> {
   readonly #map = new Map<Handle, V>();
-  /** All boxes, and the other handles that were left when the map last shrank, sorted by their keys. */
+  /**
+   * The handles that a binary search can find, sorted by their keys. These are all boxes, and the plain strings that
+   * `#shrink` has added.
+   */
   #sorted: Handle[] = [];
+  /** The largest size that `delete` has seen since the last `#shrink`. */
   #peakSize = 0;
 
   constructor(entries?: Iterable<readonly [string, V]>) {
@@ -48,7 +55,7 @@ export class KeyMap<V> {
   set(key: string, value: V): this {
     const at = this.#positionOf(key);
     const found = this.#find(key, at);
-    this.#map.set(found === ABSENT ? this.#admit(key, at) : found, value);
+    this.#map.set(found === ABSENT ? this.#makeHandle(key, at) : found, value);
     return this;
   }
 
@@ -57,6 +64,8 @@ export class KeyMap<V> {
     const found = this.#find(key, at);
     if (!this.#map.delete(found)) return false;
     if (found === this.#sorted[at]) removeAt(this.#sorted, at);
+
+    // Shrink once the map is down to a quarter of its peak, and well within the size of a small map.
     this.#peakSize = Math.max(this.#peakSize, this.size + 1);
     if (this.#peakSize > MIN_PEAK_SIZE && this.size <= Math.min(this.#peakSize / 4, MAX_SMALL_SIZE / 2)) this.#shrink();
     return true;
@@ -83,20 +92,26 @@ export class KeyMap<V> {
   #find(key: string, at = this.#positionOf(key)): Handle {
     const handle = this.#sorted[at];
     if (handle !== undefined && textOf(handle) === key) return handle;
+
+    // Look up the string itself, and so intern it, only if the Map has keys that the binary search cannot find.
     const hasUnsorted = this.size > this.#sorted.length;
     return hasUnsorted && key.length <= MAX_HASHED_LENGTH ? key : ABSENT;
   }
 
-  /** Returns the handle for a new key. */
-  #admit(key: string, at: number): Handle {
-    const isCheap = this.size < MAX_SMALL_SIZE && key.length <= MAX_SHORT_LENGTH;
-    if (!isCheap && key.length <= MAX_HASHED_LENGTH) return key;
+  /** Returns the handle for a new key. If that is a box, it is inserted into `#sorted` at the index `at`. */
+  #makeHandle(key: string, at: number): Handle {
+    const isCheapToBox = this.size < MAX_SMALL_SIZE && key.length <= MAX_SHORT_LENGTH;
+    if (!isCheapToBox && key.length <= MAX_HASHED_LENGTH) return key;
+
     const box = { text: key };
     insertAt(this.#sorted, at, box);
     return box;
   }
 
-  /** Releases the array's spare room, and lets a map that was large box its keys again. */
+  /**
+   * Rebuilds `#sorted` from all remaining handles, which releases the array's spare room. The binary search then finds
+   * the plain strings too, so a map that was large no longer looks up missing keys as strings.
+   */
   #shrink(): void {
     this.#sorted = [...this.#map.keys()].sort((a, b) => (textOf(a) < textOf(b) ? -1 : 1));
     this.#peakSize = 0;
@@ -136,7 +151,10 @@ function textOf(handle: Handle): string {
   return typeof handle === "string" ? handle : handle.text;
 }
 
-/** Like a Set, it iterates in insertion order. */
+/**
+ * A set of keys, stored as a map from each key to itself. `keys()` and `values()` yield them in insertion order. Unlike
+ * a Set, the object itself iterates over `[key, key]` pairs.
+ */
 export class KeySet extends KeyMap<string> {
   constructor(keys: Iterable<string> = []) {
     super();

@@ -16,7 +16,7 @@ export class EncodeError extends errorOf("ENCODE") {
 
 /**
  * msgpackr writes into a shared buffer, the arena, and makes each new arena as large as the last. So an arena that has
- * grown beyond `LARGEST_ARENA` is replaced by one of this size.
+ * grown beyond `LARGEST_ARENA` is replaced by a new arena of `ARENA_BYTES`.
  */
 const ARENA_BYTES = 64 << 10;
 const LARGEST_ARENA = 1 << 20;
@@ -43,7 +43,7 @@ let mustNormalize = false;
  * lone surrogate, `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
  */
 export function encode(value: unknown, what = "value"): Uint8Array {
-  return pack(value, what, 0);
+  return pack(value, what, /* mode */ 0);
 }
 
 /**
@@ -53,17 +53,20 @@ export function encodeIntoSharedBuffer(value: unknown, what = "value"): Uint8Arr
   return pack(value, what, RESET_BUFFER_MODE);
 }
 
+/** `mode` holds msgpackr's flags. With 0, msgpackr appends to the arena, and so leaves earlier results intact. */
 function pack(value: unknown, what: string, mode: number): Uint8Array {
   mustNormalize = false;
-  if (value !== undefined && !isEncodable(value, 0)) {
+  if (value !== undefined && !scanValue(value, 0)) {
     throw new EncodeError(findProblem(value, what, []) ?? `${what} changed while it was being encoded`);
   }
+
   const bytes = packr.pack(mustNormalize ? normalize(value) : value, mode);
   if (bytes.buffer.byteLength > LARGEST_ARENA) packr.useBuffer(Buffer.allocUnsafeSlow(ARENA_BYTES));
   return bytes;
 }
 
-function isEncodable(value: unknown, depth: number): boolean {
+/** Returns whether a value can be encoded. On the way, it sets `mustNormalize` if a part of the value needs that. */
+function scanValue(value: unknown, depth: number): boolean {
   switch (typeof value) {
     case "number":
       if (value === 0 && Object.is(value, -0)) mustNormalize = true;
@@ -75,33 +78,36 @@ function isEncodable(value: unknown, depth: number): boolean {
     case "bigint":
       return fits64Bits(value);
     case "object":
-      return value === null || isContainerEncodable(value, depth);
+      return value === null || scanContainer(value, depth);
     default:
       return false;
   }
 }
 
-function isContainerEncodable(value: object, depth: number): boolean {
+function scanContainer(value: object, depth: number): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (isBytes(value)) {
+    // A Uint8Array of another realm, as under a test runner's jsdom, fails `instanceof`.
     if (!(value instanceof Uint8Array)) mustNormalize = true;
     return true;
   }
   if (depth === MAX_DEPTH) return false;
+
   if (prototype === Array.prototype) {
     const array = value as unknown[];
     for (let i = 0; i < array.length; i++) {
       const element = array[i];
-      // Numbers are most of what the protocols send.
+      // Numbers are most of what the protocols send, so they skip the call. A zero does not, because it may be -0.
       if (typeof element === "number" && element !== 0) continue;
-      if (!isEncodable(element, depth + 1)) return false;
+      if (!scanValue(element, depth + 1)) return false;
     }
     return true;
   }
+
   if (prototype !== Object.prototype && prototype !== null) return false;
   for (const key of Object.keys(value)) {
     if (key === "__proto__" || !isWellFormed(key)) return false;
-    if (!isEncodable((value as Record<string, unknown>)[key], depth + 1)) return false;
+    if (!scanValue((value as Record<string, unknown>)[key], depth + 1)) return false;
   }
   return Object.getOwnPropertySymbols(value).length === 0;
 }
@@ -119,8 +125,11 @@ export function isWellFormed(text: string): boolean {
   return (text as string & { isWellFormed(): boolean }).isWellFormed();
 }
 
-/** The slow path of `isEncodable`: describes the first value that cannot be encoded, or returns null. */
-function findProblem(value: unknown, at: string, inside: object[]): string | null {
+/**
+ * The slow path of `scanValue`: describes the first value that cannot be encoded, or returns null. `at` is the path of
+ * `value`, and `ancestors` are the arrays and objects that contain it.
+ */
+function findProblem(value: unknown, at: string, ancestors: object[]): string | null {
   switch (typeof value) {
     case "number":
     case "boolean":
@@ -132,25 +141,27 @@ function findProblem(value: unknown, at: string, inside: object[]): string | nul
     case "undefined":
       return `${at} is undefined; leave it out, or use null`;
     case "object":
-      return value === null ? null : findContainerProblem(value, at, inside);
+      return value === null ? null : findContainerProblem(value, at, ancestors);
     default:
       return `${at} is a ${typeof value}; only plain data can be encoded`;
   }
 }
 
-function findContainerProblem(value: object, at: string, inside: object[]): string | null {
-  if (inside.includes(value)) return `${at} is a circular reference, which cannot be encoded`;
+function findContainerProblem(value: object, at: string, ancestors: object[]): string | null {
+  if (ancestors.includes(value)) return `${at} is a circular reference, which cannot be encoded`;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (isBytes(value)) return null;
-  if (inside.length === MAX_DEPTH) return `${at} is nested more than ${MAX_DEPTH} levels deep`;
-  const within = [...inside, value];
+  if (ancestors.length === MAX_DEPTH) return `${at} is nested more than ${MAX_DEPTH} levels deep`;
+
+  const ancestorsOfChildren = [...ancestors, value];
   if (prototype === Array.prototype) {
     for (const [i, element] of (value as unknown[]).entries()) {
-      const problem = findProblem(element, `${at}[${i}]`, within);
+      const problem = findProblem(element, `${at}[${i}]`, ancestorsOfChildren);
       if (problem !== null) return problem;
     }
     return null;
   }
+
   if (prototype !== Object.prototype && prototype !== null) {
     const name: unknown = value.constructor?.name;
     return `${at} is an instance of ${String(name)}; only plain objects, arrays and Uint8Array can be encoded`;
@@ -159,7 +170,7 @@ function findContainerProblem(value: object, at: string, inside: object[]): stri
     const path = /^[\p{ID_Start}$_][\p{ID_Continue}$]*$/u.test(key) ? `${at}.${key}` : `${at}[${JSON.stringify(key)}]`;
     if (key === "__proto__") return `${at} has a key "__proto__", which cannot be encoded safely`;
     if (!isWellFormed(key)) return `the key ${path} has a lone surrogate, which UTF-8 cannot encode`;
-    const problem = findProblem((value as Record<string, unknown>)[key], path, within);
+    const problem = findProblem((value as Record<string, unknown>)[key], path, ancestorsOfChildren);
     if (problem !== null) return problem;
   }
   const symbol = Object.getOwnPropertySymbols(value)[0];
@@ -169,19 +180,20 @@ function findContainerProblem(value: object, at: string, inside: object[]): stri
 /** A placeholder for -0, which msgpackr would write as 0. Its extension writes a plain float 64 instead. */
 class NegativeZero {}
 const NEGATIVE_ZERO_BYTES = Uint8Array.of(0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0);
-let negativeZeroKnown = false;
+let isExtensionRegistered = false;
 
 /**
  * Copies validated data, replacing each -0 with a `NegativeZero`, and bytes with a view of this realm. This is rare, so
  * it may be slow.
  */
 function normalize(value: unknown): unknown {
-  if (!negativeZeroKnown) {
-    negativeZeroKnown = true;
+  if (!isExtensionRegistered) {
+    isExtensionRegistered = true;
     // Register the extension lazily, because msgpackr tests every byte string against every extension.
     const extension = { Class: NegativeZero, type: 0x7f, pack: writeNegativeZero };
     addExtension(extension);
   }
+
   if (Object.is(value, -0)) return new NegativeZero();
   if (Array.isArray(value)) return value.map(normalize);
   if (isBytes(value)) return new Uint8Array(value.buffer, value.byteOffset, value.length);

@@ -16,7 +16,7 @@ const SHORT_STRING = 16;
 /**
  * One reusable array of character codes per length, because allocating an array costs more than building the string.
  */
-const UNITS = Array.from({ length: SHORT_STRING + 1 }, (_, length) => new Array<number>(length).fill(0));
+const CHAR_CODE_ARRAYS = Array.from({ length: SHORT_STRING + 1 }, (_, length) => new Array<number>(length).fill(0));
 /**
  * The internal function behind Buffer.toString. It accepts any Uint8Array, which saves wrapping each message in a
  * Buffer.
@@ -68,6 +68,7 @@ function readMessage(bytes: Uint8Array, maxValues: number): unknown {
   if (length === 0) throw new DecodeError("there are no bytes to decode");
   valuesAllowed = valuesLeft = 0;
   if (isUndefined(bytes)) return undefined;
+
   source = bytes;
   at = 0;
   // Each value takes at least one byte, so the length bounds the allocation whatever sizes the message claims.
@@ -81,7 +82,10 @@ function readMessage(bytes: Uint8Array, maxValues: number): unknown {
 /** Returns the number of values in the last decoded message, keys included. */
 export const valuesDecoded = (): number => valuesAllowed - valuesLeft;
 
-/** Counts the values of plain data, as the decoder does. It stops above `limit`, so it also ends on a cycle. */
+/**
+ * Counts the values of plain data as `decode` counts them against `maxValues`, without encoding the data. It stops
+ * above `limit`, so it also ends on a cycle.
+ */
 export function valuesIn(data: unknown, limit: number): number {
   const unvisited = [data];
   let count = 1;
@@ -96,7 +100,10 @@ export function valuesIn(data: unknown, limit: number): number {
   return count;
 }
 
-/** `encode` writes one extension, and only for a top-level undefined. */
+/**
+ * Whether the bytes are `d4 00 00`, which `encode` writes for a top-level undefined: a one-byte extension of type 0
+ * with the value 0. `encode` writes no other extension.
+ */
 function isUndefined(bytes: Uint8Array): boolean {
   return bytes.length === 3 && bytes.every((byte, i) => byte === (i === 0 ? 0xd4 : 0));
 }
@@ -128,17 +135,17 @@ function readValue(depth: number): unknown {
       return true;
     // Unsigned and signed integers of 8, 16 and 32 bits.
     case 0xcc:
-      return readCount(1);
+      return readUint(1);
     case 0xcd:
-      return readCount(2);
+      return readUint(2);
     case 0xce:
-      return readCount(4);
+      return readUint(4);
     case 0xd0:
-      return (readCount(1) << 24) >> 24;
+      return (readUint(1) << 24) >> 24;
     case 0xd1:
-      return (readCount(2) << 16) >> 16;
+      return (readUint(2) << 16) >> 16;
     case 0xd2:
-      return readCount(4) | 0;
+      return readUint(4) | 0;
     // 64-bit floats and bigints.
     case 0xcb:
       return readEight().getFloat64(0);
@@ -148,31 +155,31 @@ function readValue(depth: number): unknown {
       return readEight().getBigInt64(0);
     // Byte strings and strings, with a length prefix of 1, 2 or 4 bytes.
     case 0xc4:
-      return readBytes(readCount(1));
+      return readBytes(readUint(1));
     case 0xc5:
-      return readBytes(readCount(2));
+      return readBytes(readUint(2));
     case 0xc6:
-      return readBytes(readCount(4));
+      return readBytes(readUint(4));
     case 0xd9:
-      return readString(readCount(1));
+      return readString(readUint(1));
     case 0xda:
-      return readString(readCount(2));
+      return readString(readUint(2));
     case 0xdb:
-      return readString(readCount(4));
+      return readString(readUint(4));
     case 0xdc:
-      return readArray(readCount(2), depth);
+      return readArray(readUint(2), depth);
     case 0xdd:
-      return readArray(readCount(4), depth);
+      return readArray(readUint(4), depth);
     case 0xde:
-      return readMap(readCount(2), depth);
+      return readMap(readUint(2), depth);
     case 0xdf:
-      return readMap(readCount(4), depth);
+      return readMap(readUint(4), depth);
     default:
       throw new DecodeError(`the bytes hold the type 0x${token.toString(16)}, which encode never writes`);
   }
 }
 
-/** Takes the next `length` bytes, and returns where they start. */
+/** Takes the next `length` bytes: returns the offset at which they start, and moves `at` to their end. */
 function take(length: number): number {
   const start = at;
   at += length;
@@ -185,10 +192,11 @@ function truncated(): DecodeError {
 }
 
 /** Reads a big-endian unsigned integer of `width` bytes. */
-function readCount(width: number): number {
-  let count = 0;
-  for (let i = take(width); i < at; i++) count = count * 256 + (source[i] as number);
-  return count;
+function readUint(width: number): number {
+  let value = 0;
+  // After `take`, `at` is the end of the integer.
+  for (let i = take(width); i < at; i++) value = value * 256 + (source[i] as number);
+  return value;
 }
 
 function readEight(): DataView {
@@ -206,13 +214,15 @@ function readBytes(length: number): Uint8Array {
 function readString(length: number): string {
   const start = take(length);
   if (length <= SHORT_STRING) {
-    const units = UNITS[length] as number[];
+    // Copy the bytes while they are ASCII. If all of them are, they are the string's character codes.
+    const charCodes = CHAR_CODE_ARRAYS[length] as number[];
     let count = 0;
     for (; count < length && (source[start + count] as number) < 0x80; count++) {
-      units[count] = source[start + count] as number;
+      charCodes[count] = source[start + count] as number;
     }
-    if (count === length) return String.fromCharCode.apply(null, units);
+    if (count === length) return String.fromCharCode.apply(null, charCodes);
   }
+
   try {
     return utf8Slice.call(source, start, at);
   } catch (cause) {

@@ -21,6 +21,7 @@ interface PinnableFile extends BlobFile {
 export class SnapshotBlob {
   readonly length: number;
   #checksum: number | undefined;
+  /** The bytes in memory, or null if they are only in the file. */
   #chunks: readonly Uint8Array[] | null;
   /** The offset at which each chunk begins, computed on first use. */
   #starts: readonly number[] = [];
@@ -51,7 +52,7 @@ export class SnapshotBlob {
     this.#checksum = checksum;
   }
 
-  /** The chunks in memory. @throws InvariantError if the bytes are only in a file. */
+  /** The `chunks` that were passed to the constructor. @throws InvariantError if the bytes are only in a file. */
   get parts(): readonly Uint8Array[] {
     assert(this.#chunks !== null, "this blob is not in memory; use read() to get its bytes from the file");
     return this.#chunks;
@@ -104,7 +105,10 @@ export class SnapshotBlob {
     return this;
   }
 
-  /** Drops the bytes from memory as soon as a file holds them. */
+  /**
+   * Drops the bytes from memory as soon as a file holds them. It also unpins the file, so that storage may close it
+   * once a newer snapshot supersedes it.
+   */
   release(): void {
     this.#isReleased = true;
     if (this.#file === null) return;
@@ -116,9 +120,12 @@ export class SnapshotBlob {
   #chunkAt(offset: number): number {
     const chunks = this.#chunks as readonly Uint8Array[];
     if (this.#starts.length < chunks.length) {
-      let start = 0;
-      this.#starts = chunks.map(({ length }) => (start += length) - length);
+      // The running sum is the end of a chunk, and the chunk starts `length` bytes earlier.
+      let end = 0;
+      this.#starts = chunks.map(({ length }) => (end += length) - length);
     }
+
+    // Find the first chunk that starts after `offset`, which cannot be chunk 0. The chunk before it holds the byte.
     return bisect(1, chunks.length, (at) => (this.#starts[at] as number) > offset) - 1;
   }
 }
