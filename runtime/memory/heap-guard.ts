@@ -5,8 +5,12 @@
 // guard collects it first. It does so only when the heap is about to overflow, and never in a process with heap to
 // spare.
 //
-// If a load fills three quarters of the heap, kvraft turns off V8's early abort after futile collections, for the whole
-// process.
+// As the heap fills, the guard goes through these stages:
+// 1. Below three quarters of the limit, it does nothing.
+// 2. Above that, it turns off V8's early abort after futile collections, for the whole process.
+// 3. Within `MARGIN_BYTES` of the limit, it collects garbage, and throws if that frees too little.
+//
+// A load that is almost finished may go on into the margin, until only `NARROW_MARGIN_BYTES` are left.
 
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -15,9 +19,9 @@ import { flaggedOldBytes, HeapTooSmallError, oldGenerationBytes } from "./heap.j
 
 /** The heap that is left for one more step of loading, and for reporting the error. */
 const MARGIN_BYTES = 2 << 20;
-/** If the rest of a load is expected to need less heap than this, it may just fit, so it gets the narrow margin. */
-const MAX_LAST_BYTES = 3 << 20;
-/** Two of V8's pages. Some margin must remain, because the estimate can be wrong. */
+/** A load counts as almost finished if its rest is expected to need less heap than this. */
+const ALMOST_FINISHED_BYTES = 3 << 20;
+/** The margin for an almost finished load: two of V8's pages. Some must remain, because the estimate can be wrong. */
 const NARROW_MARGIN_BYTES = 512 << 10;
 /** The commands of a log are decoded in batches of this size, with no check in between. */
 const MAX_STEP_BYTES = 1 << 20;
@@ -30,6 +34,7 @@ const YOUNG_PER_NEW_SPACE = 3 / 2;
 
 type Collect = (options?: { type: "minor" }) => void;
 
+/** V8's `gc` function, once a load has come near the limit. */
 let collect: Collect | undefined;
 let flags: string | undefined;
 /** A lower bound of the old generation's limit, computed once. */
@@ -53,40 +58,55 @@ export function heapBytesOfProcess(): number {
 export function guardHeap(progress?: () => number, followingBytes?: () => number): () => void {
   // Bun has no V8, and imitates its statistics by walking the whole heap.
   if (process.versions["bun"] !== undefined) return () => {};
+
+  // The lowest heap usage during this load, from which its growth is measured.
   let leastUsed = Infinity;
+
+  /** Estimates the heap that the rest of the load needs. */
   const expectedGrowth = (): number => {
     if (progress === undefined) return Infinity;
     const used = getHeapStatistics().used_heap_size;
     leastUsed = Math.min(leastUsed, used);
     const done = progress();
+    // The rest is assumed to grow the heap at the same rate as the part that is done. Without any progress there is no
+    // rate yet, and the estimate is 0.
     return done > 0 ? ((used - leastUsed) * (1 - done)) / done : 0;
   };
-  const mayFit = (): boolean => {
+
+  /** Whether the load is almost finished, and its next step leaves the narrow margin free. */
+  const mayJustFinish = (): boolean => {
     const growth = expectedGrowth();
-    if (growth >= MAX_LAST_BYTES) return false;
+    if (growth >= ALMOST_FINISHED_BYTES) return false;
     const nextStep = Math.min(MAX_STEP_BYTES, growth + (followingBytes?.() ?? 0));
     const { taken, limit } = measure();
     return taken + nextStep < limit - NARROW_MARGIN_BYTES;
   };
+
   return () => {
     const { used_heap_size: used, total_heap_size: total } = getHeapStatistics();
     leastUsed = Math.min(leastUsed, used);
-    if (total >= (leastLimit ??= heapBytesOfProcess()) / 2) makeRoom(mayFit);
+    // A heap below half of its limit is far from full, so it needs no detailed measurement.
+    if (total >= (leastLimit ??= heapBytesOfProcess()) / 2) makeRoom(mayJustFinish);
   };
 }
 
 /** Collects garbage if the heap is full, the cheapest way first. @throws HeapTooSmallError */
-function makeRoom(mayFit: () => boolean): void {
+function makeRoom(mayJustFinish: () => boolean): void {
   const { taken, limit } = measure();
   if (taken < limit * NEAR_FRACTION) return;
-  collect ??= exposeCollector();
-  if (taken < limit - MARGIN_BYTES || mayFit()) return;
 
-  const hasRoom = (): boolean => measure().taken < limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES || mayFit();
+  // This comes before a collection is needed, because V8's early abort must be off from here on.
+  collect ??= takeOverCollections();
+  if (taken < limit - MARGIN_BYTES || mayJustFinish()) return;
+
+  // A collection must free a little more than the margin, or the next check would collect again.
+  const hasRoom = (): boolean => measure().taken < limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES || mayJustFinish();
   collect({ type: "minor" });
   if (hasRoom()) return;
+
   collect();
   if (hasRoom()) return;
+
   setFlagsFromString("--compact-on-every-full-gc");
   collect();
   setFlagsFromString("--no-compact-on-every-full-gc");
@@ -94,26 +114,33 @@ function makeRoom(mayFit: () => boolean): void {
 }
 
 /**
- * Returns the limit of the old generation, and what would count against it if all young objects survived. V8 counts
- * whole pages. Without a flag the limit is too high until the young generation has its full size, which it reaches
- * early in a long load.
+ * Returns the `limit` of the old generation, and the bytes that would be `taken` of it if all young objects survived.
+ * V8 counts whole pages. It also updates `youngBytes`.
+ *
+ * Unless --max-old-space-size gives the limit, it is the whole heap's limit minus `youngBytes`. That is too high until
+ * the young generation has its full size, which it reaches early in a long load.
  */
 function measure(): { readonly taken: number; readonly limit: number } {
   let taken = 0;
   for (const { space_name: name, space_size: size, space_used_size: used } of getHeapSpaceStatistics()) {
-    if (name === "new_space") youngBytes = Math.max(youngBytes, roundDown(size) * YOUNG_PER_NEW_SPACE);
+    if (name === "new_space") {
+      youngBytes = Math.max(youngBytes, floorToPowerOfTwo(size) * YOUNG_PER_NEW_SPACE);
+    }
     taken += name.startsWith("new_") ? used : size;
   }
+
   const total = getHeapStatistics().heap_size_limit;
   return { taken, limit: flaggedOldBytes(total, nodeFlags()) ?? total - youngBytes };
 }
 
 /** A semi-space grows by doubling. The reported size may also include pages that a collection has kept in place. */
-const roundDown = (bytes: number): number => 2 ** Math.floor(Math.log2(bytes));
+const floorToPowerOfTwo = (bytes: number): number => 2 ** Math.floor(Math.log2(bytes));
 
-function exposeCollector(): Collect {
+/** Turns off V8's early abort for the whole process, and returns V8's `gc` function. */
+function takeOverCollections(): Collect {
   // V8 also aborts after four collections in a row that free little, and would count those of the guard.
   setFlagsFromString("--no-detect-ineffective-gcs-near-heap-limit");
+
   const { gc } = globalThis as { gc?: unknown };
   if (typeof gc === "function") return gc as Collect;
   setFlagsFromString("--expose-gc");

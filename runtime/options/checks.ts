@@ -54,6 +54,7 @@ export function hidden<T>(check: Check<T>): Check<T> {
     try {
       return check(value, field);
     } catch (error) {
+      // An InvalidArgumentError shows the value only if it has `expected`, so the others can pass unchanged.
       if (!(error instanceof InvalidArgumentError) || error.expected === undefined) throw error;
       throw new InvalidArgumentError(`${error.field} must be ${error.expected}`, error.field);
     }
@@ -126,7 +127,11 @@ export function listOf<T>(item: Check<T>, what: string): Check<readonly T[]> {
   return Object.assign(check, { fromText: (given: string) => given.split(",").filter((each) => each !== "") });
 }
 
-/** Returns a check for an object with the required `fields`, the optional `others`, and no other fields. */
+/**
+ * Returns a check for an object that has all of `fields`, may have some of `others`, and has nothing else.
+ *
+ * @example allOf({ host: nonEmpty }, { port: portNumber }) // accepts { host: "a" } and { host: "a", port: 80 }
+ */
 export function allOf<C extends Checks, O extends Checks = {}>(
   fields: C,
   others?: O,
@@ -136,14 +141,14 @@ export function allOf<C extends Checks, O extends Checks = {}>(
     const found = checkPresent(value, field);
     // Calling the check of a missing field with undefined throws that field's own error message.
     for (const name of Object.keys(fields)) {
-      if (found[name] === undefined) fields[name]!(undefined, within(field, name));
+      if (found[name] === undefined) fields[name]!(undefined, fieldPath(field, name));
     }
     return found as Checked<C> & Partial<Checked<O>>;
   };
 }
 
 /**
- * Returns a check for an object whose `fields` are all optional, and that has no others. Undefined counts as absent.
+ * Returns a check for an object that may have some of `fields`, and has nothing else. Undefined counts as absent.
  */
 export function someOf<C extends Checks>(fields: C): Check<Partial<Checked<C>>> {
   const check = (value: unknown, field: string): Partial<Checked<C>> => {
@@ -152,15 +157,15 @@ export function someOf<C extends Checks>(fields: C): Check<Partial<Checked<C>>> 
     }
     const result: Record<string, unknown> = {};
     for (const [name, each] of Object.entries(value)) {
-      if (!Object.hasOwn(fields, name)) throw unknownField(within(field, name), name, Object.keys(fields));
-      if (each !== undefined) result[name] = fields[name]!(each, within(field, name));
+      if (!Object.hasOwn(fields, name)) throw unknownField(fieldPath(field, name), name, Object.keys(fields));
+      if (each !== undefined) result[name] = fields[name]!(each, fieldPath(field, name));
     }
     return result as Partial<Checked<C>>;
   };
   return Object.assign(check, { fields });
 }
 
-const within = (field: string, name: string): string => (field === "" ? name : `${field}.${name}`);
+const fieldPath = (field: string, name: string): string => (field === "" ? name : `${field}.${name}`);
 
 /** Returns the error for an unknown field, with the name that was probably meant. */
 export function unknownField(field: string, name: string, known: readonly string[]): InvalidArgumentError {
@@ -177,8 +182,13 @@ const MIN_PREFIX_LENGTH = 3;
  */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const wanted = plain(typed);
-  const begun = known.filter((candidate) => wanted.length >= MIN_PREFIX_LENGTH && plain(candidate).startsWith(wanted));
-  if (begun.length === 1) return begun[0];
+  const completions = known.filter(
+    (candidate) => wanted.length >= MIN_PREFIX_LENGTH && plain(candidate).startsWith(wanted),
+  );
+  if (completions.length === 1) return completions[0];
+
+  // A typo may have one edit for every three letters, and at least one. A candidate must be closer than `bestDistance`,
+  // so that starts at one more.
   let best: string | undefined;
   let bestDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1;
   for (const candidate of known) {
@@ -190,10 +200,13 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   return best;
 }
 
+/** Normalizes a name for comparison: "ttlMs", "ttl-ms" and "TTL_MS" all become "ttlms". */
 export const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
 /** Returns the Damerau-Levenshtein distance: the number of insertions, deletions, substitutions and adjacent swaps. */
 function editDistance(a: string, b: string): number {
+  // `next[j]` is the distance between the first `i` letters of `a` and the first `j` of `b`. `row` and `before` hold
+  // the same for `i - 1` and `i - 2`.
   let before: number[] = [];
   let row = Array.from({ length: b.length + 1 }, (_, j) => j);
   for (let i = 1; i <= a.length; i++) {

@@ -1,7 +1,16 @@
 // The check of every options object in the public API, so that no argument is dropped silently.
-// A name is refused if ignoring it would lose what it asks for: a misspelling of one of the call's options, or an entry
-// of `NEVER_IGNORED`. Any other unknown name only causes a warning, because a program may pass one object to several
-// calls.
+//
+// A name is refused if ignoring it would lose what it asks for: a misspelling of one of the call's options, another
+// library's name for such an option, or an entry of `NEVER_IGNORED`. Any other unknown name only causes a warning,
+// because a program may pass one object to several calls. For example, for `put`:
+//
+//   { ttlMS: 5 }      throws: did you mean ttlMs?
+//   { ttl: 5 }        throws: use ttlMs, which is a duration in milliseconds
+//   { NX: true }      throws: for a conditional write, use putIf or a transaction
+//   { color: "red" }  warns once
+//
+// The file begins with the tables of names. In the functions, `call` is the name of the call, `known` lists its
+// options, and `name` is what the user wrote.
 
 import { nearest, plain, unknownField } from "./checks.js";
 import { InvalidArgumentError } from "../errors.js";
@@ -64,11 +73,12 @@ const FOREIGN_OPTIONS: readonly (readonly [names: string, meant: string])[] = [
   ["dir directory path", "dataDir"],
   ["password", "secret"],
   ["ssl", "tls"],
+  // These names are recognized, but no option is suggested for them. `NEVER_IGNORED` says which calls refuse them.
   [`${CONDITIONS} KEEPTTL prevKv prefix reverse offset consistency`, ""],
 ];
 
-/** The foreign names that mean exactly what an option means, in the same unit. */
-const SYNONYMS: Readonly<Record<string, string>> = {
+/** Maps an option of kvraft to those of its foreign names that mean exactly the same, in the same unit. */
+const SYNONYMS_BY_OPTION: Readonly<Record<string, string>> = {
   ttlMs: "expireIn PX",
   timeoutMs: "timeout maxTimeMS requestTimeout",
   signal: "abortSignal",
@@ -156,8 +166,11 @@ const MEANINGS = new Map<string, readonly string[]>([
   ...FOREIGN_OPTIONS.flatMap(([names, meant]) => words(names).map((name) => [plain(name), words(meant)] as const)),
 ]);
 
-/** The members of a simulated process. Programs spread one into a server's options, to pass its `me` and `servers`. */
-const OF_A_PROCESS = words(
+/**
+ * The members of the `process` object that the simulator gives to a program on a simulated machine. Programs write
+ * `{ ...process }` in a server's options, to pass its `me` and `servers`, so the other members must cause no warning.
+ */
+const SIMULATED_PROCESS_MEMBERS = words(
   "clock atTurnEnd random me boot life disk sockets servers serve describeWaiting timeOfDay suspendedMs",
 );
 
@@ -184,7 +197,8 @@ export function checkOptions(call: string, options: unknown, known: readonly str
   for (const name in options as object) {
     if (!known.includes(name) && (options as Record<string, unknown>)[name] !== undefined) {
       // Only an object that was spread from a simulated process has `serve`.
-      if (!("serve" in (options as object) && OF_A_PROCESS.includes(name))) reportUnknown(call, name, known);
+      const isProcessMember = "serve" in (options as object) && SIMULATED_PROCESS_MEMBERS.includes(name);
+      if (!isProcessMember) reportUnknown(call, name, known);
     }
   }
 }
@@ -247,32 +261,43 @@ function listOptions(known: readonly string[]): string {
   return known.length === 0 ? "it takes no options" : `valid options: ${known.join(", ")}`;
 }
 
+/** Throws for an unknown name that the call must not ignore, and otherwise warns once. */
 function reportUnknown(call: string, name: string, known: readonly string[]): void {
   if (warned.get(call)?.has(name)) return;
+
   const hint = hintFor(call, name, known);
-  // Throw only if the name would also be refused without the added options, so that older programs keep working.
-  const released = known.filter((option) => !ADDED_OPTIONS[call]?.includes(option));
-  if (hintFor(call, name, released) !== undefined) {
-    throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
-  }
+  // A name that has a hint is refused. But it must also have one without the options added since 0.7.0, so that older
+  // programs keep working.
+  const olderOptions = known.filter((option) => !ADDED_OPTIONS[call]?.includes(option));
+  const mustRefuse = hintFor(call, name, olderOptions) !== undefined;
+  if (mustRefuse) throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
+
   if (warningCount === MAX_WARNINGS) return;
   warned.set(call, (warned.get(call) ?? new Set<string>()).add(name));
   const last = ++warningCount === MAX_WARNINGS ? ". Further unknown options are not reported" : "";
-  const [, , advice] = MISPLACED.find(([each, options]) => each === call && words(options).includes(name)) ?? [];
+  const misplaced = MISPLACED.find(([each, options]) => each === call && words(options).includes(name));
+  const [, , advice] = misplaced ?? [];
   emitWarning(`${call} ignores the unknown option ${name}; ${advice ?? hint ?? listOptions(known)}${last}`);
 }
 
 /** Returns what to write instead of `name`, or undefined if the call loses nothing by ignoring it. */
 function hintFor(call: string, name: string, known: readonly string[]): string | undefined {
+  // This is undefined unless kvraft or another library uses the name.
   const candidates = MEANINGS.get(plain(name));
-  const similar = known.filter((option) => !NEVER_ABBREVIATED.includes(option) || name.length >= option.length - 1);
+  // An option that is never abbreviated still matches a name that is one letter shorter, which is a typo.
+  const matchable = known.filter((option) => !NEVER_ABBREVIATED.includes(option) || name.length >= option.length - 1);
+
+  // A name that nobody uses may be a typo or an abbreviation. For a name in use, try three things in this order: the
+  // same option in another spelling, an option that the foreign name stands for, and an option that begins with it.
   const meant =
     candidates === undefined
-      ? nearest(name, similar)
+      ? nearest(name, matchable)
       : (known.find((option) => plain(option) === plain(name)) ??
         candidates.find((option) => known.includes(option)) ??
-        similar.find((option) => plain(option).startsWith(plain(name))));
+        matchable.find((option) => plain(option).startsWith(plain(name))));
   if (meant !== undefined) return suggest(call, name, meant, known);
+
+  // The call has no such option, so the name is refused only if ignoring it would do harm.
   if (candidates === undefined || !isNeverIgnored(call, [name, ...candidates])) return undefined;
   const isCondition = words(CONDITIONS).some((condition) => plain(condition) === plain(name));
   return isCondition ? "for a conditional write, use putIf or a transaction" : listOptions(known);
@@ -282,21 +307,31 @@ function hintFor(call: string, name: string, known: readonly string[]): string |
 function suggest(call: string, name: string, meant: string, known: readonly string[]): string {
   const isDuration = meant.endsWith("Ms");
   const rename = `did you mean ${meant}${isDuration ? " (in milliseconds)" : ""}?`;
-  if (!MEANINGS.get(plain(name))?.includes(meant)) {
+
+  const isForeignName = MEANINGS.get(plain(name))?.includes(meant);
+  if (!isForeignName) {
+    // The name is a typo or an abbreviation. It may end in a unit of seconds, as in ttlS, ttl_s, ttlSecs or ttlSeconds.
     const isInSeconds = /([a-z]S|_s|[sS]ecs?|[sS]econds)$/.test(name) && plain(name) !== plain(meant);
     return isDuration && isInSeconds ? `use ${meant}, which is in milliseconds, not seconds` : rename;
   }
-  const isSynonym = words(SYNONYMS[meant] ?? "").some((synonym) => plain(synonym) === plain(name));
-  // `from` has three meanings: a key in a range, a revision in a watch, and a backup in the calls of `shards`.
-  const isBound = known.includes("before") && ["from", "after", "before"].includes(meant);
-  if (meant === "from" && !isBound && call.startsWith("shards.")) return listOptions(known);
-  if (!isBound) return isSynonym ? rename : `use ${meant}, which is ${DEFINITIONS[meant]}`;
-  // In a range, a synonym of `from` such as `startRevision` is wrong, because it names a revision.
+
+  const isSynonym = words(SYNONYMS_BY_OPTION[meant] ?? "").some((synonym) => plain(synonym) === plain(name));
+  // Only the calls on a range of keys have the option `before`.
+  const isRangeBound = known.includes("before") && ["from", "after", "before"].includes(meant);
+
+  // Outside a range, `from` is a revision in a watch, but a backup in the calls of `shards`. `DEFINITIONS` describes
+  // only the revision.
+  if (meant === "from" && !isRangeBound && call.startsWith("shards.")) return listOptions(known);
+  if (!isRangeBound) return isSynonym ? rename : `use ${meant}, which is ${DEFINITIONS[meant]}`;
+
+  // In a range, `from` is a key. So its synonyms, such as `startRevision`, are wrong here, because they name a
+  // revision.
   if (isSynonym && meant !== "from") return rename;
   const order = known.includes("reverse") ? "; with reverse, it begins at its greatest key" : "";
   return `its bounds are keys: a range begins with from (inclusive) or after (exclusive), and ends with before (exclusive)${order}`;
 }
 
+/** Whether `NEVER_IGNORED` lists one of `meanings`, which are a name and the options it may stand for, for `call`. */
 function isNeverIgnored(call: string, meanings: readonly string[]): boolean {
   const asked = meanings.map(plain);
   return NEVER_IGNORED.some(

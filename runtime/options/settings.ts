@@ -10,10 +10,13 @@ export interface Setting<T, D extends T | undefined = T | undefined> extends Che
   /** The default, or undefined if the setting has none. */
   readonly defaultValue: D;
   /**
-   * The placeholder for the flag's value, such as "<ms>". An empty string makes a boolean flag. With "<secret>" the
-   * setting has an environment variable but no flag, because other users of the machine can see the arguments of a
-   * process. With "<ms>", "<seconds>" or "<bytes>" the setting also accepts a string with a unit, such as "10s" or
-   * "64MiB", from every source.
+   * The placeholder for the flag's value in --help, such as "<ms>". Some placeholders also change how the setting is
+   * read:
+   * - An empty string makes a boolean flag.
+   * - With "<secret>" the setting has an environment variable but no flag, because other users of the machine can see
+   *   the arguments of a process.
+   * - With "<ms>", "<seconds>" or "<bytes>" the setting also accepts a string with a unit, such as "10s" or "64MiB",
+   *   from every source.
    */
   readonly argument: string;
   /** The text for --help. If it is empty, the setting has neither a flag nor an environment variable. */
@@ -26,9 +29,11 @@ export type Settings = Readonly<Record<string, Setting<unknown>>>;
 
 /** The values of all settings in a table. Editors show the doc comments of the table's entries on these fields. */
 export type Resolved<S extends Settings> = {
+  // A value has the type that its check returns. It may also be undefined if the setting has no default.
   -readonly [N in keyof S]: ReturnType<S[N]> | Extract<S[N]["defaultValue"], undefined>;
 };
 
+/** Declares one setting. `Setting` describes the parameters. */
 export function setting<T, const D extends T | undefined>(
   check: Check<T>,
   defaultValue: D,
@@ -37,8 +42,16 @@ export function setting<T, const D extends T | undefined>(
   deprecatedName?: string,
 ): Setting<T, D> {
   const { fromText } = check;
-  const parser = fromText && { fromText: (text: string): unknown => withoutBlanks(fromText(text.trim())) };
-  return Object.assign(lenient(check, argument), check, parser, { defaultValue, argument, help, deprecatedName });
+  // If the check parses text, the setting trims the text first.
+  const trimmingOverride = fromText && { fromText: (text: string): unknown => withoutBlanks(fromText(text.trim())) };
+  // A setting is a function with properties. It takes those of `check`, and then the trimming `fromText` replaces the
+  // original.
+  return Object.assign(lenient(check, argument), check, trimmingOverride, {
+    defaultValue,
+    argument,
+    help,
+    deprecatedName,
+  });
 }
 
 /**
@@ -83,6 +96,7 @@ export function withDeprecatedNames(settings: Settings): Settings {
   for (const [name, each] of Object.entries(settings)) {
     if (each.deprecatedName === undefined) continue;
     const help = each.help && `deprecated name of ${flagOf(name)}`;
+    // A setting is a function, so copying it takes a new function. The copy has no default, and its own help.
     all[each.deprecatedName] = Object.assign((value: unknown, field: string) => each(value, field), each, {
       defaultValue: undefined,
       help,
@@ -115,7 +129,7 @@ export function toCurrentNames(
   return result;
 }
 
-/** The names of one setting in a configuration file, on the command line and in the environment. */
+/** The name of one setting in each source of values: a configuration file, the command line and the environment. */
 export interface SettingSource {
   /** The path in a configuration file, such as "tls.caFile". */
   readonly path: string;

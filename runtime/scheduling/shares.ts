@@ -52,15 +52,17 @@ export class Shares {
   }
 
   /**
-   * Whether a holder may take `amount` now. It overtakes only the waiters of holders that hold more, unless it uses the
-   * reserve.
+   * Whether a holder may take `amount` now. A holder that is already waiting may not. Any other holder may take it in
+   * one of two ways:
+   * - within the limit, if every waiting holder holds more than this holder does;
+   * - from the reserve, whoever is waiting.
    */
   fits(holder: string, amount: number): boolean {
     const fitsLimit = this.#total + amount <= this.limit;
     if (this.#waiting.size === 0) return fitsLimit || this.#fitsReserve(holder, amount);
     if (this.#waiting.has(holder)) return false;
-    const isFirst = [...this.#waiting.keys()].every((other) => this.heldBy(other) > this.heldBy(holder));
-    return (fitsLimit && isFirst) || this.#fitsReserve(holder, amount);
+    const holdsLeast = [...this.#waiting.keys()].every((other) => this.heldBy(other) > this.heldBy(holder));
+    return (fitsLimit && holdsLeast) || this.#fitsReserve(holder, amount);
   }
 
   tryTake(holder: string, amount: number): boolean {
@@ -75,8 +77,8 @@ export class Shares {
   }
 
   /**
-   * Queues a holder for which `tryTake` has failed, and calls `onTaken` when `amount` is its. The holder that holds
-   * least goes first. Returns a function that ends the wait. `amount` must not exceed the limit.
+   * Queues a holder for which `tryTake` has failed, and calls `onTaken` once `amount` has been taken for it. The holder
+   * that holds least goes first. Returns a function that ends the wait. `amount` must not exceed the limit.
    */
   wait(holder: string, amount: number, onTaken: () => void): () => void {
     const waiter = { amount, onTaken };
@@ -88,7 +90,7 @@ export class Shares {
     };
   }
 
-  /** Gives back a negative amount, or takes a positive one whether it fits or not. */
+  /** Adds `by` to what the holder holds, whether it fits or not. To give something back, pass a negative `by`. */
   change(holder: string, by: number): void {
     const held = this.heldBy(holder) + by;
     if (held === 0) {
@@ -129,15 +131,21 @@ export class Shares {
     }
   }
 
+  /** Serves one waiter, trying the holders that hold least first. Returns false if no waiter fits. */
   #admitOne(): boolean {
     const queues = [...this.#waiting].sort(([a], [b]) => this.heldBy(a) - this.heldBy(b));
     for (const [rank, [holder, waiters]] of queues.entries()) {
+      // Take the holder's oldest waiter. A set in `#waiting` is never empty.
       const [waiter] = waiters as Iterable<Waiter> as [Waiter];
-      const fitsLimit = rank === 0 && this.#total + waiter.amount <= this.limit;
-      if (!fitsLimit && !this.#fitsReserve(holder, waiter.amount)) continue;
+      // Only the holder that holds least may use the room within the limit. The others must fit the reserve.
+      const mayUseLimit = rank === 0 && this.#total + waiter.amount <= this.limit;
+      if (!mayUseLimit && !this.#fitsReserve(holder, waiter.amount)) continue;
+
+      // Move the holder to the end of the map, so that holders which hold the same amount take turns.
       waiters.delete(waiter);
       this.#waiting.delete(holder);
       if (waiters.size > 0) this.#waiting.set(holder, waiters);
+
       this.change(holder, waiter.amount);
       waiter.onTaken();
       return true;

@@ -1,6 +1,6 @@
 // Cooperative time slicing. One thread serves all clients, so work whose size a user controls is done in slices, with a
 // turn of the event loop between them. Work is counted and not timed, which keeps simulations deterministic. The owner
-// of a budget chooses its unit. Parts that are given the same budget or slicer share one slice.
+// of a budget chooses its unit. Components that are given the same budget or slicer share one slice.
 
 import type { Clock } from "../types.js";
 
@@ -96,6 +96,7 @@ export class TimeSlicer extends WorkBudget {
   pause(): Promise<void> {
     return new Promise((resolve) => {
       this.defer(() => {
+        // Charge the whole slice on the caller's behalf, so that no other job runs in this turn.
         this.spend(this.left);
         resolve();
       });

@@ -35,17 +35,17 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
 }
 
 /**
- * Builds the error of a timed-out or aborted call, given whether it may have been applied and the servers' last
- * replies.
+ * A factory for the error of a call that has timed out or was aborted. This file knows which limit has ended the call.
+ * Only the caller knows whether the call may have been applied, and what the servers last replied, so it passes those.
  */
 export type LimitError = (maybeApplied: boolean, lastReplies?: readonly LastReply[]) => TimeoutError | AbortError;
 
-function timedOut(what: string, timeoutMs: number, explanation?: string): LimitError {
+function timeoutErrorFactory(what: string, timeoutMs: number, explanation?: string): LimitError {
   const message = `${what} did not finish within ${timeoutMs} ms${explanation === undefined ? "" : `. ${explanation}`}`;
   return (maybeApplied, lastReplies) => new TimeoutError(message, maybeApplied, lastReplies);
 }
 
-function aborted(what: string, signal: AbortSignal): LimitError {
+function abortErrorFactory(what: string, signal: AbortSignal): LimitError {
   return (maybeApplied) => new AbortError(`${what} was aborted`, maybeApplied, signal.reason);
 }
 
@@ -77,12 +77,17 @@ export function refusal(what: string, options: CallOptions): Error | undefined {
       "signal",
     );
   }
-  if (signal?.aborted) return aborted(what, signal)(false);
-  if (timeoutMs === 0) return timedOut(what, 0)(false);
+
+  if (signal?.aborted) return abortErrorFactory(what, signal)(/* maybeApplied */ false);
+  if (timeoutMs === 0) return timeoutErrorFactory(what, 0)(/* maybeApplied */ false);
   return undefined;
 }
 
-/** If the clock follows fake timers, makes their runner stop in `ms`. Returns a function that removes the alarm. */
+/**
+ * If the clock follows a test's fake timers (following-clock.ts), asks for a fake timer in `ms`, called an alarm. A
+ * test that advances the fake time further then lets the store act at that moment. Returns a function that removes the
+ * alarm, or undefined for any other clock.
+ */
 export function alarmIn(clock: Clock, ms: number): (() => void) | undefined {
   if (clock[Internal.fake] === undefined) return undefined;
   const at = clock.now() + ms;
@@ -97,7 +102,7 @@ export function watchDeadline(
   clock: Clock,
   what: string,
   options: CallOptions,
-  onCancel: (error: LimitError) => void,
+  onCancel: (makeError: LimitError) => void,
 ): (() => void) | undefined {
   const { signal, timeoutMs } = options;
   const limited = timeoutMs !== undefined && timeoutMs !== Infinity;
@@ -106,7 +111,7 @@ export function watchDeadline(
   const timer = limited
     ? clock.setTimeout(() => {
         release();
-        onCancel(timedOut(what, timeoutMs));
+        onCancel(timeoutErrorFactory(what, timeoutMs));
       }, timeoutMs)
     : undefined;
   const removeAlarm = limited ? alarmIn(clock, timeoutMs) : undefined;
@@ -119,7 +124,7 @@ export function watchDeadline(
     signal &&
     onAbort(signal, () => {
       release();
-      onCancel(aborted(what, signal));
+      onCancel(abortErrorFactory(what, signal));
     });
   return release;
 }
@@ -133,18 +138,21 @@ export function withDeadline<T>(
   what: string,
   options: CallOptions,
   promise: Promise<T>,
-  errorOf: (limit: LimitError) => Error = (limit) => limit(true),
+  errorOf: (makeError: LimitError) => Error = (makeError) => makeError(/* maybeApplied */ true),
 ): Promise<T> {
   const { signal } = options;
   return new Promise((resolve, reject) => {
-    const onCancel = (limit: LimitError): void => resolve(rejectAtCaller(errorOf(limit)));
-    if (signal?.aborted) onCancel(aborted(what, signal));
+    const onCancel = (makeError: LimitError): void => resolve(rejectAtCaller(errorOf(makeError)));
+    if (signal?.aborted) onCancel(abortErrorFactory(what, signal));
     const release = signal?.aborted ? undefined : watchDeadline(clock, what, options, onCancel);
     void promise.then(resolve, reject).finally(release);
   });
 }
 
-/** The servers' last replies to an operation that has timed out. An `explanation` becomes part of the message. */
+/**
+ * What is known of why an operation has timed out. It is either just the servers' last replies, or an object with those
+ * replies and an `explanation`, which becomes part of the error's message.
+ */
 export type Stall = readonly LastReply[] | { readonly lastReplies: readonly LastReply[]; readonly explanation: string };
 
 /**
@@ -165,6 +173,7 @@ export function within<T>(
   return withSignal(clock, what, options, work, describeStall);
 }
 
+/** The part of `within` that runs if there is a timeout or a signal. */
 async function withSignal<T>(
   clock: Clock,
   what: string,
@@ -173,21 +182,25 @@ async function withSignal<T>(
   describeStall?: (timeoutMs: number) => Stall,
 ): Promise<T> {
   const controller = new AbortController();
-  let limit: LimitError | undefined;
-  const release = watchDeadline(clock, what, options, (error) => {
+  // This is set when the operation times out or is aborted. The error itself is built later, when `work` has rejected
+  // and so has shown whether it may have been applied.
+  let makeError: LimitError | undefined;
+  const release = watchDeadline(clock, what, options, (makeDefaultError) => {
     // The abort cancels the requests, so their state has to be read first.
     const { timeoutMs = Infinity } = options;
     const stall = describeStall?.(timeoutMs);
-    limit =
+    // Both factories add the last replies. An explanation changes the message too, so it needs a new timeout factory.
+    makeError =
       stall !== undefined && "explanation" in stall
-        ? (maybeApplied) => timedOut(what, timeoutMs, stall.explanation)(maybeApplied, stall.lastReplies)
-        : (maybeApplied) => error(maybeApplied, stall);
+        ? (maybeApplied) => timeoutErrorFactory(what, timeoutMs, stall.explanation)(maybeApplied, stall.lastReplies)
+        : (maybeApplied) => makeDefaultError(maybeApplied, stall);
     controller.abort();
   });
+
   try {
     return await work({ signal: controller.signal });
   } catch (error) {
-    throw limit === undefined ? error : limit(error instanceof KvraftError && error.maybeApplied);
+    throw makeError === undefined ? error : makeError(error instanceof KvraftError && error.maybeApplied);
   } finally {
     release?.();
   }
@@ -195,11 +208,11 @@ async function withSignal<T>(
 
 /** Closes a resource with a timeout, and ignores the timeout error and any other KvraftError. */
 export async function closeWithin(
-  what: { close(options: CallOptions): Promise<void> },
+  resource: { close(options: CallOptions): Promise<void> },
   timeoutMs: number,
 ): Promise<void> {
   try {
-    await what.close({ timeoutMs });
+    await resource.close({ timeoutMs });
   } catch (error) {
     if (!(error instanceof KvraftError)) throw error;
   }

@@ -1,10 +1,11 @@
-// Recognizes the fake timers of test runners, and reads their time.
+// Recognizes what has replaced the global timer functions: a test runner's fake timers, whose time it also reads, or a
+// simulation's stand-ins.
 //
 // vitest and Jest use @sinonjs/fake-timers, which marks each of its functions with its clock. node:test has its own,
 // whose timer functions are bound methods. Jest's legacy timers have no time that could be read, so they are only
 // avoided.
 
-/** Node cannot wait longer than this in one timer; longer waits are made of several. */
+/** The longest delay that this package gives to one timer, real or fake. Node cannot wait longer in one timer. */
 export const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 /** node:test starts its clock at 0 unless it is given a date. A time below this is taken for such a clock. */
@@ -29,18 +30,25 @@ interface SinonClock {
   clearTimeout(timer: unknown): void;
 }
 
-/** Whether a test runner has replaced this timer function, so that it may never call back. */
-export function isFakeTimer(set: { readonly name: string } | undefined): boolean {
-  return set === undefined || "clock" in set || "_isMockFunction" in set || set.name.startsWith("bound ");
+/** Whether a timer function may never call back, because a test runner has replaced it or it is missing. */
+export function isFakeTimer(timerFn: { readonly name: string } | undefined): boolean {
+  // These are the marks of Sinon, of Jest's legacy timers and of node:test.
+  return (
+    timerFn === undefined || "clock" in timerFn || "_isMockFunction" in timerFn || timerFn.name.startsWith("bound ")
+  );
 }
 
-/** The property under which a simulation's virtual global keeps the function that it stands in for. */
+/**
+ * A simulation replaces global functions, such as `setTimeout`, by stand-ins (sim/guard.ts). Under this property, each
+ * stand-in keeps a reference to itself and to the real function.
+ */
 export const REAL_FUNCTION = Symbol.for("kvraft.realFunction");
 
-/** Returns the function behind a simulation's virtual global, or `fn` itself if it is none. */
+/** Returns the real function if `fn` is a simulation's stand-in, and otherwise `fn` itself. */
 export function realFunction<F extends object>(fn: F): F {
   const mark = (fn as { [REAL_FUNCTION]?: { readonly standIn: F; readonly real: F } })[REAL_FUNCTION];
-  // A spy copies the properties of the function that it replaces.
+  // A test's spy copies the properties of the function that it replaces, including the mark. So the mark counts only if
+  // it names `fn` itself.
   return mark?.standIn === fn ? mark.real : fn;
 }
 
@@ -60,30 +68,35 @@ export function fakeTimers(): FakeTimers | null {
 function detect(): FakeTimers | null {
   const { Date: date, setTimeout: set, clearTimeout: clear } = globalThis;
   const clock = (date as { clock?: SinonClock }).clock ?? (set as { clock?: SinonClock }).clock;
-  if (clock !== undefined) return ofSinon(clock);
-  const isOfNode = set.name.startsWith("bound ");
+  if (clock !== undefined) return fromSinonClock(clock);
+
+  const isNodeTest = set.name.startsWith("bound ");
+  // If only `Date` is fake, there is no fake timer to set, and this does nothing.
   const setTimer = (fn: () => void, ms: number): (() => void) => {
-    const timer = isOfNode ? set(fn, ms) : undefined;
+    const timer = isNodeTest ? set(fn, ms) : undefined;
     return () => {
       if (timer) clear(timer);
     };
   };
-  if (isFakeDate(date)) return ofReading(date, () => date.now(), setTimer);
-  // If node:test fakes only the timers, its time shows in the due time of a new one.
-  const dueTime = (): number => {
+  if (isFakeDate(date)) return fromNowFunction(date, () => date.now(), setTimer);
+
+  // If node:test fakes only the timers and not `Date`, its time shows in the due time of a new timer.
+  const probeNow = (): number => {
     const probe = set(() => {}, 1);
     clear(probe);
     return (probe as unknown as { runAt: number }).runAt - 1;
   };
-  return isOfNode && Number.isFinite(dueTime()) ? ofReading(set, dueTime, setTimer) : null;
+  return isNodeTest && Number.isFinite(probeNow()) ? fromNowFunction(set, probeNow, setTimer) : null;
 }
 
-function ofSinon(clock: SinonClock): FakeTimers {
+function fromSinonClock(clock: SinonClock): FakeTimers {
   return {
     identity: clock,
     now: () => clock.now,
     advancedMs: (realTimeMs) => {
       const [seconds, nanoseconds] = clock.hrtime?.() ?? [0, 0];
+      // Sinon's `hrtime` counts how far the test has advanced its timers. A date that the test has set in the future
+      // shows only in `now`. The larger of the two counts.
       return Math.max(seconds * 1000 + nanoseconds / 1e6, clock.now - realTimeMs);
     },
     setTimer: (fn, ms) => {
@@ -93,7 +106,8 @@ function ofSinon(clock: SinonClock): FakeTimers {
   };
 }
 
-function ofReading(identity: unknown, now: () => number, setTimer: FakeTimers["setTimer"]): FakeTimers {
+/** Describes fake timers that expose no clock object, so that their time can only be read through `now`. */
+function fromNowFunction(identity: unknown, now: () => number, setTimer: FakeTimers["setTimer"]): FakeTimers {
   const advancedMs = (realTimeMs: number): number => Math.max(0, now() < TEN_YEARS_MS ? now() : now() - realTimeMs);
   return { identity, now, advancedMs, setTimer };
 }

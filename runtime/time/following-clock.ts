@@ -2,11 +2,20 @@
 // while those are on. So a test can advance its fake timers by an hour, and see a key with that TTL expire.
 //
 // The store's own timers never become fake ones, because a month of heartbeats would take hours, and a fake timer that
-// is dropped would hang the store. Instead the clock reads the fake time and skips ahead with it. A timer fires once
-// the clock has passed it, or once its delay has really passed. After a skip the store settles: it renews its leases,
-// fires each overdue timer once, and finishes the resulting work before it takes further calls. All that happens within
-// one macrotask, which is what a runner grants between two fake timers. A single fake timer, the alarm, makes the
-// runner stop at the next moment that the program can observe.
+// is dropped would hang the store. Instead the clock reads the fake time and follows it. A timer of the store fires
+// once the clock has passed its due time, or once its delay has really passed.
+//
+// A *skip* is a jump of this clock, after the test has advanced the fake time.
+//
+// After a skip the store *settles*, which means that it catches up in this order:
+// 1. It finishes the work in progress.
+// 2. It renews its leases.
+// 3. It fires each overdue timer once, and finishes the resulting work.
+// 4. It lets in the calls that the test has made since the skip, which have waited at a *gate*.
+// All of that happens within one macrotask, which is what a test runner grants between two fake timers.
+//
+// The *alarm* is the only fake timer that the clock sets. It is due at the next moment that the program can observe.
+// For example, if a call times out in 5 s and the test advances by an hour, the runner stops at the alarm after 5 s.
 
 import * as Internal from "../internal-keys.js";
 import { afterMicrotasks } from "./after-microtasks.js";
@@ -36,7 +45,8 @@ class FollowingClock implements Clock, FakeTime {
   /** Each function returns a time on this clock at which the test runner must stop, such as a call's deadline. */
   readonly #alarms = new Set<() => number>();
   readonly #skipListeners = new Set<() => void>();
-  #turnEnd: (() => void)[] = [];
+  /** The callbacks that were passed to `atTurnEnd`, and have not run yet. */
+  #turnEndCallbacks: (() => void)[] = [];
   /** The number of callbacks that wait for the microtasks to finish. The store has not settled until they have run. */
   #waitingCallbacks = 0;
   /** The fake timers whose time this clock shows, or null while it shows real time. */
@@ -47,19 +57,25 @@ class FollowingClock implements Clock, FakeTime {
   #nowMs = 0;
   /** How far this clock is ahead of the real one, while no fake timers are on. */
   #aheadMs = 0;
+  /** Clears the alarm's fake timer. It is undefined if no alarm is set. */
   #clearAlarm: (() => void) | undefined;
-  /** The identity of the fake timers that were on at the test's last call. */
-  #calledUnder: unknown;
+  /**
+   * The identity of the fake timers under which the store was last called. The alarm is set only on those, because
+   * other fake timers may belong to another test.
+   */
+  #timersOfLastCall: unknown;
   #isSettling = false;
   /** The real time at which the store began to settle. */
   #settlingSince = 0;
-  #hasSkipped = false;
+  /** Whether there was a skip of which the skip listeners have not been told yet. */
+  #hasUnreportedSkip = false;
   /**
-   * A promise that holds back the calls that are made between a skip and the next step of settling. Later calls are not
-   * held, because they come from the settling itself.
+   * The promise for which a new call must wait. A skip creates it, and it resolves once the store has settled. The next
+   * step of settling clears this field, because the calls from then on come from the settling itself, and must not
+   * wait.
    */
   #gate: Promise<void> | undefined;
-  /** The `resolve` functions of the gates that are still closed. They are called once the store has settled. */
+  /** The `resolve` function of each gate that is still closed. There are several if the time skips while settling. */
   readonly #gateOpeners: (() => void)[] = [];
   /** The real time at which the oldest closed gate was closed. */
   #gatedSince = 0;
@@ -71,18 +87,23 @@ class FollowingClock implements Clock, FakeTime {
     this.#atRealTurnEnd = (fn) => real.atTurnEnd?.(fn);
   }
 
+  /** Whether this clock has ever followed fake timers, even if they are off now. */
   get isInUse(): boolean {
-    this.#observe();
+    this.#readFakeTime();
     return this.#hasFollowed;
   }
 
   now(): number {
-    this.#observe();
+    this.#readFakeTime();
     return this.#followed === null ? this.realClock.now() + this.#aheadMs : this.#nowMs;
   }
 
   setTimeout(fn: () => void, ms: number): TimerHandle {
-    const timer: Timer = { fn, at: this.now() + ms, real: this.realClock.setTimeout(() => this.#onDelay(timer), ms) };
+    const timer: Timer = {
+      fn,
+      at: this.now() + ms,
+      real: this.realClock.setTimeout(() => this.#onRealTimer(timer), ms),
+    };
     this.#timers.add(timer);
     if (this.#followed !== null) this.#settle();
     return timer;
@@ -97,8 +118,8 @@ class FollowingClock implements Clock, FakeTime {
   }
 
   atTurnEnd(fn: () => void): void {
-    const isFirst = this.#turnEnd.push(fn) === 1;
-    this.#observe();
+    const isFirst = this.#turnEndCallbacks.push(fn) === 1;
+    this.#readFakeTime();
     if (this.#followed !== null) {
       this.#settle();
     } else if (isFirst) {
@@ -121,28 +142,32 @@ class FollowingClock implements Clock, FakeTime {
     };
   }
 
+  /** Registers a listener, which is called after each skip. Returns a function that removes it. */
   onSkip(listener: () => void): () => void {
     this.#skipListeners.add(listener);
     return () => void this.#skipListeners.delete(listener);
   }
 
+  /** The client reports each of the test's calls here. The first under new fake timers allows an alarm on them. */
   onCall(): void {
-    this.#observe();
-    if (this.#followed === null || this.#calledUnder === this.#followed.identity) return;
-    this.#calledUnder = this.#followed.identity;
+    this.#readFakeTime();
+    if (this.#followed === null || this.#timersOfLastCall === this.#followed.identity) return;
+    this.#timersOfLastCall = this.#followed.identity;
     this.#settle();
   }
 
+  /** Returns the promise for which a new call must wait, or undefined if the call may start at once. */
   settled(): Promise<void> | undefined {
-    this.#observe();
+    this.#readFakeTime();
     return this.#gate;
   }
 
   /** Reads the fake time, and notices that fake timers have been turned on or off. */
-  #observe(): void {
+  #readFakeTime(): void {
     const current = fakeTimers();
     const followed = this.#followed;
     if (followed === null && current === null) return;
+
     if (followed !== null) {
       const fakeMs = followed.now();
       // node:test's reset turns the time back. Forget the alarm then, because clearing a timer from before the reset
@@ -152,6 +177,7 @@ class FollowingClock implements Clock, FakeTime {
       this.#fakeMs = fakeMs;
       this.#skip(skippedMs);
     }
+
     if (current?.identity !== followed?.identity) this.#follow(current);
   }
 
@@ -163,21 +189,26 @@ class FollowingClock implements Clock, FakeTime {
     this.#hasFollowed = true;
     this.#clearAlarm = undefined;
     this.#settle();
+
     if (next !== null) {
       this.#fakeMs = next.now();
+      // The test may have advanced the new timers before this clock noticed them, so catch up.
       return this.#skip(Math.floor(next.advancedMs(realTimeOfDay())));
     }
+
+    // Back in real time, the clock keeps its lead, and each timer waits for the rest of its delay.
     this.#aheadMs = this.#nowMs - this.realClock.now();
     for (const timer of this.#timers) {
       this.realClock.clearTimeout(timer.real);
-      timer.real = this.realClock.setTimeout(() => this.#onDelay(timer), timer.at - this.#nowMs);
+      timer.real = this.realClock.setTimeout(() => this.#onRealTimer(timer), timer.at - this.#nowMs);
     }
   }
 
+  /** Moves the clock ahead, and holds new calls at the gate until the store has settled. */
   #skip(ms: number): void {
     if (ms <= 0) return;
     this.#nowMs += ms;
-    this.#hasSkipped = true;
+    this.#hasUnreportedSkip = true;
     if (this.#gateOpeners.length === 0) this.#gatedSince = this.realClock.now();
     this.#gate ??= new Promise((resolve) => this.#gateOpeners.push(resolve));
     this.#settle();
@@ -186,8 +217,8 @@ class FollowingClock implements Clock, FakeTime {
   /**
    * Called when a timer's delay has really passed. Under fake timers, it only marks the timer as overdue for `#settle`.
    */
-  #onDelay(timer: Timer): void {
-    this.#observe();
+  #onRealTimer(timer: Timer): void {
+    this.#readFakeTime();
     if (this.#followed === null && !this.#isSettling) return this.#fire(timer);
     timer.at = -Infinity;
     this.#settle();
@@ -199,28 +230,34 @@ class FollowingClock implements Clock, FakeTime {
     timer.fn();
   }
 
+  /** Runs the callbacks of `atTurnEnd`. If a callback throws, the remaining ones run in the next turn. */
   readonly #endTurn = (): void => {
-    let done = 0;
+    let started = 0;
     try {
-      while (done < this.#turnEnd.length) (this.#turnEnd[done++] as () => void)();
+      while (started < this.#turnEndCallbacks.length) (this.#turnEndCallbacks[started++] as () => void)();
     } finally {
-      this.#turnEnd = this.#turnEnd.slice(done);
-      if (this.#turnEnd.length > 0) this.#atRealTurnEnd(this.#endTurn);
+      this.#turnEndCallbacks = this.#turnEndCallbacks.slice(started);
+      if (this.#turnEndCallbacks.length > 0) this.#atRealTurnEnd(this.#endTurn);
     }
   };
 
+  /** Starts to settle, unless the store is doing so already. */
   #settle(): void {
     if (this.#isSettling) return;
     this.#isSettling = true;
     this.#settlingSince = this.realClock.now();
-    if (this.#blockingMs() > MAX_BLOCKING_MS) {
+    if (this.#trackBlockingMs() > MAX_BLOCKING_MS) {
       realImmediate(this.#step);
     } else {
       afterMicrotasks(this.realClock, this.#step);
     }
   }
 
-  #blockingMs(): number {
+  /**
+   * Returns for how long the store has kept the event loop from turning. The first call in a turn starts the
+   * measurement, and schedules an immediate that ends it.
+   */
+  #trackBlockingMs(): number {
     if (this.#blockingSince === undefined) realImmediate(() => (this.#blockingSince = undefined));
     this.#blockingSince ??= this.realClock.now();
     return this.realClock.now() - this.#blockingSince;
@@ -229,15 +266,20 @@ class FollowingClock implements Clock, FakeTime {
   /** Runs one piece of the work of settling, and schedules the next. When none is left, it sets the alarm. */
   readonly #step = (): void => {
     const work = this.#nextWork();
+    // The calls that this work makes must not wait. Those that already wait are let in later, through `#gateOpeners`.
     this.#gate = undefined;
     if (work === undefined) {
       this.#isSettling = false;
       return this.#arm();
     }
+
     try {
       work();
     } finally {
+      // If calls have waited at a gate for too long, let them in although the store has not settled.
       if (this.realClock.now() - this.#gatedSince > MAX_SETTLING_MS) this.#openGates();
+
+      // If the settling as a whole has taken too long, give I/O a turn between the steps.
       if (this.realClock.now() - this.#settlingSince > MAX_SETTLING_MS) {
         realImmediate(this.#step);
       } else {
@@ -252,12 +294,14 @@ class FollowingClock implements Clock, FakeTime {
    */
   #nextWork(): (() => void) | undefined {
     const nowMs = this.now();
+    // These callbacks run by themselves. An empty piece of work makes `#step` look again after them.
     if (this.#waitingCallbacks > 0) return () => {};
-    if (this.#turnEnd.length > 0) return this.#endTurn;
-    if (this.#hasSkipped) {
-      this.#hasSkipped = false;
+    if (this.#turnEndCallbacks.length > 0) return this.#endTurn;
+    if (this.#hasUnreportedSkip) {
+      this.#hasUnreportedSkip = false;
       return () => this.#skipListeners.forEach((listener) => listener());
     }
+
     const due = [...this.#timers].filter(({ at }) => at <= nowMs).sort((one, other) => one.at - other.at);
     if (due.length > 0) return () => due.forEach((timer) => this.#fire(timer));
     return this.#gateOpeners.length > 0 ? () => this.#openGates() : undefined;
@@ -270,23 +314,28 @@ class FollowingClock implements Clock, FakeTime {
   /** Sets the alarm, a fake timer, to the earliest time in `#alarms` that is still ahead. */
   #arm(): void {
     this.#disarm();
-    if (this.#followed === null || this.#calledUnder !== this.#followed.identity) return;
+    // Fake timers under which the store has not been called may belong to another test.
+    if (this.#followed === null || this.#timersOfLastCall !== this.#followed.identity) return;
+
     let waitMs = Infinity;
     for (const timeOf of this.#alarms) {
       const leftMs = timeOf() - this.#nowMs;
       if (leftMs > 0) waitMs = Math.min(waitMs, leftMs);
     }
     if (waitMs === Infinity) return;
+
     const ring = (): void => {
       if (this.#clearAlarm === clear) this.#clearAlarm = undefined;
-      this.#observe();
+      this.#readFakeTime();
     };
     const clear = this.#followed.setTimer(ring, Math.min(Math.ceil(waitMs), MAX_TIMEOUT_MS));
     this.#clearAlarm = clear;
   }
 
   #disarm(): void {
-    this.#observe();
+    // If the fake timers have been reset or replaced, `#readFakeTime` forgets the alarm, which must then not be
+    // cleared.
+    this.#readFakeTime();
     this.#clearAlarm?.();
     this.#clearAlarm = undefined;
   }

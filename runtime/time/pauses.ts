@@ -10,7 +10,10 @@ import type { Clock, TimerHandle } from "../types.js";
 
 /** A timer that is overdue by no more than this shows only a busy process. */
 const MAX_LATENESS_MS = 100;
-/** This much of the time before an overdue timer counts as running, so that a process that is always late times out. */
+/**
+ * After the process was last seen, it is assumed to have run for this long, or until its timer was due. Otherwise all
+ * the time of a process that is always late would count as paused, and its calls would never time out.
+ */
 const MIN_PROGRESS_MS = 50;
 const MAX_KEPT_PAUSES = 256;
 
@@ -76,7 +79,8 @@ export class PauseDetector {
     const beganAtMs = this.#base.now();
     const onTimer = (): void => {
       const pausedMs = this.pausedSince(beganAtMs);
-      // A real timer may fire a millisecond early, which is not worth a second one.
+      // The pauses postpone the deadline by their length. `pausedSince` has just set `#seenAtMs` to the present.
+      // Without a pause the wait is over: a real timer may fire a millisecond early, which is not worth a second timer.
       const leftMs = pausedMs > 0 ? Math.floor(beganAtMs + pausedMs + ms - this.#seenAtMs) : 0;
       if (leftMs > 0) {
         timer = this.#watch(onTimer, leftMs);
@@ -102,15 +106,22 @@ export class PauseDetector {
 
   /** Records a pause if a timer is overdue. The timer need not have fired, because other code may run before it. */
   #observe(): void {
-    const seenAtMs = this.#seenAtMs;
+    const lastSeenMs = this.#seenAtMs;
     const nowMs = (this.#seenAtMs = this.#base.now());
-    if (nowMs - seenAtMs <= MAX_LATENESS_MS) return;
+    if (nowMs - lastSeenMs <= MAX_LATENESS_MS) return;
+
+    // Find the earliest due time. Lateness from before `lastSeenMs` has been handled already, so it does not count.
     let dueMs = nowMs;
-    for (const timer of this.#timers) dueMs = Math.min(dueMs, Math.max(timer.dueMs, seenAtMs));
+    for (const timer of this.#timers) dueMs = Math.min(dueMs, Math.max(timer.dueMs, lastSeenMs));
     const lateMs = nowMs - dueMs;
     if (lateMs <= MAX_LATENESS_MS) return;
-    // The pause began at an unknown time before the timer was due. That part counts too, up to the part that is known.
-    const fromMs = Math.max(Math.min(seenAtMs + MIN_PROGRESS_MS, dueMs), dueMs - lateMs);
+
+    //   lastSeenMs           fromMs            dueMs             nowMs
+    //       |---- running ----|---- assumed ----|---- lateMs ----|
+    //
+    // The process was certainly paused from `dueMs` on, but the pause began at an unknown time before. It is assumed to
+    // have begun at `dueMs - lateMs`, but not within the running time that `MIN_PROGRESS_MS` grants.
+    const fromMs = Math.max(Math.min(lastSeenMs + MIN_PROGRESS_MS, dueMs), dueMs - lateMs);
     this.#pausedMs += nowMs - fromMs;
     if (this.#pauses.push({ fromMs, toMs: nowMs }) > MAX_KEPT_PAUSES) this.#pauses.shift();
   }
