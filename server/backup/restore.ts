@@ -1,6 +1,10 @@
 // `restore` writes the data directories of a new cluster from a backup, while no node runs. It checks and replays the
 // backup (replayed.ts), chooses the first revision (floor.ts), builds each group's first state (restore-groups.ts), and
 // writes the directories (restore-directories.ts). It also takes an etcd snapshot (etcd-file.ts).
+//
+// The "floor" is the first revision of the new cluster. It follows the time of day, so that it is above every revision
+// that the old cluster gave out, even after the backup. The "spool" holds the backup in a temporary file between the
+// check and the writing. Groups are passed around as functions that load them, so that only one is in memory at a time.
 
 import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
 import {
@@ -57,8 +61,9 @@ export interface RestoreOptions extends CallOptions {
   /** Default: the `clusterId` of the cluster that the backup was taken from. */
   readonly clusterId?: string | undefined;
   /**
-   * A revision, version or fencing token that the new cluster must begin above. It is needed only if this machine's
-   * clock is behind, or if an earlier restore was given one or used a backup from below cluster version 3.
+   * A revision, version or fencing token that the new cluster must begin above. It is needed only in three cases:
+   * this machine's clock is behind, an earlier restore was given `above`, or an earlier restore used a backup from
+   * below cluster version 3.
    */
   readonly above?: number | undefined;
   /**
@@ -147,7 +152,7 @@ const OPTIONS = [
   ..."dataDir nodes shardGroups engine clusterId above skipMissedJobs trial".split(" "),
   ..."keepRevisions etcdGroup maxMemoryBytes runtime disk signal timeoutMs".split(" "),
 ];
-const KEPT_WARNING =
+const KEEP_REVISIONS_WARNING =
   "if etcd took writes after this file was saved, or the file has been restored before, revisions and fencing tokens repeat; " +
   "in that case discard this restore, and repeat it without keepRevisions (--keep-revisions)";
 /** The clock of the machine that took the backup may be this far ahead of this one. */
@@ -173,6 +178,7 @@ const MAX_SKEW_MS = 60_000;
 export async function restore(backup: BackupBytes, options: RestoreOptions): Promise<RestoreReport> {
   // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
+
   const chosen = configured(() => resolveOptions(options));
   const directory = nodeDirectory(chosen.dataDir, idsOf(chosen.nodes)[0] as number);
   const { runtime = realRuntime(), disk = realDiskFor(directory), signal, timeoutMs = Infinity } = options;
@@ -182,33 +188,42 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
     if (signal?.aborted) throw new AbortError("restore was aborted", false, signal.reason);
     if (clock.now() >= deadline) throw new TimeoutError(`restore did not finish within ${timeoutMs} ms`, false);
   };
-  const refused = signal && refusal("restore", { signal });
-  if (refused instanceof InvalidArgumentError) throw refused;
+
+  // This rejects a `signal` that is no AbortSignal. An aborted signal is left to `checkCancelled`.
+  const signalError = signal && refusal("restore", { signal });
+  if (signalError instanceof InvalidArgumentError) throw signalError;
   checkCancelled();
   await checkEmpty([{ dataDir: chosen.dataDir, ids: idsOf(chosen.nodes) }], disk);
+
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
   const spool = new Spool({ directory, disk, runtime, retryAdvice: RETRY_ADVICE });
   try {
+    // First read the whole input. A backup of kvraft is checked and replayed, and yields a `Replayed`. A file of etcd
+    // is only copied to the spool, and yields its source and the place of its database.
     const reading = openSource(backup).then(async (source) => {
-      const misfit = optionThatMisfits(chosen, source.isEtcd);
-      if (misfit !== null) await source.close().then(() => Promise.reject(misfit));
+      const optionError = unsuitableOptionError(chosen, source.isEtcd);
+      // Close the source, and then throw the error.
+      if (optionError !== null) await source.close().then(() => Promise.reject(optionError));
       return source.isEtcd ? { source, located: await locate(source, spool) } : Replayed.of(source.chunks, { spool });
     });
-    const read = await withDeadline(clock, "restore", limits, reading).catch((error: unknown) => {
+    const input = await withDeadline(clock, "restore", limits, reading).catch((error: unknown) => {
       // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
       checkCancelled();
       throw error;
     });
+
+    // Then write the directories.
     const context = { runtime, disk, checkCancelled };
-    if (read instanceof Replayed) return await write(read, chosen, context);
-    const how = { ...context, keepsHistory: chosen.keepRevisions, maxMemoryBytes: chosen.maxMemoryBytes };
-    return await withEtcdFile(read.source, read.located, how, (file) => writeEtcd(file, chosen, context));
+    if (input instanceof Replayed) return await writeReplayed(input, chosen, context);
+    const etcdOptions = { ...context, keepsHistory: chosen.keepRevisions, maxMemoryBytes: chosen.maxMemoryBytes };
+    return await withEtcdFile(input.source, input.located, etcdOptions, (file) => writeEtcd(file, chosen, context));
   } finally {
     await spool.close();
   }
 }
 
-function optionThatMisfits({ keepRevisions, shardGroups }: ResolvedOptions, isEtcd: boolean): ConfigError | null {
+/** Returns the error for an option that does not apply to this kind of file, or null. */
+function unsuitableOptionError({ keepRevisions, shardGroups }: ResolvedOptions, isEtcd: boolean): ConfigError | null {
   if (isEtcd && shardGroups.size > 0) {
     return new ConfigError("shardGroups", "a file of etcd makes one cluster; leave out shardGroups (--shard-groups)");
   }
@@ -217,16 +232,22 @@ function optionThatMisfits({ keepRevisions, shardGroups }: ResolvedOptions, isEt
   return new ConfigError("keepRevisions", `${what}; leave out keepRevisions (--keep-revisions)`);
 }
 
-/** The cluster gets a new identity, so no running client of another kvraft cluster takes it for its successor. */
+/**
+ * Writes a cluster with the keys of a file of etcd. The cluster gets a new identity, so no running client of another
+ * kvraft cluster takes it for its successor.
+ */
 async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: WriteContext): Promise<RestoreReport> {
   const { dataDir, nodes, above = 0, etcdGroup: group, keepRevisions, skipMissedJobs, trial } = chosen;
   const { database, contents, jobs } = file;
   const { runtime } = context;
   const header = etcdHeader(contents, group);
   const nowMs = timeOfDay(runtime);
+  // The last argument is the backup's cluster version. A file of etcd has none, so it counts as the first version whose
+  // floor may have as few as 14 digits.
   const floor = floorAt(nowMs, Math.max(above, database.highestNumber), SINCE.scaledRestoreFloor);
   const rebase = keepRevisions ? null : { floor, dropped: progressKeysOf(skipMissedJobs ? jobs : []) };
   const revision = rebase?.floor ?? database.revision;
+
   const ids = idsOf(nodes);
   const cluster = {
     clusterId: chosen.clusterId ?? header.clusterId,
@@ -234,10 +255,17 @@ async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: Write
     clusterIdentity: newClusterIdentity(runtime),
     instanceId: newInstanceId(revision, trial ? "trial" : "successor", runtime),
   };
-  let index = 0;
-  const groups = [newSystem, () => newStore(group, () => file.chunks(rebase, { index: index++, count: ids.length }))];
+
+  // The cluster has two groups: the system group, which holds the users, and the store. `writeClusters` asks for the
+  // store's chunks once for each node, so counting the calls gives the node's index.
+  let nodeIndex = 0;
+  const groups = [
+    newSystem,
+    () => newStore(group, () => file.chunks(rebase, { index: nodeIndex++, count: ids.length })),
+  ];
   context.checkCancelled();
   await writeClusters([{ ...cluster, dataDir, ids, addresses: addressesOf(nodes), groups }], context);
+
   return {
     backup: header,
     etcd: contents,
@@ -246,7 +274,7 @@ async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: Write
     stores: [{ group, ...database.counts }],
     customGroups: [],
     revision,
-    revisionWarning: keepRevisions ? KEPT_WARNING : scaleWarning(floor, nowMs),
+    revisionWarning: keepRevisions ? KEEP_REVISIONS_WARNING : scaleWarning(floor, nowMs),
     jobs: jobs.map((job) => ({ group, ...job })),
     isTrial: trial,
     areMissedJobsSkipped: skipMissedJobs,
@@ -254,33 +282,42 @@ async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: Write
   };
 }
 
-async function write(replayed: Replayed, chosen: ResolvedOptions, context: WriteContext): Promise<RestoreReport> {
+/** Writes the clusters of a backup of kvraft. Only the backup of a sharded store has more than one. */
+async function writeReplayed(
+  replayed: Replayed,
+  chosen: ResolvedOptions,
+  context: WriteContext,
+): Promise<RestoreReport> {
   const { above, skipMissedJobs, trial } = chosen;
   const { runtime, checkCancelled } = context;
   const { header } = replayed.clusters[0];
   const { problem, sharded } = replayed;
   if (problem !== null) throw new BackupFileError("BACKUP_INCOMPLETE", problem);
   const placed = placeClusters(replayed, chosen);
+
   const stores = replayed.clusters.flatMap((cluster) => cluster.stores);
   const nowMs = timeOfDay(runtime);
-  const known = Math.max(above ?? 0, ...stores.map(({ highestNumber }) => highestNumber));
-  const floor = floorAt(nowMs, known, replayed.clusterVersion);
+  const highestKnown = Math.max(above ?? 0, ...stores.map(({ highestNumber }) => highestNumber));
+  const floor = floorAt(nowMs, highestKnown, replayed.clusterVersion);
   if (nowMs < header.createdAtMs - MAX_SKEW_MS && above === undefined) throw clockBehind(header, nowMs);
 
   const identities = placed.map(
     ({ cluster }) => (trial ? undefined : cluster.header.clusterIdentity) ?? newClusterIdentity(runtime),
   );
-  const next: NewStore = {
+  // A backup that is not sharded uses only `floor` and `droppedFrom`, so it needs no store id.
+  const restoredStore: NewStore = {
     id: sharded === null ? "" : randomToken(runtime),
     floor,
     address: serversOf(placed[0] as PlacedCluster).join(","),
     groups: groupsAt(placed, identities),
     droppedFrom: (store: KvStore) => (skipMissedJobs ? progressKeysOf(jobsOf(store)) : new Set()),
   };
+
   const clusters: NewCluster[] = [];
   for (const [i, { cluster, dataDir, nodes, clusterId }] of placed.entries()) {
     const engine = chosen.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
-    const groups = firstStates(replayed, cluster, next);
+    const groups = groupLoaders(replayed, cluster, restoredStore);
+    // If the backup has no identity, clients can recognize the restored cluster only by its name, the `clusterId`.
     const kind = cluster.header.clusterIdentity === undefined ? "named" : "successor";
     clusters.push({
       dataDir,
@@ -295,7 +332,10 @@ async function write(replayed: Replayed, chosen: ResolvedOptions, context: Write
   }
   checkCancelled();
   await writeClusters(clusters, context);
-  const [first, ...others] = replayed.clusters.map((each, i) => describe(replayed, each, clusters[i] as NewCluster));
+
+  const [first, ...others] = replayed.clusters.map((each, i) =>
+    describeCluster(replayed, each, clusters[i] as NewCluster),
+  );
   const damagedKey = stores.find((each) => each.damagedKey !== undefined)?.damagedKey;
   const advice = "Keep the original directory, because the restored one has no way back";
   return {
@@ -316,25 +356,28 @@ const idsOf = (nodes: Destination["nodes"]): number[] => nodes?.map(({ id }) => 
 const addressesOf = (nodes: Destination["nodes"] = []): NewCluster["addresses"] =>
   Object.fromEntries(nodes.map((node) => [node.id, addressText(node)]));
 
-function firstStates({ sharded }: Replayed, cluster: ReplayedCluster, next: NewStore): NewCluster["groups"] {
+/** Returns a function for each group of `cluster`, which loads the group and returns its state in the new cluster. */
+function groupLoaders({ sharded }: Replayed, cluster: ReplayedCluster, restoredStore: NewStore): NewCluster["groups"] {
   const { system, customs, stores } = cluster;
-  const ofStores = stores.map(({ store: outline, load }) => async (): Promise<FirstState> => {
-    const { store, beginWith } = await load();
-    return beginWith(
-      () => sharded?.snapshotOf(store, next, outline) ?? rebasedSnapshot(store, next.floor, next.droppedFrom(store)),
-    );
+  // `outline` is the summary of a group, without its shards' keys, that stayed in memory. `store` has all the data.
+  const storeLoaders = stores.map(({ store: outline, load }) => async (): Promise<FirstState> => {
+    const { store, beginWith: firstStateWith } = await load();
+    const snapshot = (): Iterable<Uint8Array> =>
+      sharded?.snapshotOf(store, restoredStore, outline) ??
+      rebasedSnapshot(store, restoredStore.floor, restoredStore.droppedFrom(store));
+    return firstStateWith(snapshot);
   });
-  return [...(system === null ? [] : [() => Promise.resolve(system.state)]), ...customs, ...ofStores];
+  return [...(system === null ? [] : [() => Promise.resolve(system.state)]), ...customs, ...storeLoaders];
 }
 
-function describe(
+function describeCluster(
   replayed: Replayed,
   { stores, groups, members }: ReplayedCluster,
   written: NewCluster,
 ): RestoredCluster {
   const { clusterId, clusterIdentity, engine, instanceId, dataDir, ids } = written;
-  const shardGroups = Array.from(members, ([name, { name: group, store }]) => {
-    return { name, group, shards: replayed.sharded?.shardsOf(store) ?? [] };
+  const shardGroups = Array.from(members, ([nameInStore, { name: nameInCluster, store }]) => {
+    return { name: nameInStore, group: nameInCluster, shards: replayed.sharded?.shardsOf(store) ?? [] };
   });
   const emptiedGroups = stores.filter((each) => replayed.isForeign(each)).map(({ name }) => name);
   return {
@@ -396,6 +439,7 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
     skipMissedJobs: boolean(skipMissedJobs, "skipMissedJobs"),
     trial: boolean(options.trial ?? false, "trial"),
     keepRevisions,
+    // The check of `etcdGroup` accepts any well-formed name. The check of `groups` also rejects the reserved names.
     etcdGroup: nodeSettings.groups([nodeSettings.etcdGroup(etcdGroup, "etcdGroup")], "etcdGroup")[0] as string,
     maxMemoryBytes:
       maxMemoryBytes === undefined ? undefined : nodeSettings.maxMemoryBytes(maxMemoryBytes, "maxMemoryBytes"),

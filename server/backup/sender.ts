@@ -4,6 +4,9 @@
 // independent of the log and of the snapshot files, so it outlives a leader change and compaction. It is encoded only
 // as the client pulls, which is the backpressure. Captures pin old values in memory, so their number and their idle
 // time are bounded.
+//
+// There is one exception to the need for a leader. If a node's data files are deleted or moved while it runs, its
+// "files are gone", and its memory may hold the last copy of the state. A backup may then capture that memory.
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError, onAbort } from "../../runtime/index.js";
@@ -37,8 +40,9 @@ export const EVICTABLE_MS = 15_000;
 /** The time for the read barrier, with which the leader confirms that its state is current before a capture. */
 const BARRIER_TIMEOUT_MS = 2000;
 const MAX_TOKEN_LENGTH = 64;
-const NO_USERS = "only a majority can confirm a user, so take the backup with the nodes' secret or certificate";
-const WHAT = "take a backup";
+const USE_NODES_SECRET = "only a majority can confirm a user, so take the backup with the nodes' secret or certificate";
+/** The name of the operation in audit lines and in refusals. */
+const OPERATION = "take a backup";
 
 /** The members of a `Group` that a backup uses. */
 export interface SendingGroup {
@@ -71,6 +75,7 @@ export interface SenderOptions {
   readonly maxFrameBytes: number;
 }
 
+/** Freezes a group's current state, and returns its chunks. */
 type Freezer = () => Iterator<Uint8Array, undefined>;
 
 interface CaptureKind {
@@ -87,6 +92,7 @@ interface Transfer {
   readonly stopListening: () => void;
   /** The last piece and its number, for a client that did not get the reply. */
   piece: Piece | null;
+  /** It is -1 before the first piece. */
   number: number;
   usedAtMs: number;
   timer: TimerHandle | null;
@@ -102,34 +108,40 @@ export class BackupSender {
   constructor(options: SenderOptions) {
     this.#options = options;
     const { access } = options;
-    const handler =
+
+    // Makes an RPC handler that runs `act` only for an operator, and turns a KvraftError into a reply.
+    const operatorHandler =
       <T>(act: (args: readonly unknown[], caller: Caller | undefined) => T | Promise<T>) =>
       async (args: unknown, caller?: Caller): Promise<BackupReply<T>> => {
-        const list: readonly unknown[] = Array.isArray(args) ? args : [];
+        const argList: readonly unknown[] = Array.isArray(args) ? args : [];
         try {
           // A node whose files are gone cannot bring its table of users up to date. Refuse a user at once, because its
           // call would time out before the check of its rights did.
           if (
             caller &&
             isUser(caller) &&
-            [...options.groups.values()].some(offersMemory) &&
+            [...options.groups.values()].some(mayBackUpFromMemory) &&
             !access.users.isCurrent()
           ) {
-            throw new BusyError(`${LAST_COPY}; ${NO_USERS}`);
+            throw new BusyError(`${LAST_COPY}; ${USE_NODES_SECRET}`);
           }
-          await access.checkOperator(caller, WHAT);
-          return { ok: true, value: await act(list, caller) };
+          await access.checkOperator(caller, OPERATION);
+          return { ok: true, value: await act(argList, caller) };
         } catch (error) {
           if (!(error instanceof KvraftError)) throw error;
-          const [, name] = list;
-          const group = options.groups.get(name as string);
-          const memory = group && offersMemory(group) && { memoryIndex: group.service.lastApplied };
-          return { ok: false, code: error.code, message: error.message, leader: group?.leader ?? null, ...memory };
+
+          // Only `Open` has a group's name as its second argument. Its failure tells the client where else to try: at
+          // the leader, or in this node's memory, which has applied the log up to `memoryIndex`.
+          const [, groupName] = argList;
+          const group = options.groups.get(groupName as string);
+          const memoryOffer = group && mayBackUpFromMemory(group) && { memoryIndex: group.service.lastApplied };
+          return { ok: false, code: error.code, message: error.message, leader: group?.leader ?? null, ...memoryOffer };
         }
       };
+
     this.service = makeService(BACKUP_SERVICE, {
-      Plan: handler(() => this.#plan()),
-      Open: handler(([token, group, format, mayBeBehind], caller) =>
+      Plan: operatorHandler(() => this.#plan()),
+      Open: operatorHandler(([token, group, format, mayBeBehind], caller) =>
         this.#open(
           keyOf(token, caller),
           group,
@@ -137,8 +149,8 @@ export class BackupSender {
           caller,
         ),
       ),
-      Pull: handler(([token, number], caller) => this.#pull(keyOf(token, caller), number)),
-      Close: handler(([token], caller) => this.#release(keyOf(token, caller))),
+      Pull: operatorHandler(([token, number], caller) => this.#pull(keyOf(token, caller), number)),
+      Close: operatorHandler(([token], caller) => this.#release(keyOf(token, caller))),
     });
   }
 
@@ -154,13 +166,13 @@ export class BackupSender {
 
   #plan(): Plan {
     const { config, groups } = this.#options;
-    const list = Array.from(groups, ([name, group]): Plan["groups"][number] => {
+    const planned = Array.from(groups, ([name, group]): Plan["groups"][number] => {
       const { store, snapshotBytes } = group.status();
       if (store !== null) return { name, kind: "kv", bytes: store.bytes, ...roleOf(group.kv), ...mapInMemoryOf(group) };
       return { name, kind: name === USERS_GROUP ? "system" : "custom", bytes: snapshotBytes };
     });
     const clusterIdentity = this.#options.clusterIdentity();
-    return { clusterId: config.clusterId, clusterIdentity, engine: config.engine, groups: list };
+    return { clusterId: config.clusterId, clusterIdentity, engine: config.engine, groups: planned };
   }
 
   async #open(
@@ -174,18 +186,21 @@ export class BackupSender {
     if (group === undefined) {
       throw new InvalidArgumentError(`node ${config.myid} lacks a group of the backup; give all nodes the same groups`);
     }
-    const isFromMemory = mayBeBehind && offersMemory(group);
+    const isFromMemory = mayBeBehind && mayBackUpFromMemory(group);
     // A follower's refusal needs neither an audit line nor a place in the queue of operator commands.
     if (group.leader !== config.myid && !isFromMemory) {
       throw new KvraftError("NOT_LEADER", `node ${config.myid} is not the leader`);
     }
+
     const freeze = isEtcd ? await this.#etcdFreezer(name as string, group) : undefined;
-    const capture = (): Opened =>
-      (this.#transfers.get(key) ?? this.#capture(key, name as string, group, freeze)).opened;
-    return access.operate(caller, `${WHAT} of group ${name as string}${isEtcd ? " in etcd's format" : ""}`, () =>
+    // A repeated `Open` finds the transfer that the first one began.
+    const openTransfer = (): Opened =>
+      (this.#transfers.get(key) ?? this.#beginTransfer(key, name as string, group, freeze)).opened;
+    // The leader first passes a read barrier. A backup from memory takes the state as it is.
+    return access.operate(caller, `${OPERATION} of group ${name as string}${isEtcd ? " in etcd's format" : ""}`, () =>
       isFromMemory
-        ? Promise.resolve(group.service.whenReadable(capture, {}))
-        : group.service.read(capture, { timeoutMs: BARRIER_TIMEOUT_MS }),
+        ? Promise.resolve(group.service.whenReadable(openTransfer, {}))
+        : group.service.read(openTransfer, { timeoutMs: BARRIER_TIMEOUT_MS }),
     );
   }
 
@@ -197,14 +212,20 @@ export class BackupSender {
     return () => write(name, kv.group, this.#options.timeOfDay());
   }
 
-  #capture(key: string, name: string, { service, raft, kv }: SendingGroup, freezeForEtcd?: Freezer): Transfer {
+  #beginTransfer(key: string, name: string, { service, raft, kv }: SendingGroup, freezeForEtcd?: Freezer): Transfer {
     const { clock, config, maxFrameBytes } = this.#options;
     if (this.#isClosed) throw new KvraftError("STOPPED", `node ${config.myid} is closing`);
     this.#makeRoom();
+
     const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
-    const { view, signal } = service.freeze(freezeForEtcd ?? (() => ofMachine(name, () => buffersOf(service.state))));
+    // Without `freezeForEtcd`, the view is the state machine's own snapshot. `signal` aborts if the view becomes
+    // invalid.
+    const { view, signal } = service.freeze(
+      freezeForEtcd ?? (() => runStateMachineCode(name, () => buffersOf(service.state))),
+    );
     const capture = new Capture(view, clock, pieceBytes);
     const stopListening = onAbort(signal, () => this.#release(key));
+
     const format = freezeForEtcd && ({ format: "etcd" } as const);
     const opened = { index: service.lastApplied, term: raft.getState().term, ...format, ...roleOf(kv) };
     const transfer: Transfer = {
@@ -222,6 +243,7 @@ export class BackupSender {
     return transfer;
   }
 
+  /** Evicts the least recently used capture if the limit is reached. @throws BusyError if that one is still in use. */
   #makeRoom(): void {
     if (this.#transfers.size < MAX_CAPTURES) return;
     const usedAtMs = ([, transfer]: [unknown, { usedAtMs: number }]): number => transfer.usedAtMs;
@@ -242,10 +264,11 @@ export class BackupSender {
     if (!isCount(number) || (number !== transfer.number && number !== transfer.number + 1)) {
       throw new InvalidArgumentError(`malformed request: expected piece ${transfer.number + 1} of the backup`);
     }
+
     this.#touch(key, transfer);
     if (number === transfer.number) return transfer.piece as Piece;
     try {
-      transfer.piece = ofMachine(transfer.group, () => transfer.capture.next());
+      transfer.piece = runStateMachineCode(transfer.group, () => transfer.capture.next());
     } catch (error) {
       // A generator that has thrown is finished, so a repeated request would take the partial state for the whole.
       this.#release(key);
@@ -277,27 +300,33 @@ export class BackupSender {
 }
 
 /** The memory of a node whose files are gone may be the last copy, so a backup may read it without a leader. */
-function offersMemory({ suspension, service }: SendingGroup): boolean {
+function mayBackUpFromMemory({ suspension, service }: SendingGroup): boolean {
   return Boolean(suspension?.cause) && service.isReadable;
 }
 
+/**
+ * Returns the entries of the group's shard map if the node's files are gone. The client needs the map to find the other
+ * clusters of a sharded store, and there may be no leader to read it from.
+ */
 function mapInMemoryOf(group: SendingGroup): Pick<PlannedGroup, "mapInMemory"> {
   const map = group.kv instanceof NodeShardServer ? group.kv.group.slots.get(MAP_SHARD)?.store : undefined;
-  if (!map || !offersMemory(group)) return {};
+  if (!map || !mayBackUpFromMemory(group)) return {};
   return { mapInMemory: Array.from(map.entries(), ({ key, value }) => ({ key, value })) };
 }
 
 /** Returns a group's part in a sharded store: whether it holds the shard map, and which shards it serves. */
 function roleOf(server: SendingGroup["kv"]): { role?: ShardRole } {
   if (!(server instanceof NodeShardServer)) return {};
-  const { enrollment, mapOf, slots } = server.group;
-  // A map without a configuration has no shards yet.
-  if (enrollment === null && !mapOf) return {};
+  // `enrollment` is null unless the group has joined a store. `mapStoreId` is null if the group holds no map, and "" if
+  // its map has no configuration, and so no shards, yet.
+  const { enrollment, mapOf: mapStoreId, slots } = server.group;
+  if (enrollment === null && !mapStoreId) return {};
+
   const serving = [...slots]
     .filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving")
     .map(([shard, { epoch }]) => [shard, epoch] as const);
   const { member = null, mapAddress = "" } = enrollment ?? {};
-  return { role: { hasMap: Boolean(mapOf), member, mapAddress, serving } };
+  return { role: { hasMap: Boolean(mapStoreId), member, mapAddress, serving } };
 }
 
 function keyOf(token: unknown, caller: Caller | undefined): string {
@@ -308,7 +337,7 @@ function keyOf(token: unknown, caller: Caller | undefined): string {
 }
 
 /** Runs code of a state machine. Its failure fails the backup, and leaves the group running. */
-function ofMachine<T>(group: string, act: () => T): T {
+function runStateMachineCode<T>(group: string, act: () => T): T {
   try {
     return act();
   } catch (cause) {

@@ -1,5 +1,5 @@
-// The part of an online backup that is particular to a sharded store: it pauses the mover, and finds the clusters to
-// copy.
+// The part of an online backup that is particular to a sharded store: it pauses the mover, which moves shards between
+// groups, and finds the clusters to copy.
 //
 // The groups are captured one after another. If a shard moved meanwhile, it could be in none of the captures. So the
 // pause begins before the first capture, each capture is compared with the map, and the file gets its end mark only if
@@ -35,8 +35,11 @@ export class PausedStore {
   readonly #controller: ShardController;
   readonly #limits: Required<Pick<CallOptions, "signal" | "timeoutMs">>;
   readonly #captured: { readonly name: string; readonly role: ShardRole }[] = [];
+  /** The shard map during the pause. `begin` sets it. */
   #state!: ShardMapState;
-  #paused: Promise<void> = Promise.resolve();
+  /** Settles when the pause has ended. It rejects if a shard has moved in spite of the pause. */
+  #pauseEnded: Promise<void> = Promise.resolve();
+  /** Ends the pause. */
   #resume = (): void => {};
 
   /** `timeoutMs` limits each step. The pause ends as soon as `signal` is aborted. */
@@ -45,22 +48,35 @@ export class PausedStore {
     this.#limits = { signal, timeoutMs };
   }
 
-  /** Pauses the mover, waits for the moves in progress, and checks that every group replies. @throws BackupError */
+  /**
+   * Pauses the mover, waits for the moves in progress, and checks that every group replies. `mapInMemory` has the
+   * entries of the shard map, from the memory of a node whose data files are gone. They are used only if the map has no
+   * leader.
+   * @throws BackupError
+   */
   async begin(mapInMemory: PlannedGroup["mapInMemory"] = []): Promise<void> {
     const resumed = new Promise<void>((resolve) => (this.#resume = resolve));
     const release = onAbort(this.#limits.signal, this.#resume);
     try {
+      // `whilePaused` keeps the mover paused until its callback's promise settles. The callback hands the map out to
+      // this method, and returns `resumed`, so the pause lasts beyond this method, until `#resume` is called.
       this.#state = await new Promise<ShardMapState>((resolve, reject) => {
-        const work = (state: ShardMapState): Promise<void> => (resolve(state), resumed);
-        this.#paused = this.#controller.whilePaused(work, this.#limits);
-        void this.#paused.catch(reject).finally(release);
+        const holdPause = (state: ShardMapState): Promise<void> => {
+          resolve(state);
+          return resumed;
+        };
+        this.#pauseEnded = this.#controller.whilePaused(holdPause, this.#limits);
+        void this.#pauseEnded.catch(reject).finally(release);
       });
     } catch (error) {
       if ((error as KvraftError).code !== "TIMEOUT") throw error;
+      // The entries come without the map's revision, so 0 stands in for it.
       this.#state = await this.#withoutPause(stateOf(mapInMemory, 0));
-      this.#paused = Promise.resolve();
+      this.#pauseEnded = Promise.resolve();
     }
+
     for (const { group, report, error } of await this.#controller.reports(this.#state, this.#limits)) {
+      // A group whose data files are gone reports no size, but it can still be backed up from its nodes' memory.
       if (hasReason(error, "filesGone")) {
         this.groups.push({ group, bytes: 0 });
         continue;
@@ -89,6 +105,7 @@ export class PausedStore {
   has(group: ShardGroup): boolean {
     return this.#captured.some(({ name, role: { member, serving } }) => {
       if (name !== (group.group ?? DEFAULT_GROUP)) return false;
+      // `member` is a pair: the id of the store that the group has joined, and the group's name in that store.
       if (member?.[0] !== this.#state.store.id || member[ShardMemberAt.name] !== group.name) return false;
       const epochs = new Map(serving);
       return this.#placementsOf(group).every(({ shard, epoch }) => epochs.get(shard) === epoch);
@@ -98,7 +115,9 @@ export class PausedStore {
   /** Checks a group after its cluster has been copied. @throws BackupError */
   async check(group: ShardGroup): Promise<void> {
     if (this.has(group)) return;
-    // More likely, the pause was lost and a shard has moved. `finish` throws in that case.
+
+    // The copy lacks a shard. The likely cause is that the pause was lost and the shard has moved, and then `finish`
+    // throws. If it does not, the fault is in the group.
     await this.finish();
     const advice = "check its addresses and its data directories";
     throw new BackupError(
@@ -110,7 +129,7 @@ export class PausedStore {
   /** Ends the pause. @throws BackupError if a shard has moved in spite of it. */
   async finish(): Promise<void> {
     this.#resume();
-    await this.#paused.catch((error: unknown) => {
+    await this.#pauseEnded.catch((error: unknown) => {
       throw error instanceof MoveBlockedError ? new BackupError("BACKUP_INTERRUPTED", error.message) : error;
     });
   }

@@ -48,7 +48,7 @@ export class Spool {
     const bytes = (group.snapshot?.length ?? 0) + bytesOf(group.entries);
     if (this.#memoryBytes + bytes <= MEMORY_BYTES) {
       this.#memoryBytes += bytes;
-      return held(group);
+      return heldInMemory(group);
     }
     const start = this.#fileBytes;
     const parts = [{ type: "header", header: { ...header, groups: [group.name] } } as const];
@@ -74,24 +74,29 @@ export class Spool {
       throw this.#explain(error);
     };
     const start = this.#fileBytes;
-    let waiting: Uint8Array[] = [];
+    // `size` counts all bytes of the stream so far, both those in the file and those in `unflushed`.
+    let unflushed: Uint8Array[] = [];
     let size = 0;
     const flush = async (): Promise<DiskFile> => {
       if (this.#isClosed) throw new KvraftError("ABORTED", "the backup is no longer needed");
       const file = await (this.#file ??= this.#open());
-      await writeAll(file, concatBytes(waiting), this.#fileBytes);
+      await writeAll(file, concatBytes(unflushed), this.#fileBytes);
       this.#fileBytes = start + size;
-      waiting = [];
+      unflushed = [];
       return file;
     };
+
     for await (const chunk of chunks) {
       // A source may reuse its buffer.
-      waiting.push(new Uint8Array(chunk));
+      unflushed.push(new Uint8Array(chunk));
       size += chunk.length;
-      if (start + size - this.#fileBytes > MEMORY_BYTES) await flush().catch(fail);
+      const unflushedBytes = start + size - this.#fileBytes;
+      if (unflushedBytes > MEMORY_BYTES) await flush().catch(fail);
     }
+
+    // A stream that was too small for any flush is read from memory.
     if (this.#fileBytes === start) {
-      const bytes = concatBytes(waiting);
+      const bytes = concatBytes(unflushed);
       return { size: async () => size, read: async (at, length) => bytes.subarray(at, at + length) };
     }
     const file = await flush().catch(fail);
@@ -115,6 +120,7 @@ export class Spool {
       );
   }
 
+  /** Creates the temporary file, and unlinks it. While `#directory` does not exist, it moves up to the parent. */
   async #open(): Promise<DiskFile> {
     const { disk, runtime } = this.#options;
     const name = `kvraft-spool-${Buffer.from(randomToken(runtime)).toString("hex")}.tmp`;
@@ -123,7 +129,9 @@ export class Spool {
       const file = await disk.open(path, "create").catch((error: NodeJS.ErrnoException) => {
         if (error.code !== "ENOENT" || dirname(this.#directory) === this.#directory) throw error;
       });
-      if (file === undefined) continue;
+      const isDirectoryMissing = file === undefined;
+      if (isDirectoryMissing) continue;
+
       await retrying
         .retry(() => disk.remove(path))
         .catch(async (error: unknown) => {
@@ -140,7 +148,7 @@ export class Spool {
   }
 }
 
-const held =
+const heldInMemory =
   (group: BackupGroup): Spooled =>
   () =>
     Promise.resolve(group);

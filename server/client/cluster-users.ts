@@ -66,7 +66,10 @@ interface Cluster {
   /** The client's own secret. It is read for each call, because it can be replaced. */
   readonly secret: Secret | undefined;
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
-  /** @internal Waits for a connection, and returns the same users on a clock that stands still during pauses. */
+  /**
+   * @internal Waits for a connection, and returns a second `ClusterUsers` for the same cluster. Its timeouts do not
+   * count the time during which this process is paused, for example by a blocked event loop.
+   */
   readonly [Internal.reach]?: () => Promise<ClusterUsers>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
@@ -95,7 +98,11 @@ export class ClusterUsers {
     this.#cluster = cluster;
   }
 
-  /** Returns the object that runs a call's requests, and the timeout of each. A default begins after connecting. */
+  /**
+   * Returns the `ClusterUsers` that sends a call's requests, and the timeout of each request. If the caller gave a
+   * timeout, that is this object. Otherwise it is the one from `Internal.reach`, so that the default timeout counts
+   * neither the wait for a connection nor pauses of this process.
+   */
   async #begin(call: string, options: Limit): Promise<[runner: ClusterUsers, timeoutMs: number]> {
     checkOptions(call, options, ["timeoutMs"]);
     const timeoutMs = givenTimeout(options.timeoutMs);
@@ -116,7 +123,8 @@ export class ClusterUsers {
   }
 
   /**
-   * @internal Returns the prefixes that this client may read. Any user may ask. @throws RemoteError from release 0.2.0.
+   * @internal Returns the prefixes that this client may read. Any user may ask.
+   * @throws RemoteError if the node runs release 0.2.0, which lacks this RPC.
    */
   async readable(timeoutMs: number): Promise<readonly string[]> {
     return (await this.#cluster.ask("Rights", [], timeoutMs)).readable ?? [];
@@ -130,7 +138,7 @@ export class ClusterUsers {
   /** @internal Returns the users of this cluster. */
   async read(timeoutMs: number): Promise<UsersReply> {
     const { users = [], removed = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
-    return { users, removed, remembersRemoved: hasDetails(status), overview, status };
+    return { users, removed, remembersRemoved: supportsUserDetails(status), overview, status };
   }
 
   /**
@@ -145,18 +153,25 @@ export class ClusterUsers {
     if (overlapMs > 0 && !newSecret) {
       throw new InvalidArgumentError("an overlap needs a new secret; add newSecret (--new-secret)");
     }
+
     const { runtime } = this.#cluster;
     const [runner, timeoutMs] = await this.#begin("users.set", options);
     const { users, overview, status } = await runner.read(timeoutMs);
-    if (overlapMs > 0 && !hasDetails(status)) throw tooLow(status);
-    const own = this.#cluster.secret;
-    const known = users.find((user) => user.name === name);
-    const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
-    const needsSecret = own !== undefined && name !== "default" && (settings.newSecret === true || !known?.verifier);
-    const generated = needsSecret ? randomUserSecret(runtime, name, own, overview?.nodesKey) : null;
-    const kept = settings.overlapMs === 0 ? known && withoutOverlap(known) : known;
-    const ofSecret = generated === null ? kept : issued(generated.verifier, known, overview, overlapMs);
-    const record = { verifier: null, ...ofSecret, name, role, read, write };
+    if (overlapMs > 0 && !supportsUserDetails(status)) throw versionTooLowError(status);
+
+    const ownSecret = this.#cluster.secret;
+    const existing = users.find((user) => user.name === name);
+    const { role = existing?.role ?? "client", read = existing?.read ?? [], write = existing?.write ?? [] } = settings;
+    // The user "default" stands for all callers without a name, so it has no secret of its own.
+    const needsSecret =
+      ownSecret !== undefined && name !== "default" && (settings.newSecret === true || !existing?.verifier);
+    const generated = needsSecret ? randomUserSecret(runtime, name, ownSecret, overview?.nodesKey) : null;
+
+    // Only an explicit `overlapMs: 0` ends a running overlap, so this reads the setting without its default.
+    const oldSecretFields = settings.overlapMs === 0 ? existing && withoutOverlap(existing) : existing;
+    const secretFields =
+      generated === null ? oldSecretFields : newSecretFields(generated.verifier, existing, overview, overlapMs);
+    const record = { verifier: null, ...secretFields, name, role, read, write };
     const command = setUser(record);
     if (!isUserCommand(command)) {
       throw new InvalidArgumentError(
@@ -164,14 +179,18 @@ export class ClusterUsers {
           '"client"; and at most 100 prefixes of keys to read and to write',
       );
     }
+
     const change = { name, record, timeoutMs, needsAll: false };
-    // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call
-    // generates another.
+    // A new secret goes to the other clusters of a sharded store first, and to this cluster last. A call that fails
+    // cannot return the secret, and this order lets a repeated call generate another.
     if (generated !== null) await runner.#spread({ ...change, needsAll: true }, [status]);
     const statuses = await runner.apply(command, timeoutMs);
-    // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An
-    // operator who has replaced its own secret can no longer connect.
-    if (generated === null || parseUserSecret(own)?.name !== name) await runner.#spread(change, statuses);
+
+    // Every change is also spread afterwards, with a fresh shard map: a group that joins meanwhile is either in that
+    // map or copies the new record. The exception is an operator who has replaced its own secret, and can no longer
+    // connect.
+    const canStillConnect = generated === null || parseUserSecret(ownSecret)?.name !== name;
+    if (canStillConnect) await runner.#spread(change, statuses);
     return generated?.secret ?? null;
   }
 
@@ -183,6 +202,7 @@ export class ClusterUsers {
     if (!isUserCommand(removeUser(name))) {
       throw new InvalidArgumentError(`no user can have the name ${JSON.stringify(name)}`);
     }
+
     const { statuses, clientOf } = this.#cluster;
     const [runner, timeoutMs] = await this.#begin("users.remove", options);
     const change = { name, record: null, timeoutMs, needsAll: false };
@@ -190,7 +210,8 @@ export class ClusterUsers {
     try {
       changed = await runner.apply(removeUser(name), timeoutMs);
     } catch (error) {
-      // An earlier call may have missed another cluster of the store.
+      // This cluster may lack the user because an earlier call removed it here, but missed another cluster of the
+      // store. So remove it from the other clusters too, and succeed if one of them still had it.
       const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
       if (isUnknown && clientOf && (await runner.#spread(change, await statuses()))) return;
       throw error;
@@ -203,17 +224,21 @@ export class ClusterUsers {
    * replica shows its shard map only once it has caught up, so this waits for that. If no replica catches up in time,
    * the map's leader spreads the change later.
    */
-  async #spread(change: UserChange, known: readonly NodeStatus[]): Promise<boolean> {
+  async #spread(change: UserChange, latest: readonly NodeStatus[]): Promise<boolean> {
     const { clientOf, runtime, statuses } = this.#cluster;
     if (clientOf === undefined) return false;
     const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: change.timeoutMs };
-    await poll(runtime.clock, limits, async () => showsAllMaps(known) || showsAllMaps((known = await statuses())));
-    return spreadUser(change, known, clientOf);
+    await poll(runtime.clock, limits, async () => {
+      // Fetch new statuses into `latest` only if those at hand do not suffice.
+      return showsAllMaps(latest) || showsAllMaps((latest = await statuses()));
+    });
+    return spreadUser(change, latest, clientOf);
   }
 
   /**
-   * @internal Gives this cluster the records that it lacks. Each holds the encrypted signing keys of an earlier secret
-   * of the nodes.
+   * @internal Gives this cluster those of the retired keys in `records` that it lacks. Nodes prove themselves to users
+   * with signing keys that belong to the nodes' secret. After that secret has changed, a record keeps the old keys,
+   * encrypted, so that the secrets of existing users still work.
    */
   async addRetiredKeys(records: readonly Uint8Array[], timeoutMs: number): Promise<void> {
     if (records.length === 0) return;
@@ -224,11 +249,11 @@ export class ClusterUsers {
   }
 
   /** Returns the command in a form that the cluster's version allows. @throws VersionError if there is none. */
-  async #fitted(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
+  async #fitToVersion(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
     if (!supports(versionOf(command), "userDetails")) return command;
     const { status } = await this.#cluster.ask("Status", [], timeoutMs);
-    const fitted = hasDetails(status) ? command : withoutDetails(command);
-    if (fitted === null) throw tooLow(status);
+    const fitted = supportsUserDetails(status) ? command : withoutDetails(command);
+    if (fitted === null) throw versionTooLowError(status);
     return fitted;
   }
 
@@ -238,28 +263,32 @@ export class ClusterUsers {
    */
   async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
     const { ask, statuses, runtime } = this.#cluster;
-    const { status } = await ask("ChangeUsers", await this.#fitted(command, timeoutMs), timeoutMs);
+    const { status } = await ask("ChangeUsers", await this.#fitToVersion(command, timeoutMs), timeoutMs);
+
     let all: readonly NodeStatus[] = [];
-    let index = 0;
+    // The highest commit index in the first poll that gets a reply, or 0 until then. It covers the change. It stays
+    // fixed, so that later changes do not prolong the wait.
+    let targetIndex = 0;
     await new Deadline(runtime.clock, Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS)).poll(POLL_INTERVAL_MS, async () => {
       all = await statuses();
       const groups = all.flatMap(({ groups: each }) => each[USERS_GROUP] ?? []);
-      index ||= Math.max(0, ...groups.map(({ commitIndex }) => commitIndex));
-      return groups.every(({ appliedIndex }) => appliedIndex >= index);
+      targetIndex ||= Math.max(0, ...groups.map(({ commitIndex }) => commitIndex));
+      return groups.every(({ appliedIndex }) => appliedIndex >= targetIndex);
     });
     return [status, ...all];
   }
 }
 
 const versionIn = ({ groups }: NodeStatus): number => groups[USERS_GROUP]?.clusterVersion ?? 1;
-const hasDetails = (status: NodeStatus): boolean => supports(versionIn(status), "userDetails");
-const tooLow = (status: NodeStatus): VersionError =>
+/** Whether the cluster version allows overlapping secrets, retired keys, and a memory of removed users. */
+const supportsUserDetails = (status: NodeStatus): boolean => supports(versionIn(status), "userDetails");
+const versionTooLowError = (status: NodeStatus): VersionError =>
   new VersionError(versionTooLow(SINCE.userDetails, versionIn(status), true));
 
 const withoutOverlap = ({ previous: _previous, ...user }: UserRecord): UserRecord => user;
 
 /** Returns the fields of a user that describe its new secret. */
-function issued(
+function newSecretFields(
   verifier: Uint8Array,
   known: UserRecord | undefined,
   overview: UsersOverview | undefined,

@@ -8,6 +8,12 @@
 //
 // The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can
 // come to lead to another cluster, so home.ts decides which nodes the client believes.
+//
+// Terms:
+// - A link (link.ts) holds the connections to one address. It is a seed, or is learned from a list of members.
+// - The home is the cluster that the client belongs to. A link's `objection` is home.ts's reason not to use the link.
+// - A boot id is the random id of a node's process.
+// - An address is retired once it has left the list of members. A node is removed once its id has left that list.
 
 import { pausesOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { ANY_INSTANCE, isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
@@ -34,11 +40,10 @@ const CHOICE_MS = 500;
 /** The client waits this long for seeds that tell it to try again. That covers an election and a reconnection. */
 const BUSY_CHOICE_MS = 4000;
 
-/**
- * A link holds the connections to one address. An `objection` is home.ts's reason not to use it. A retired address has
- * left the list of members, and a removed node has left the cluster.
- */
-const isOwn = ({ isTrusted, isRetired, objection }: Link): boolean => isTrusted && !isRetired && objection === null;
+/** Whether a link's address is a current address of the home, which may be passed on to another client. */
+const isCurrentAddress = ({ isTrusted, isRetired, objection }: Link): boolean =>
+  isTrusted && !isRetired && objection === null;
+/** Whether a link is expected to reach a member of the home. A retired address counts only while it still works. */
 const leadsHome = ({ isTrusted, isRemoved, isRetired, isUsable }: Link): boolean =>
   isTrusted && !isRemoved && (isUsable || !isRetired);
 const refusalReasonOf = (end: TcpEnd): RefusedError["reason"] | undefined =>
@@ -56,10 +61,12 @@ export class Discovery {
   readonly home: Home;
   /** Whether `CHOICE_MS` has passed. */
   #isOverdue = false;
+  /** Whether the choice of the home still waits for busy seeds; see `BUSY_CHOICE_MS`. */
   #waitsForBusy = true;
   #cancelChoice: () => void;
   /** The seeds that have been listed as the address of a member. */
   readonly #advertised = new WeakSet<Link>();
+  /** The links that were responsive at their last change. */
   readonly #connected = new WeakSet<Link>();
   readonly #polls: MemberPolls;
   readonly #options: LinkOptions;
@@ -69,6 +76,7 @@ export class Discovery {
   readonly #learned = new Map<number, Link>();
   /** Second links, which expect no node id, to addresses at which another node has answered. */
   readonly #fallbacks = new FallbackLinks((address) => new Link(address, false, this.#options, this.#onLinkChange));
+  /** The links with a request for the members in flight. */
   readonly #asking = new Set<Link>();
   /** The newest list of members. Its `generation` is 0 until the members first change, and rises with each change. */
   #listed: Membership | null = null;
@@ -111,7 +119,7 @@ export class Discovery {
 
   /** The addresses with which another client can reach this cluster now. */
   get addresses(): string[] {
-    return [...new Set(this.links.flatMap((link) => (isOwn(link) ? addressText(link.address) : [])))];
+    return [...new Set(this.links.flatMap((link) => (isCurrentAddress(link) ? addressText(link.address) : [])))];
   }
 
   /** The connections that are known to lead to this cluster. */
@@ -125,10 +133,13 @@ export class Discovery {
    * clusters have taken all addresses is that an error.
    */
   refusal(): RefusedError | null {
+    // `explain` picks the connection, a link's own or its fallback's, whose error best says why the link is refused.
     const ends = this.links.filter(leadsHome).map((link) => this.#fallbacks.explain(link));
     const refusal = refusalOf(ends);
     if (refusal === null || !this.home.isKnown) return refusal;
+
     const reasons = ends.map(refusalReasonOf);
+    // The reason "cluster" means that a node of another cluster answers at the address.
     if (reasons.every((reason) => reason === "cluster")) {
       // A new member may not have accepted the client yet, for example because it lacks the users.
       const learned = Array.from(this.#learned.values(), (link) => this.#fallbacks.explain(link));
@@ -136,6 +147,9 @@ export class Discovery {
       if (!isIdentityRefusal(refusal)) return refusal;
       return new RefusedError(refusal.reason, withRestartAdvice(refusal.message), refusal.detail);
     }
+
+    // These count as dead nodes: no refusal, "busy" (try again later), another cluster, and another node id. The other
+    // reasons, such as a wrong secret or version, fail the calls if most addresses give one.
     const refusing = ends.filter((_, i) => ![undefined, "busy", "cluster", "node"].includes(reasons[i]));
     return 2 * refusing.length > ends.length ? refusalOf(refusing) : null;
   }
@@ -160,9 +174,13 @@ export class Discovery {
   /** Whether no better member list is to be expected soon. */
   get isSettled(): boolean {
     const isPending = ({ address, wasTried }: Link): boolean => address.id === undefined && !wasTried;
+    // A list has arrived, or none will be accepted because the seeds are tied between clusters.
     if (this.#listed !== null || this.home.conflict !== null) return true;
+    // A seed has connected, and its list will count as soon as the client has chosen its home.
     if (!this.home.isKnown && this.seeds.some(({ isReady }) => isReady)) return false;
+    // A list is on its way, or the first connection to a seed may still reveal that node's id.
     if (this.#asking.size > 0 || this.seeds.some(isPending)) return false;
+    // No node has sent a list. The client makes do with the seeds once one of them works or all have been tried.
     return this.seeds.some(({ isUsable }) => isUsable) || this.seeds.every(({ wasTried }) => wasTried);
   }
 
@@ -235,11 +253,15 @@ export class Discovery {
 
   readonly #onLinkChange = (link: Link): void => {
     this.#review();
+
+    // Ask a node that has connected for the members. After a lost connection ask all nodes, since it may have left.
     if (link.end.isResponsive) {
       this.#ask(link);
     } else if (this.#connected.has(link)) {
       this.refresh();
     }
+
+    // Remember the link's state for its next change.
     if (link.end.isResponsive) {
       this.#connected.add(link);
     } else {
@@ -260,13 +282,16 @@ export class Discovery {
       listed: this.#listed,
       isOverdue: this.#isOverdue,
     };
-    if (this.home.review(survey)) {
+    const hasMovedToRestore = this.home.review(survey);
+    if (hasMovedToRestore) {
       // A restored cluster counts its generations anew.
       this.#listed = null;
       this.restores++;
+      // A node that was empty at its handshake showed no instance id. A new handshake shows which one it has by now.
       for (const { isReady, end } of links) if (isReady && end.instanceId === undefined) end.reconnect();
     }
-    // These lists came before the client had chosen its cluster.
+
+    // A link may hold a list that was not adopted, because it came before the client had chosen its cluster.
     if (this.#listed === null) for (const link of links) this.#adopt(link);
   }
 
@@ -277,6 +302,7 @@ export class Discovery {
     this.#adopt(link);
   }
 
+  /** Takes a link's list of members, if the client believes that node and the list is not older than `#listed`. */
   #adopt({ list, isTrusted, objection }: Link): void {
     if (list === null || !isTrusted || objection !== null) return;
     // An empty node lists only its own configuration.
@@ -297,27 +323,37 @@ export class Discovery {
     link.end.call<Membership>(LIST, [], "urgent").then(onReply, () => onReply(null));
   }
 
+  /** Derives `links` and `members` anew, and notifies the listeners. It runs after every reply and change of a link. */
   #update(): void {
     if (this.#isClosed) return;
     this.#review();
+
+    // Bring the links into line with the newest list.
     const listed = this.#listed?.members;
     if (listed !== undefined) this.#relink(listed);
     const ordinary = [...this.seeds, ...this.#learned.values()];
     if (this.home.isKnown) this.#fallbacks.update(ordinary);
     const all = [...ordinary, ...this.#fallbacks.links];
-    const isCertain = ({ address }: Link): boolean => address.id !== undefined;
-    this.links = [...all.filter(isCertain), ...all.filter((link) => !isCertain(link))];
+    const namesNodeId = ({ address }: Link): boolean => address.id !== undefined;
+    this.links = [...all.filter(namesNodeId), ...all.filter((link) => !namesNodeId(link))];
+
+    // Compute the members, from the list and the seeds.
     const members = new Map<number, NodeAddress>();
     for (const { id, host, port } of listed ?? []) members.set(id, { id, host, port });
     for (const { nodeId: id, address } of this.seeds) {
       if (id === undefined) continue;
       // A member is shown at the address that the program gave for it, while the client uses that one.
       const isGiven = address.id === id && members.has(id) && !this.#learned.has(id);
-      if (listed === undefined || isGiven || members.get(id)?.port === 0) members.set(id, { ...address, id });
+      // A listed port of 0 means that the node has picked a free port, so only the seed has its real address.
+      const usesSeedAddress = listed === undefined || isGiven || members.get(id)?.port === 0;
+      if (usesSeedAddress) members.set(id, { ...address, id });
     }
     this.members = [...members.values()].sort((a, b) => a.id - b.id);
+
     this.#markRemoved();
+    // The steps above may have changed which links are trusted or retired, so judge the links again.
     this.#review();
+
     this.#recheckLater();
     this.#polls.update(this.links);
     for (const listener of this.#listeners) listener();
@@ -326,13 +362,15 @@ export class Discovery {
   /** Closes the links to addresses that are no longer listed, opens the missing ones, and checks their boot ids. */
   #relink(listed: readonly Member[]): void {
     for (const [id, link] of this.#learned) {
-      // Until the members have changed, each node lists its own settings, which may name a proxy. A link that works
-      // must outlast the change between such lists, or its calls in flight would be lost.
-      const isAlias = this.#listed?.generation === 0 && link.isUsable;
-      if (listed.some((member) => member.id === id && (isAlias || link.isAt(member)))) continue;
+      // In generation 0, each node lists the addresses from its own settings. So two nodes may list one member at
+      // different addresses, for example if one of them goes through a proxy. A link that works is kept whichever list
+      // came last, because closing it would lose its calls in flight.
+      const keepsAnyAddress = this.#listed?.generation === 0 && link.isUsable;
+      if (listed.some((member) => member.id === id && (keepsAnyAddress || link.isAt(member)))) continue;
       this.#learned.delete(id);
       void link.end.close();
     }
+
     for (const { id, host, port, bootId } of listed) {
       const link = this.#learned.get(id);
       if (link !== undefined) {
@@ -344,23 +382,31 @@ export class Discovery {
   }
 
   /**
-   * Drops a seed's connection to a removed node. The seed keeps dialling: a load balancer then picks another node, and
+   * Updates each seed's `isRemoved` and `isRetired`, and drops its connection to a node that was just removed. The seed
+   * keeps dialling: a load balancer then picks another node, and
    * the address may come to serve a new member or a restored cluster.
    */
   #markRemoved(): void {
     const listed = this.#listed;
     for (const seed of this.seeds) {
       const { isRemoved: wasRemoved, nodeId } = seed;
-      const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
-      const isListed = listed?.members.some((member) => seed.isAt(member));
-      // Without a live connection, `nodeId` is that of the last node at the address, which a new member may have taken
-      // since. A new connection may lead to a member that only a newer list names, so the connection must last until
-      // its node has sent a list.
-      const isUnsure = !seed.end.isResponsive || this.#asking.has(seed);
-      const hasSuccessor = isListed === true && isUnsure && seed.address.id === undefined;
-      seed.isRemoved = hasChanged && !hasSuccessor && !listed.members.some(({ id }) => id === nodeId);
-      if (isListed === true) this.#advertised.add(seed);
-      if (isListed !== undefined) seed.isRetired = !isListed && this.#advertised.has(seed);
+      // A node can have been removed only if the members have changed at least once.
+      const canBeRemoved = listed !== null && listed.generation > 0 && nodeId !== undefined;
+      // This is undefined while there is no list.
+      const isAddressListed = listed?.members.some((member) => seed.isAt(member));
+
+      // The node is removed if its id is not listed, unless a new member may be at the address by now. Without a live
+      // connection, `nodeId` is only that of the last node there. And a new connection may lead to a member that only a
+      // newer list names, so the connection must last until its node has sent a list.
+      const isNodeUncertain = !seed.end.isResponsive || this.#asking.has(seed);
+      const mayBeNewMember = isAddressListed === true && isNodeUncertain && seed.address.id === undefined;
+      seed.isRemoved = canBeRemoved && !mayBeNewMember && !listed.members.some(({ id }) => id === nodeId);
+
+      // The address is retired if it was listed once, and no longer is.
+      if (isAddressListed === true) this.#advertised.add(seed);
+      if (isAddressListed !== undefined) seed.isRetired = !isAddressListed && this.#advertised.has(seed);
+
+      // Only a seed that names no node id can accept another node on a new connection.
       if (seed.isRemoved && !wasRemoved && seed.end.isResponsive && seed.address.id === undefined) seed.end.reconnect();
     }
   }
@@ -393,14 +439,15 @@ export class Discovery {
     // `hasSuccessor` means that the client has found a restored cluster, and moves there once its home has no leader.
     const isUndecided = ({ objection, identity }: Link): boolean =>
       this.home.hasSuccessor || (objection !== null && (identity === null || this.home.identity === null));
-    const isOpen = (link: Link): boolean =>
+    const needsRecheck = (link: Link): boolean =>
       link.end.isResponsive && link.canForward && (!link.isTrusted || this.#listed === null || isUndecided(link));
-    if (!this.links.some((link) => isOpen(link) || this.#isMisdirected(link))) {
+    if (!this.links.some((link) => needsRecheck(link) || this.#isMisdirected(link))) {
       if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
       this.#recheckTimer = undefined;
       this.#recheckMs = REFRESH_MS;
       return;
     }
+
     this.#recheckTimer ??= this.#clock.setTimeout(() => {
       this.#recheckTimer = undefined;
       this.#recheckMs = Math.min(2 * this.#recheckMs, this.home.hasSuccessor ? 4 * REFRESH_MS : MAX_RECHECK_MS);

@@ -5,9 +5,14 @@
 // that the program gave.
 //
 // - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
-// - If the shard map names the identity, no other identity counts, however many addresses lead to it.
-// - A node without an identity counts if the home has none either, or if the home lists that node's boot id.
+// - If the client is given an identity beforehand, no other identity counts, however many addresses lead to it. For
+//   example, the map of a sharded store records the identity of each group's cluster.
+// - A node without an identity counts if the home has none either, or if the home lists that node's boot id, the
+//   random id of its process.
 // - The home moves only to a restore of itself, and only while it has no leader.
+//
+// Each instance has a floor (`floorOf`), the revision at which it began. The original cluster has floor 0, and a later
+// restore has a higher one. A trial restore, which is a copy for testing a backup, has a negative floor.
 //
 // An address that is down does not count towards the choice among several clusters.
 //
@@ -56,14 +61,17 @@ export class Home {
   conflict: string | null = null;
   /** Whether the client has found a restore of its home, and stays only because the home may still have a leader. */
   hasSuccessor = false;
-  /** The home's instance id. The client never returns to an earlier instance, whose fencing tokens are lower. */
+  /**
+   * The home's instance id: undefined while it is not known, and null for a cluster that was never restored. The client
+   * never returns to an earlier instance, whose fencing tokens are lower.
+   */
   #instance: InstanceId | undefined;
-  readonly #isGiven: boolean;
+  readonly #isIdentityGiven: boolean;
 
   /** `identity` is that of the home, if the client knows it beforehand. */
   constructor(identity?: string) {
     this.identity = identity ?? null;
-    this.#isGiven = identity !== undefined;
+    this.#isIdentityGiven = identity !== undefined;
   }
 
   /**
@@ -71,18 +79,20 @@ export class Home {
    * cluster.
    */
   review(survey: Survey): boolean {
-    const met = survey.links.filter(({ isReady }) => isReady);
-    const hasMoved = this.#follow(met.filter((link) => link.isTrusted || survey.fallbacks.includes(link)));
+    const connected = survey.links.filter(({ isReady }) => isReady);
+    const hasMoved = this.#followRestore(connected.filter((link) => link.isTrusted || survey.fallbacks.includes(link)));
     for (const fallback of survey.fallbacks) fallback.isTrusted ||= this.includes(fallback);
-    const trusted = met.filter(({ isTrusted }) => isTrusted);
+
+    const trusted = connected.filter(({ isTrusted }) => isTrusted);
     if (this.identity === null) {
       this.#choose(trusted, survey);
     } else if (this.#instance === undefined) {
       this.#instance = latestInstanceOf(trusted, this.identity);
     }
     // Null is the instance of a cluster that was never restored, so `??=` would wrongly replace it.
-    if (this.identity === null && this.#instance === undefined) this.#instance = unnamedInstanceOf(trusted);
-    for (const link of met) link.objection = this.#objectionTo(link, hasMoved ? null : survey.listed);
+    if (this.identity === null && this.#instance === undefined) this.#instance = instanceWithoutIdentityOf(trusted);
+
+    for (const link of connected) link.objection = this.#objectionTo(link, hasMoved ? null : survey.listed);
     this.isKnown ||= trusted.some(({ objection }) => objection === null);
     return hasMoved;
   }
@@ -104,13 +114,15 @@ export class Home {
   }
 
   /** Moves to the latest restore of the home that a link leads to, unless the home still has a leader. */
-  #follow(trusted: readonly Link[]): boolean {
+  #followRestore(trusted: readonly Link[]): boolean {
     const [successor] = trusted
       .filter((link) => !link.isRetired && this.#isRestoreOfHome(link))
       .sort((a, b) => floorOf(b.instanceId) - floorOf(a.instanceId));
-    const isLed = trusted.some((link) => link.isUsable && link.instanceId === this.#instance && link.mayHaveLeader);
-    this.hasSuccessor = successor !== undefined && isLed;
-    if (successor === undefined || isLed) return false;
+    const homeHasLeader = trusted.some(
+      (link) => link.isUsable && link.instanceId === this.#instance && link.mayHaveLeader,
+    );
+    this.hasSuccessor = successor !== undefined && homeHasLeader;
+    if (successor === undefined || homeHasLeader) return false;
     successor.isTrusted = true;
     this.identity = successor.identity;
     this.#instance = successor.instanceId;
@@ -118,11 +130,11 @@ export class Home {
   }
 
   #isRestoreOfHome({ identity, instanceId }: Link): boolean {
-    // `floorOf` is the revision at which an instance began, so a later restore has a higher one. That of a trial
-    // restore, a copy for testing a backup, is negative.
+    // Only a higher floor can be a later restore. That also rules out a trial restore.
     if (!this.isKnown || floorOf(instanceId) <= floorOf(this.#instance)) return false;
-    if (this.#isGiven) return identity === this.identity;
-    // A named restore comes from a backup without an identity, so only the cluster's name ties it to the home.
+    if (this.#isIdentityGiven) return identity === this.identity;
+    // The identities must be equal, unless there is nothing to compare: the home or the node has none, or the restore
+    // is a "named" one. That comes from a backup without an identity, so only the cluster's name ties it to the home.
     return this.identity === null || identity === this.identity || identity === null || isNamedRestore(instanceId);
   }
 
@@ -135,32 +147,44 @@ export class Home {
     const upgraded = candidates.find(
       (link) => link.identity !== null && (isListed(link, listed) || (this.isKnown && isAtMember(link, listed))),
     );
+
     // A camp is the seeds that lead to one cluster. `first` and `second` are the two largest.
     const camps = campsOf(candidates.filter((link) => seeds.includes(link) && !link.isRetired));
     const [first = [], second = []] = camps;
-    // The link whose cluster is about to be chosen. It need not lead to a Raft leader.
-    const leader = upgraded ?? first[0];
+    // The link whose cluster is about to be chosen.
+    const favourite = upgraded ?? first[0];
     this.conflict = null;
-    if (leader === undefined || leader.identity === null) return;
-    const isComplete = isOverdue || seeds.every(({ wasTried }) => wasTried);
+    if (favourite === undefined || favourite.identity === null) return;
+
+    const isDoneWaiting = isOverdue || seeds.every(({ wasTried }) => wasTried);
     // If the largest camp has no majority of the seeds, and does not list them all as members, a rival may still win.
-    if (upgraded === undefined && 2 * first.length <= seeds.length && !first.some((link) => listsAll(link, seeds))) {
+    const isContested =
+      upgraded === undefined && 2 * first.length <= seeds.length && !first.some((link) => listsAll(link, seeds));
+    if (isContested) {
+      // Wait while seeds have yet to answer, or while the busy seeds could put the second camp ahead.
       const isListedByFirst = (seed: Link): boolean => first.some((link) => listsAll(link, [seed]));
       const mayBeRivals = busy.filter((seed) => !isListedByFirst(seed));
-      if (!isComplete || second.length + mayBeRivals.length > first.length) return;
-      const rival = second.length === first.length ? second[0]?.identity : undefined;
-      // A node that shows no identity yet may be about to show the same one.
-      if (rival === null || (rival !== undefined && busy.length > 0)) return;
-      if (rival !== undefined && rival !== leader.identity) {
+      if (!isDoneWaiting || second.length + mayBeRivals.length > first.length) return;
+
+      // This is undefined if there is no tie, and null if the tied camp shows no identity.
+      const tiedIdentity = second.length === first.length ? second[0]?.identity : undefined;
+      // Wait if the tie may go away: a camp without an identity may be about to show the favourite's, and a busy seed
+      // may join either camp.
+      if (tiedIdentity === null || (tiedIdentity !== undefined && busy.length > 0)) return;
+      if (tiedIdentity !== undefined && tiedIdentity !== favourite.identity) {
         this.conflict = describeTie(camps);
         return;
       }
     }
-    this.identity = leader.identity;
-    this.#instance = leader.instanceId;
+
+    this.identity = favourite.identity;
+    this.#instance = favourite.instanceId;
   }
 
-  /** Returns the refusal for a link whose node has shown another identity than the client's, or null. */
+  /**
+   * Returns the error for one link whose node has shown another identity than the home's, or null. A named restore is
+   * exempt: its backup had no identity, so it got a new one although it may continue the home.
+   */
   refusalOf({ identity, instanceId = this.#instance, address }: Link): RefusedError | null {
     return isNamedRestore(instanceId) ? null : identityRefusal(identity, this.identity, addressText(address));
   }
@@ -170,14 +194,16 @@ export class Home {
     const foreign = this.refusalOf(link);
     if (foreign !== null) return foreign.message;
     if (this.#instance !== undefined && instanceId !== this.#instance) {
-      return floorOf(instanceId) < floorOf(this.#instance) && floorOf(instanceId) >= 0 ? OUTDATED : NOT_FOLLOWED;
+      // A trial restore has a lower floor too, a negative one, but it is no earlier instance.
+      const isEarlierInstance = floorOf(instanceId) < floorOf(this.#instance) && floorOf(instanceId) >= 0;
+      return isEarlierInstance ? OUTDATED : NOT_FOLLOWED;
     }
     const isOwn = identity === this.identity || (identity === null && isListed(link, listed));
     return isOwn ? null : UNPROVEN;
   }
 }
 
-function unnamedInstanceOf(links: readonly Link[]): InstanceId | undefined {
+function instanceWithoutIdentityOf(links: readonly Link[]): InstanceId | undefined {
   return links.find(({ identity, instanceId }) => identity === null && instanceId !== undefined)?.instanceId;
 }
 

@@ -106,6 +106,7 @@ export class Link {
    */
   get instanceId(): InstanceId | undefined {
     if (this.list === null || this.end.instanceId !== undefined) return this.end.instanceId;
+    // Null is the id of a cluster that was never restored. In a list, an empty node reports `ANY_INSTANCE`.
     const { instanceId = null } = this.list.cluster ?? {};
     return instanceId === ANY_INSTANCE ? undefined : instanceId;
   }
@@ -137,6 +138,8 @@ export class Link {
   call<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
     if (this.objection !== null) return Promise.resolve(null);
     if (this.address.id === id || (!this.canForward && this.nodeId === id)) return this.end.call(method, args, hint);
+    // The target is a prefix of the method's name, as in "@2/kv/…". `groupEnd` adds any such prefix, not only a
+    // group's.
     const end = getOrMake(this.#addressed, id, () => groupEnd(this.end, `${ADDRESS_MARK}${id}`));
     return end.call<R>(method, args, hint).catch(ignoreOldNode);
   }

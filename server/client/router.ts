@@ -17,7 +17,11 @@ const GRACE_MS = 100;
 /** A call waits this long for the first member to become known, and then counts as unanswered. */
 const DISCOVERY_MS = 100;
 
-/** Whether a call only probes for the leader. A probe of a dead node says nothing about the node that forwarded it. */
+/**
+ * Whether a call may be only a probe. service/client/failover.ts uses two cheap RPCs for that: it finds the leader by
+ * ending a session that does not exist, and sends `rules`, a query for versions, as a heartbeat. A probe of a dead node
+ * says nothing about the node that forwarded it.
+ */
 const isProbe = (method: string): boolean => method.endsWith(Method.endSession) || method.endsWith(Method.rules);
 
 export class Router {
@@ -65,14 +69,14 @@ export class Router {
     const member = members.find((each) => each.id === id);
     const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
     const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
-    const own = link === undefined ? null : this.#advised(link, link.end.about().trouble ?? link.objection);
+    const own = link === undefined ? null : this.#troubleWithRemedy(link, link.end.about().trouble ?? link.objection);
     // The advertised addresses may never have worked for this client. Then the cause is at the address that it was
     // given.
     const down = this.#discovery.seeds.filter(
       (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
     );
     if (link?.isUsable === true || this.gateways.length > 0 || down.length === 0) return { name, trouble: own };
-    const reasons = down.map((seed) => `${seed.end.about().name}: ${this.#advised(seed) ?? "no answer"}`);
+    const reasons = down.map((seed) => `${seed.end.about().name}: ${this.#troubleWithRemedy(seed) ?? "no answer"}`);
     return { name, trouble: `${own ?? "no answer"}, and no node can forward the call (${reasons.join(", ")})` };
   }
 
@@ -83,8 +87,11 @@ export class Router {
    */
   servers(group: string, fatalError: () => Error | null, signal?: AbortSignal): ChangingServers {
     const discovery = this.#discovery;
+    /** Caches each method's name with the group as its prefix. */
     const routes = new Map<string, string>();
-    const check = (reply: Reply | null): Reply | null => {
+
+    // No reply, or a redirect to an unknown leader, suggests that the members have changed.
+    const checkReply = (reply: Reply | null): Reply | null => {
       if (reply !== null && reply[0] !== Status.notLeader) return reply;
       if (reply === null || !discovery.members.some(({ id }) => id === reply[NotLeaderReplyAt.leader])) {
         discovery.refresh();
@@ -95,32 +102,41 @@ export class Router {
     };
     const endOf = (id: number): ClientEnd => ({
       call: <R>(method: string, args: unknown, hint?: CallHint) => {
+        // The first look-up spares a call the allocation of the closure.
         const route = routes.get(method) ?? getOrMake(routes, method, () => `${group}/${method}`);
-        return this.call<Reply>(id, route, args, hint).then(check) as Promise<R | null>;
+        return this.call<Reply>(id, route, args, hint).then(checkReply) as Promise<R | null>;
       },
       about: () => this.about(id),
     });
+
     const listeners: ((servers: ChangingServers) => void)[] = [];
+    // The only endpoint of the list while no member is known. It waits briefly until `current`, the newest list
+    // (declared below), has members. If it gets none, the call counts as unanswered, which may throw the fatal error.
     const anyNode: ClientEnd = {
       call: async <R>(method: string, args: unknown, hint?: CallHint) => {
         await discovery.until(() => current.ids.length > 0, DISCOVERY_MS);
-        return current.ids.length > 0 ? (current[0] as ClientEnd).call<R>(method, args, hint) : (check(null) as null);
+        return current.ids.length > 0
+          ? (current[0] as ClientEnd).call<R>(method, args, hint)
+          : (checkReply(null) as null);
       },
       about: () => this.#aboutSeeds(),
     };
-    const list = (): ChangingServers => {
+
+    const buildList = (): ChangingServers => {
       // The search for the leader starts at a node that is connected already.
       const ids = discovery.members.map(({ id }) => id);
       ids.sort((a, b) => Number(this.isDirect(b)) - Number(this.isDirect(a)));
       const onChange: ChangingServers["onChange"] = (listener) => {
         listeners.push(listener);
-        // The clerk of a shard map subscribes only with its first call.
+        // A caller may subscribe late, for example only with its first call, when this list is already out of date.
         if (servers !== current) listener(current);
       };
       const servers = Object.assign(ids.length === 0 ? [anyNode] : ids.map(endOf), { ids, onChange });
       return servers;
     };
-    let current = list();
+
+    // Replace the list whenever the members change.
+    let current = buildList();
     let { restores } = discovery;
     const unsubscribe = discovery.onChange(() => {
       const { members } = discovery;
@@ -131,7 +147,7 @@ export class Router {
       // A new list also makes the client forget the cluster version, which a restore may have lowered.
       if (isSame && restores === discovery.restores) return;
       restores = discovery.restores;
-      current = list();
+      current = buildList();
       for (const listener of listeners) listener(current);
     });
     signal?.addEventListener("abort", unsubscribe);
@@ -140,14 +156,18 @@ export class Router {
 
   #aboutSeeds(): { readonly name: string; readonly trouble: string | null } {
     const seeds = this.#discovery.seeds.map(({ end }) => end.about());
-    const troubles = this.#discovery.seeds.flatMap((seed) => this.#advised(seed) ?? []);
+    const troubles = this.#discovery.seeds.flatMap((seed) => this.#troubleWithRemedy(seed) ?? []);
     return { name: seeds.map(({ name }) => name).join(", "), trouble: troubles.join("; ") || null };
   }
 
-  #advised(link: Link, trouble = link.end.about().trouble): string | null {
+  /**
+   * Returns the text of a link's trouble. If another cluster answers at its address, the text gets the right remedy.
+   */
+  #troubleWithRemedy(link: Link, trouble = link.end.about().trouble): string | null {
     const error = link.end.state().error ?? this.#discovery.home.refusalOf(link);
     if (trouble === null || !isIdentityRefusal(error)) return trouble;
     if (this.#strangerAdvice === undefined) return withRestartAdvice(trouble);
+    // The text has the form "problem; remedy". Keep the problem, and replace the remedy.
     return `${trouble.slice(0, trouble.lastIndexOf("; "))}; ${this.#strangerAdvice}`;
   }
 
@@ -159,6 +179,9 @@ export class Router {
   async #send<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
     // Until the client knows its cluster, a connection would deliver the call to whichever node answers.
     if (!this.#discovery.home.isKnown && !(await this.#discovery.untilHome())) return null;
+
+    // A direct link may have come up during a wait. Then no gateway is considered. With an empty list, `gateway` is
+    // undefined, and the call goes over the member's own link.
     const direct = this.#directLink(id);
     const gateways = direct === undefined ? this.gateways : [];
     const failures = this.#failures.get(id) ?? 0;
@@ -168,6 +191,7 @@ export class Router {
       const own = direct ?? this.#discovery.links.find((link) => link.nodeId === id && link.isTrusted);
       return own === undefined ? null : own.call(id, method, args, hint);
     }
+
     const reply = await gateway.call<R>(id, method, args, hint);
     if (reply !== null) return reply;
     this.#failures.set(id, failures + 1);

@@ -9,6 +9,10 @@ import { checkGroupName, nameCheck } from "../config/settings.js";
 import { GROUP_SERVICE } from "../group/group.js";
 
 type RsmClient = Client<unknown, unknown, unknown>;
+/**
+ * An object whose `minRules` tells which version of the state machine a command needs, usually the state machine
+ * itself. A client with a gate fails a command that the cluster is too old for, without sending it.
+ */
 type Gate = ClientOptions["gate"];
 
 export interface RsmClientsOptions {
@@ -38,9 +42,11 @@ export class RsmClients {
    * @throws InvalidArgumentError; ClosedError after `close()`.
    */
   get(group: string, options: Pick<ClientOptions, "gate">): RsmClient {
+    // The name must be well-formed and not reserved. The empty list means that there are no other names to clash with.
     checkGroupName(nameCheck(group, "group"), "group", []);
     checkOptions("rsm", options, ["gate"]);
-    if ("minRules" in options) {
+    const isBareGate = "minRules" in options;
+    if (isBareGate) {
       throw new InvalidArgumentError("the gate is an option; write rsm(group, { gate })", "gate");
     }
     const { gate } = options;

@@ -33,8 +33,10 @@ export interface UserChange {
 /** Whether these statuses tell for each key/value group if it holds a shard map. */
 export function showsAllMaps(statuses: readonly NodeStatus[]): boolean {
   const entries = statuses.flatMap(({ groups }) => Object.entries(groups)).filter(([, { store }]) => store);
-  const known = entries.filter(([, { isCaughtUp, sharding }]) => isCaughtUp !== false || sharding?.hasMap);
-  return entries.every(([name]) => known.some(([other]) => other === name));
+  // A replica that has not caught up may just not have applied its map yet, so only a map that it shows is conclusive.
+  // Release 0.1.0 does not report `isCaughtUp`.
+  const conclusive = entries.filter(([, { isCaughtUp, sharding }]) => isCaughtUp !== false || sharding?.hasMap);
+  return entries.every(([name]) => conclusive.some(([other]) => other === name));
 }
 
 /**
@@ -50,6 +52,7 @@ export async function spreadUser(
 ): Promise<boolean> {
   const entries = statuses.flatMap(({ groups }) => Object.entries(groups));
   let isChanged = false;
+  // Visit each group that holds a map, once, although several nodes report it.
   for (const name of new Set(entries.flatMap(([each, { sharding }]) => (sharding?.hasMap ? each : [])))) {
     const home = clientOf(name);
     try {
@@ -63,12 +66,15 @@ export async function spreadUser(
 
 async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, home: UsersClient): Promise<boolean> {
   const missed: { readonly place: string; readonly error: KvraftError }[] = [];
-  const note = (place: string) => (error: unknown) => {
+  // Returns a `catch` handler that adds `place` to `missed`. Two errors are no miss, because they leave nothing to
+  // change: the store is not sharded, or the user to remove does not exist.
+  const recordMiss = (place: string) => (error: unknown) => {
     if (!(error instanceof KvraftError)) throw error;
     if (!(error instanceof NotShardedError) && error.code !== "NO_SUCH_USER") missed.push({ place, error });
   };
+
   const { store, groups = [] } =
-    (await home.shards.groups({ timeoutMs }).catch(note("the groups in the shard map"))) ?? {};
+    (await home.shards.groups({ timeoutMs }).catch(recordMiss("the groups in the shard map"))) ?? {};
   const clusters = groups.map((group) => ({ place: placeOf(group), client: home.shards.connectTo(group) }));
   try {
     const needsChange = async ({ client }: (typeof clusters)[number]): Promise<boolean> => {
@@ -79,15 +85,18 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
       return record === null ? known !== undefined : !isSameUser(record, known) || !isSameOverlap(record, known);
     };
     const command = record === null ? removeUser(name) : setUser(record);
-    const checks = clusters.map((cluster) => needsChange(cluster).catch(note(cluster.place)));
+    const checks = clusters.map((cluster) => needsChange(cluster).catch(recordMiss(cluster.place)));
+
+    // With `needsAll`, wait for all checks, and change nothing if one of them has added to `missed`.
     // Without `needsAll`, each cluster is changed as soon as it replies, so that one that is down delays no other.
     const isCancelled = needsAll && (await Promise.all(checks).then(() => missed.length > 0));
     const changes = clusters.map(async ({ place, client }, i) => {
       if (isCancelled || (await checks[i]) !== true) return false;
-      await client.users.apply(command, timeoutMs).catch(note(place));
+      await client.users.apply(command, timeoutMs).catch(recordMiss(place));
       return true;
     });
     const isChanged = (await Promise.all(changes)).includes(true);
+
     const [first] = missed;
     if (first === undefined) return isChanged;
     const places = missed.map(({ place, error }) => `${place} (${error.message})`).join(", ");
