@@ -198,8 +198,8 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
   const spool = new Spool({ directory, disk, runtime, retryAdvice: RETRY_ADVICE });
   try {
-    // First read the whole input. A backup of kvraft is checked and replayed, and yields a `Replayed`. A file of etcd
-    // is only copied to the spool, and yields its source and the place of its database.
+    // First open the input. A backup of kvraft is checked and replayed, and yields a `Replayed`. A file of etcd
+    // yields its source and `located`, which is the file's path or its copy in the spool.
     const reading = openSource(backup).then(async (source) => {
       const optionError = unsuitableOptionError(chosen, source.isEtcd);
       // Close the source, and then throw the error.

@@ -43,6 +43,7 @@ export interface Verification {
   readonly replicas: readonly ReplicaVerification[];
 }
 
+/** The requests that `verify` sends to a cluster. The client supplies them. */
 export interface VerifyRoute {
   readonly clock: Clock;
   statuses(): Promise<readonly Sample[]>;
@@ -62,9 +63,11 @@ export async function verify(route: VerifyRoute, options: VerifyOptions = {}): P
   const timeoutMs = givenTimeout(options.timeoutMs);
   const limits = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
   if (typeof onProgress !== "function") throw new InvalidArgumentError("onProgress must be a function", "onProgress");
+
   const ended = new AbortController();
   const running = run(route, onProgress, ended.signal);
-  // If the limits are invalid, nothing else waits for it.
+  // The caller gets errors through `withDeadline`. If the limits are invalid, that may fail before it has attached a
+  // handler to `running`, whose rejection must not go unhandled then.
   running.catch(() => {});
   return await withDeadline(route.clock, "verify", limits, running).finally(() => ended.abort());
 }
@@ -78,11 +81,14 @@ async function run(
   await checkVersion(route, signal);
   signal.throwIfAborted();
   const indexes = Object.entries(await route.begin());
+
+  // Each round updates one watch for each replica, by node and group. `poll` repeats a round that returns false, and
+  // resolves to the outcomes once no replica is still working.
   const watches = new Map<string, ReplicaWatch>();
   let bytes = 0;
   const replicas = await poll(clock, { intervalMs: POLL_MS, signal }, async () => {
     const samples = await route.statuses();
-    const found = indexes.flatMap(([group, index]) =>
+    const outcomes = indexes.flatMap(([group, index]) =>
       samples.map((sample) => {
         const key = `${sample.id} ${group}`;
         if (!watches.has(key)) watches.set(key, new ReplicaWatch(sample.id, group, index));
@@ -91,21 +97,28 @@ async function run(
     );
     bytes = [...watches.values()].reduce((sum, watch) => sum + watch.bytes, 0);
     onProgress({ bytes });
-    return found.every((each) => each !== null) && found;
+    return outcomes.every((each) => each !== null) && outcomes;
   });
+
   const isIntact = replicas.every(
     ({ outcome, damagedFiles }) => (outcome === "agrees" || outcome === "incomparable") && damagedFiles === 0,
   );
   return { isIntact, replicas };
 }
 
-/** Passes if no node answers, because the next call then says why. @throws VersionError */
+/**
+ * Waits briefly for a cluster version that can compare replicas. It passes if no node answers, because the next call
+ * then says why.
+ * @throws VersionError
+ */
 async function checkVersion(route: VerifyRoute, signal: AbortSignal): Promise<void> {
   let versions: number[] = [];
   const isReached = await poll(route.clock, { intervalMs: POLL_MS, timeoutMs: VERSION_WAIT_MS, signal }, async () => {
+    // Skip the nodes that do not answer. A node that reports no cluster version is at version 1.
     versions = (await route.statuses()).flatMap(({ status }) => (status ? (status.clusterVersion ?? 1) : []));
     return versions.length === 0 || supports(Math.max(...versions), "replicaComparison");
   });
+  // `true` makes the message speak of the cluster version, not of a state machine's.
   if (!isReached) throw new VersionError(versionTooLow(SINCE.replicaComparison, Math.max(...versions), true));
 }
 
@@ -117,6 +130,7 @@ class ReplicaWatch {
   readonly #index: number;
   /** A majority's verdict is kept, because a rebuilt replica may agree in the next comparison. */
   #final: ReplicaVerification | null = null;
+  /** A text that changes whenever the replica makes progress, and the time of its last change. */
   #progress = { mark: "", atMs: 0 };
 
   constructor(node: number, group: string, index: number) {
@@ -133,7 +147,9 @@ class ReplicaWatch {
     if (group.failure !== null) return this.#unchecked(`the group has stopped: ${group.failure}`);
     const outcome = this.#outcomeOf(group);
     if (outcome !== null) return outcome;
-    // A replica that has finished waits for the digests of the others.
+
+    // Progress means that the replica applies entries up to the comparison, or hashes more bytes. A replica that has
+    // finished waits for the digests of the others, so their bytes count for it too.
     const mark = `${Math.min(group.appliedIndex, this.#index)} ${group.comparison?.isDone ? allBytes : this.bytes}`;
     if (mark !== this.#progress.mark) this.#progress = { mark, atMs: nowMs };
     if (nowMs - this.#progress.atMs < STALL_MS) return null;
@@ -146,19 +162,24 @@ class ReplicaWatch {
       const hasPassed = appliedIndex >= this.#index && isCaughtUp;
       return hasPassed ? this.#unchecked("it has caught up from a snapshot meanwhile") : null;
     }
+
     const { bytes, damagedFiles, digest, failure, index, isDone, verdict } = comparison;
     this.bytes = bytes;
     if (failure !== null) return this.#unchecked(failure);
     const outcome = digest === null ? "incomparable" : verdict;
     if (!isDone || outcome === null) return null;
+
     let reason: string | null = null;
     if (comparison.differsAgain) {
       reason = `${DIFFERS_AGAIN.text}; ${DIFFERS_AGAIN.advice}`;
     } else if (outcome === "differs" && kind === "custom" && this.#group !== USERS_GROUP) {
       reason = `its state differs from the majority's, so it copies theirs by itself; ${CHECK_CUSTOM}`;
     }
+
     const found = { node: this.#node, group: this.#group, outcome, reason, index, digest, damagedFiles } as const;
-    if (outcome !== "conflict" && outcome !== "unconfirmed") return (this.#final = found);
+    // "conflict" and "unconfirmed" can still change when more digests arrive. Any other outcome is kept in `#final`.
+    const isFinal = outcome !== "conflict" && outcome !== "unconfirmed";
+    if (isFinal) return (this.#final = found);
     return comparison.isCopy ? { ...found, isCopy: true } : found;
   }
 

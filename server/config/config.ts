@@ -27,6 +27,7 @@ export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId"
   readonly exposed: readonly string[];
 }
 
+/** The names of the settings that have the same type in `ResolvedNode` as in the table of settings. */
 type Simple = Exclude<
   keyof GivenNode,
   | keyof GivenCluster
@@ -54,11 +55,13 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
 
 /** @throws ConfigError naming the field. */
 export function resolveCluster(values: object): ResolvedCluster {
-  return configured(() => completed(resolveSettings(clusterSettings, withoutSchema(values))));
+  return configured(() => completeCluster(resolveSettings(clusterSettings, withoutSchema(values))));
 }
 
-function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster): ResolvedCluster {
+/** Reads the files that the cluster settings name, and requires `nodes`. */
+function completeCluster({ nodes, clusterId, secret, secretFile, tls }: GivenCluster): ResolvedCluster {
   return {
+    // If `nodes` is missing, its validator throws the usual error for it.
     nodes: nodes ?? clusterSettings.nodes(nodes, "nodes"),
     clusterId,
     secret: secretOf("secret", secret, secretFile),
@@ -73,12 +76,12 @@ export function resolveKeys(values: object): Keys & Pick<ResolvedNode, "tls" | "
   return configured(() => {
     const given = resolveSettings({ secret, secretFile, previousSecret, previousSecretFile, tls, etcdTls }, values);
     const current = secretOf("secret", given.secret, given.secretFile);
-    const native = given.tls && loadTls("tls", given.tls);
+    const nodeTls = given.tls && loadTls("tls", given.tls);
     return {
       secret: current,
       previousSecret: previousOf(given, current),
-      tls: native,
-      etcdTls: given.etcdTls && etcdTlsOf(given.etcdTls, native),
+      tls: nodeTls,
+      etcdTls: given.etcdTls && etcdTlsOf(given.etcdTls, nodeTls),
     };
   });
 }
@@ -96,6 +99,7 @@ function previousOf(
 export function resolveNode(values: object): ResolvedNode {
   return configured(() => {
     const given = resolveSettings(nodeSettings, withoutSchema(values));
+    // The HTTP and etcd settings are left out of `config`, because the result holds them in `http` and `etcd`.
     const {
       httpHost,
       httpPort,
@@ -112,7 +116,9 @@ export function resolveNode(values: object): ResolvedNode {
     } = given;
     const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)) } = config;
     const dataDir = expandHome(config.dataDir);
-    const cluster = completed(config);
+    const cluster = completeCluster(config);
+
+    // Check the rules that involve several settings.
     const address = cluster.nodes.find(({ id }) => id === myid);
     if (address === undefined || myid === undefined) {
       throw mustBe("myid", `the id of one of the nodes (${cluster.nodes.map(({ id }) => id).join(", ")})`, myid);
@@ -137,14 +143,17 @@ export function resolveNode(values: object): ResolvedNode {
     if (config.replaceLostData && cluster.nodes.length === 1) {
       const directory = joinPath(absolutePath(dataDir), `node-${myid}`);
       const salvage = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage`;
-      const or = `restore ${directory} from a copy, or name a member of its cluster in nodes, or save what is intact with "${salvage}"`;
-      throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
+      const advice = `restore ${directory} from a copy, or name a member of its cluster in nodes, or save what is intact with "${salvage}"`;
+      throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${advice}`);
     }
+
+    // Resolve the listeners: the node's own port, the HTTP server, and the port of etcd's API.
     const bind = { host: address.host, port: address.port, ...config.bind };
     const http = httpOf(httpHost, httpPort, bind.host, given);
     const etcd = resolveEtcd(given, config.groups, { "the node itself": bind, httpPort: http });
     const etcdTls = config.etcdTls && etcdTlsOf(config.etcdTls, cluster.tls);
     checkEtcdLogin(given.etcdAllowPassword, etcdTls, cluster.secret !== undefined);
+
     return {
       ...config,
       ...cluster,
@@ -160,6 +169,7 @@ export function resolveNode(values: object): ResolvedNode {
       bind,
       heartbeatInterval,
       maxHistoryBytes: config.maxHistoryBytes ?? DEFAULT_HISTORY_BYTES,
+      // These three are the deprecated names of the same settings.
       timeout: electionTimeout,
       learningInterval: heartbeatInterval,
       followerRest: config.followerBatchMs,
@@ -198,6 +208,10 @@ function httpOf(
   return { host: host ?? "127.0.0.1", port };
 }
 
+/**
+ * Returns a secret that is given inline or as a file. There are two kinds: the shared secret of the nodes, which is any
+ * text, and the secret of one user, which has a form that `parseUserSecret` recognizes.
+ */
 function secretOf(
   name: "secret" | "previousSecret",
   value: ClusterConfig["secret"],
@@ -205,17 +219,21 @@ function secretOf(
 ): ResolvedCluster["secret"] {
   const found = textOf(name, value, file, decodeSecret);
   if (typeof found !== "string") return found;
+
   // An inline secret is trimmed only if it is a user's. A shared one keeps its exact bytes, because running nodes and
   // the secrets of their users depend on them.
   if (file === undefined) return parseUserSecret(found.trim()) === null ? found : found.trim();
+
+  // A secret from a file is always trimmed. An empty file is allowed only for the previous secret, and means none.
   if (found.trim() !== "") return found.trim();
   if (name === "previousSecret") return undefined;
   throw new ConfigError("secretFile", "secretFile names an empty file; fill it with: openssl rand -hex 32");
 }
 
 /**
- * Decodes a secret file. A shared secret in UTF-16 stays undecoded, as older nodes expect it; newer ones accept both
- * forms.
+ * Returns the text of a secret file, which may be in UTF-8 or UTF-16. A user's secret is decoded in the file's
+ * encoding. A shared secret is read as UTF-8 even if the file is in UTF-16, because nodes of older releases read it
+ * that way and must get the same secret. Newer nodes accept both readings.
  */
 function decodeSecret(bytes: Buffer): string {
   const text = decodeText(bytes).trim();

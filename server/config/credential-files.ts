@@ -27,12 +27,13 @@ export type CredentialSettings = Pick<NodeConfig, (typeof CREDENTIAL_SETTINGS)[n
 
 /** Picks the credentials from some settings. Paths become absolute, because the program may change its directory. */
 export function credentialsIn(settings: CredentialSettings): CredentialSettings {
-  const pinned = ([name, value]: [string, unknown]): [string, unknown] => {
+  // A setting whose name ends in "File" is a path. `tls` and `etcdTls` have such settings inside them.
+  const withAbsolutePaths = ([name, value]: [string, unknown]): [string, unknown] => {
     if (name.endsWith("File") && typeof value === "string" && value !== "") return [name, resolve(expandHome(value))];
     const isTls = (name === "tls" || name === "etcdTls") && typeof value === "object" && value !== null;
-    return [name, isTls ? Object.fromEntries(Object.entries(value).map(pinned)) : value];
+    return [name, isTls ? Object.fromEntries(Object.entries(value).map(withAbsolutePaths)) : value];
   };
-  return Object.fromEntries(CREDENTIAL_SETTINGS.map((name) => pinned([name, settings[name]])));
+  return Object.fromEntries(CREDENTIAL_SETTINGS.map((name) => withAbsolutePaths([name, settings[name]])));
 }
 
 export function filesOf(tls: TlsConfig | undefined): string[] {
@@ -49,7 +50,7 @@ export class FileWatch {
   readonly #logger: Logger;
   /** The stamps of the files at the last check, the last renewal and the last warning. */
   #seen = "";
-  #taken = "";
+  #renewed = "";
   #reported = "";
 
   constructor(paths: readonly string[], renew: () => void, logger: Logger) {
@@ -61,24 +62,24 @@ export class FileWatch {
   /** Renews if the files are as they were at the previous check. So a tool can write one file after the other. */
   checkSettled(): void {
     const before = this.#seen;
-    this.#look();
-    if (this.#seen === before) this.#take();
+    this.#readStamps();
+    if (this.#seen === before) this.#renewIfChanged();
   }
 
   checkNow(): void {
-    this.#look();
-    this.#take();
+    this.#readStamps();
+    this.#renewIfChanged();
   }
 
-  #look(): void {
+  #readStamps(): void {
     this.#seen = this.#paths.map(stampOf).join();
   }
 
-  #take(): void {
-    if (this.#seen === this.#taken) return;
+  #renewIfChanged(): void {
+    if (this.#seen === this.#renewed) return;
     try {
       this.#renew();
-      this.#taken = this.#seen;
+      this.#renewed = this.#seen;
     } catch (err) {
       // The same files may work later: a certificate becomes valid, or the process can open files again.
       if (this.#seen === this.#reported) return;
@@ -98,7 +99,7 @@ function stampOf(path: string): string {
 }
 
 /**
- * Returns a client's keyring, which begins with `keys`. It takes up renewed files before each new connection. It also
+ * Returns a client's keyring, which begins with `keys`. It reads renewed files before each new connection. It also
  * polls the certificates while there are connections, because those must close if their certificate authority is
  * withdrawn.
  */

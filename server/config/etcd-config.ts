@@ -82,14 +82,20 @@ export function resolveEtcd(
     if (given !== undefined) throw mustBe("etcdPort", `a port number, because ${given} is given`, undefined);
     return undefined;
   }
-  if (/^[^:]*:[^:]*$|[/[]/.test(host)) throw mustBe("etcdHost", "a host name or an IP address, without a port", host);
+
+  // A single colon means "host:port", since an IPv6 address has at least two. A slash or a bracket belongs to a URL.
+  const isMoreThanHost = /^[^:]*:[^:]*$|[/[]/.test(host);
+  if (isMoreThanHost) throw mustBe("etcdHost", "a host name or an IP address, without a port", host);
   if (group === undefined) throw new ConfigError("groups", "etcdPort needs a key/value group; name one in groups");
   if (!groups.includes(group)) throw mustBe("etcdGroup", `one of the key/value groups (${groups.join(", ")})`, group);
+
+  // Two listeners clash if they have the same port, and the same host or a wildcard. Port 0 picks a free one.
   for (const [name, other] of Object.entries(others)) {
     if (port === 0 || other?.port !== port) continue;
     if (other.host !== host && !isWildcard(host) && !isWildcard(other.host)) continue;
     throw new ConfigError("etcdPort", `etcdPort ${port} is already used by ${name}; choose another port, such as 2379`);
   }
+
   return {
     host,
     port,
@@ -116,6 +122,7 @@ export function checkEtcdLogin(
     const what = "etcdAllowPassword is set, but a cluster without a secret has no passwords";
     throw new ConfigError("etcdAllowPassword", `${what}; set secret or secretFile too`);
   }
+  // An empty `ca` means that the port has TLS, but no authority with which to check client certificates.
   if (tls?.ca === "" && !allowsPassword) {
     const advice = "set etcdTls.caFile for client certificates, or etcdAllowPassword and a secret for passwords";
     throw new ConfigError("etcdTls.caFile", `no caller could authenticate on the etcd port; ${advice}`);

@@ -1,6 +1,10 @@
 // Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and
 // environment variables derive from these tables. So does the configuration reference in the manual, which quotes the
 // doc comments below.
+//
+// A validator (`Check`) is a function that returns a valid value, or throws. It may also have the property `fromText`,
+// which parses the text of a flag or an environment variable first. Below, `Object.assign(validate, other)` gives a new
+// validator the `fromText` of `other`.
 
 import { MAX_SERVER_ID } from "../../consensus/index.js";
 import { MAX_TXN_STEPS } from "../../kvraft/internal.js";
@@ -74,6 +78,7 @@ export interface NodeAddress {
 export const nodeId = integer(0, MAX_SERVER_ID);
 /** As text, a node's own id may also be the host name of a StatefulSet's pod, which ends in the pod's ordinal. */
 const ownId: Check<number> = Object.assign((value: unknown, field: string): number => nodeId(value, field), nodeId, {
+  // For example, "kvraft-2" and "kvraft-2.kvraft.default.svc" both give "2". Any other text is parsed as it is.
   fromText: (text: string): unknown =>
     nodeId.fromText!(/^[a-z][a-z0-9-]*-(?<id>\d+)(?:\.[a-z][a-z0-9.-]*)?$/i.exec(text.trim())?.groups?.id ?? text),
 });
@@ -108,8 +113,11 @@ export function splitNodes(text: string): string[] {
 /** Parses "1=127.0.0.1:7001,2=127.0.0.1:7002". Nodes without an id are numbered from 1. */
 function nodesFrom(text: string): unknown {
   return splitNodes(text).map((item, i) => {
+    // This matches an optional "id=", then "[IPv6 address]" or another host, then ":port".
     const match = /^(?:(\d+)=)?(?:\[([^\]]+)\]|([^:=[\]]+)):(\d+)$/.exec(item);
-    if (/^(\d+=)?https?:\/\//i.test(item)) {
+    // A URL does not match either, but gets an error of its own.
+    const isUrl = /^(\d+=)?https?:\/\//i.test(item);
+    if (isUrl) {
       throw mustBe(
         `nodes[${i}]`,
         "host:port with a node's own port (a URL names its HTTP port, which serves only status)",
@@ -136,6 +144,7 @@ const neverOrBytes: Check<number> = Object.assign(
 );
 
 const nameList = listOf(nameCheck, "names");
+/** Validates a list of names like `nameList`, and also rejects reserved and repeated names. */
 const groupNames: Check<readonly string[]> = Object.assign((value: unknown, field: string): readonly string[] => {
   const groups = nameList(value, field);
   for (const [i, group] of groups.entries()) checkGroupName(group, `${field}[${i}]`, groups.slice(0, i));
@@ -146,6 +155,7 @@ const nodeIds: Check<readonly number[]> = Object.assign(listOf(integer(0), "node
   fromText: (text: string): unknown[] => text.split(",").map((id) => (/^\s*\d+\s*$/.test(id) ? Number(id) : id)),
 });
 
+/** Rejects a reserved name, and a name that one of the `others` groups already has. @throws InvalidArgumentError */
 export function checkGroupName(group: string, field: string, others: readonly string[]): void {
   if (group === NODE_GROUP || group === USERS_GROUP) {
     throw new InvalidArgumentError(`${field} must not be "${group}", which the node itself uses`, field);
@@ -241,9 +251,10 @@ export const nodeSettings = {
    */
   allowUnauthenticated: setting(boolean, false, "", "allow a non-loopback address without a secret or TLS"),
   /**
-   * A follower starts an election after one to two times this long without a message from the leader, or a fortieth of
-   * that if the leader's process has died. 20 to 60000. Set it above the longest pause of process, disk or network;
-   * failover time grows with it. Deprecated name: `timeout` (`--timeout`, `KVRAFT_TIMEOUT`).
+   * A follower starts an election after one to two times this long without a message from the leader. If the
+   * leader's process has died, so that its port refuses connections, the follower waits only a fortieth of that time.
+   * 20 to 60000. Set it above the longest pause of process, disk or network; failover time grows with it. Deprecated
+   * name: `timeout` (`--timeout`, `KVRAFT_TIMEOUT`).
    */
   electionTimeout: setting(milliseconds(20), 500, "<ms>", "election timeout", "timeout"),
   /**
@@ -258,8 +269,9 @@ export const nodeSettings = {
     "learningInterval",
   ),
   /**
-   * The leader batches its messages to a nearby follower that the majority does not need, and sends them at this
-   * interval. This applies to reads, and with Raft also to writes. If another node stalls, calls wait up to this long.
+   * The leader needs replies from only a majority. So it batches its messages to the remaining followers, if they are
+   * nearby, and sends them at this interval. This applies to reads, and with Raft also to writes. If a node of that
+   * majority stalls, calls wait up to this long.
    * Capped at `heartbeatInterval`; 0 turns it off. Deprecated name: `followerRest` (`--follower-rest`,
    * `KVRAFT_FOLLOWER_REST`).
    */
@@ -342,9 +354,9 @@ export const nodeSettings = {
    */
   maxMemoryBytes: setting(stateBytes, undefined, "<bytes>", "memory for this node (default: the machine's)"),
   /**
-   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). Default: an equal share of
-   * two fifths of `maxMemoryBytes`, and of a third of the heap for its objects. A value that you set replaces both
-   * limits.
+   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). By default there are two
+   * limits, which the groups share equally: the state may take two fifths of `maxMemoryBytes`, and its objects a third
+   * of the heap. A value that you set replaces both limits.
    */
   maxStateBytes: setting(
     stateBytes,
@@ -449,6 +461,8 @@ export type Size = `${number}${string}B`;
 
 /** The options `T`, in which each duration and size may also be a string with a unit. */
 export type WithUnits<T> = {
+  // An option's name tells whether it is a duration or a size. Two options hold further options: `limits` directly, and
+  // `groupSettings` under each group's name.
   [N in keyof T]: N extends "limits"
     ? WithUnits<T[N]>
     : N extends "groupSettings"
@@ -470,7 +484,7 @@ export type DeprecatedNodeSettings = {
   readonly followerRest: number;
 };
 
-/** The settings with which a `PaxosClient` batches items. */
+/** The settings with which a `PaxosClient` (server/mypaxos/client.ts) batches items. A node does not use them. */
 export const sendSettings = {
   sendBufferSize: setting(integer(1), 8),
   flushIntervalMs: setting(number(0, 60_000), 5),

@@ -22,8 +22,11 @@ import { decodeText, expandHome } from "./typed-files.js";
 /** Settings as the user wrote them, before validation. */
 export type RawConfig = Readonly<Record<string, unknown>>;
 
-/** The usual causes of the parser's errors. The message cannot quote the file, which may hold a secret. */
-const hintsWith = (example: string): Readonly<Record<string, string>> => ({
+/**
+ * Returns the advice for the parser's most common errors, by error code. It shows `example`, because a message must not
+ * quote the file, which may hold a secret.
+ */
+const hintsByErrorCode = (example: string): Readonly<Record<string, string>> => ({
   InvalidSymbol: `; put names, text and values with a unit in double quotes, as in ${example}`,
   InvalidEscapeCharacter: "; write a Windows path with / or with doubled backslashes",
 });
@@ -44,7 +47,7 @@ function yamlHint(content: string, example: string): string | undefined {
 /** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
 export function readConfigFile(given: string): RawConfig {
   const path = expandHome(given);
-  return fromFile(readJsonFile(path, "configuration file", '"closeTimeout": "10s"'), dirname(path));
+  return withAbsolutePaths(readJsonFile(path, "configuration file", '"closeTimeout": "10s"'), dirname(path));
 }
 
 /**
@@ -60,6 +63,7 @@ export function readJsonFile(path: string, what: string, example: string): RawCo
     throw new ConfigError("config", `the ${what} ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`);
   }
   if (content.trim() === "") throw new ConfigError("config", `the ${what} ${path} is empty`);
+
   const errors: ParseError[] = [];
   const value: unknown = parse(content, errors, { allowTrailingComma: true });
   const [first] = errors;
@@ -67,9 +71,10 @@ export function readJsonFile(path: string, what: string, example: string): RawCo
     const at = positionOf(first.offset, content);
     const problem = printParseErrorCode(first.error);
     const words = problem.replace(/(?<=.)[A-Z]/g, " $&").toLowerCase();
-    const hint = yamlHint(content, example) ?? hintsWith(example)[problem] ?? "";
+    const hint = yamlHint(content, example) ?? hintsByErrorCode(example)[problem] ?? "";
     throw new ConfigError("config", `${path} is not JSON (with comments) at ${at}: ${words}${hint}`);
   }
+
   rejectDuplicateKeys(path, content);
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw new ConfigError("config", mustBe(path, "an object", value).message);
@@ -112,7 +117,7 @@ function rejectDuplicateKeys(path: string, content: string): void {
 }
 
 /** Resolves the relative paths in a configuration file against the file's directory. */
-function fromFile(values: RawConfig, folder: string): RawConfig {
+function withAbsolutePaths(values: RawConfig, folder: string): RawConfig {
   const result = { ...values };
   for (const { path, setting } of sourcesOf(nodeSettings)) {
     const value = valueAt(result, path);
@@ -157,18 +162,26 @@ export interface UnknownVariable {
 
 /** Lists the variables that look like settings but are none. */
 export function unknownVariables(environment: Environment): UnknownVariable[] {
+  // A setting without a help text has no variable.
   const settings = sourcesOf(withDeprecatedNames(nodeSettings)).filter(({ setting }) => setting.help !== "");
   const names = ["CONFIG", ...settings.map(({ variable }) => variable.slice(PREFIX.length))];
   return Object.keys(environment).flatMap((variable) => {
     const [, name] = /^KV_?RAFT_(.*)/i.exec(variable) ?? [];
     // `kvraft lock` passes KVRAFT_TOKEN to its command.
     if (name === undefined || variable === "KVRAFT_TOKEN" || isServiceLink(variable, environment)) return [];
-    // Windows ignores the letter case of variables, so there a name in lower case has its effect.
-    const isRead = variable.toUpperCase() === PREFIX + name.toUpperCase() && variable.toUpperCase() in environment;
-    if (isRead && names.includes(name.toUpperCase())) return [];
-    const isSame = (each: string): boolean => each.replaceAll("_", "") === name.toUpperCase().replace(/[-_]/g, "");
-    const near = names.find(isSame) ?? nearest(name, names);
-    const meant = near && PREFIX + near;
+
+    // kvraft reads only the upper-case spelling, with the exact prefix. On Windows, which ignores the letter case of
+    // variables, that look-up also finds a variable in lower case.
+    const isFoundInUpperCase =
+      variable.toUpperCase() === PREFIX + name.toUpperCase() && variable.toUpperCase() in environment;
+    if (isFoundInUpperCase && names.includes(name.toUpperCase())) return [];
+
+    // Suggest a name that differs only in separators and letter case, or else the most similar one.
+    const hasSameLetters = (each: string): boolean =>
+      each.replaceAll("_", "") === name.toUpperCase().replace(/[-_]/g, "");
+    const similarName = names.find(hasSameLetters) ?? nearest(name, names);
+    const meant = similarName && PREFIX + similarName;
+
     const suggestion = meant === undefined ? "" : `; did you mean ${meant}?`;
     const hint = name === "GROUP" ? "; give a client --group, and a node KVRAFT_GROUPS" : suggestion;
     return [{ variable, meant, message: `${variable} is in the environment, but there is no such setting${hint}` }];
@@ -186,19 +199,26 @@ export function combine(
   sources: { file?: RawConfig; environment?: Environment; flags?: Readonly<Record<string, string>> },
 ): Partial<NodeConfig> {
   const { file = {}, environment = {}, flags = {} } = sources;
+  // The file is checked against all settings of a node, because a client may use a node's file. `settings` only says
+  // which variables and flags are read.
   const inFile = configured(() => someOf(withDeprecatedNames(nodeSettings))(file, ""));
   const config = configured(() => toCurrentNames(nodeSettings, inFile));
+
+  // Apply the variables, and then the flags. `names` has a setting's spelling in each source, such as `KVRAFT_MYID`
+  // under "variable" and `--myid` under "flag".
   const all = sourcesOf(withDeprecatedNames(settings));
   for (const source of ["variable", "flag"] as const) {
     const given: Record<string, unknown> = {};
     for (const { path, setting, ...names } of all) {
+      // An empty variable counts as not set. A setting without a help text has neither a variable nor a flag.
       const text = source === "flag" ? flags[path] : environment[names.variable] || undefined;
       if (text === undefined || setting.help === "") continue;
       if (source === "variable" && isServiceLink(names.variable, environment)) continue;
       given[path] = configured(() => readText(setting, text, path), `${names[source]}: `);
     }
-    const spell = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
-    for (const [path, value] of Object.entries(configured(() => toCurrentNames(settings, given, spell)))) {
+
+    const spellingOf = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
+    for (const [path, value] of Object.entries(configured(() => toCurrentNames(settings, given, spellingOf)))) {
       // A secret from a later source replaces an earlier one, whether each is given inline or as a file.
       for (const name of ["secret", "previousSecret"]) {
         if (path === name) delete config[`${name}File`];

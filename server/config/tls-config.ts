@@ -15,9 +15,14 @@ export interface ResolvedTls extends Readonly<Record<Part, string>> {
   readonly nodeName?: string | undefined;
 }
 
-/** Without an authority of its own, `ca` is that of the nodes, or empty if they have no TLS. */
+/** The certificates of the port of etcd's API. */
 export interface ResolvedEtcdTls extends ResolvedTls {
+  /**
+   * Whether `etcdTls` names a certificate authority for its clients. If not, `ca` is that of the nodes, or empty if
+   * they have no TLS.
+   */
   readonly hasOwnAuthority: boolean;
+  /** Whether an intermediate authority in `ca` is trusted without its root, as etcd does. */
   readonly trustsIntermediates: boolean;
 }
 
@@ -29,6 +34,7 @@ export function loadTls(name: TlsSetting, given: TlsConfig, defaultCa?: string):
     return content;
   };
   const { ca, cert, key } = { ca: read("ca", defaultCa), cert: read("cert"), key: read("key") };
+
   if (namesAuthority(given)) {
     if (!/-----BEGIN [A-Z ]*CERTIFICATE-----/.test(ca)) throw invalid(name, "ca", "must hold certificates in PEM form");
     checkPem(name, "ca", { ca });
@@ -72,17 +78,22 @@ export function checkRenewal(name: TlsSetting, before: TransportTls | undefined,
   const nowMs = Date.now();
   const isValid = ({ validFrom, validTo }: X509Certificate): boolean =>
     Date.parse(validFrom) <= nowMs && nowMs <= Date.parse(validTo);
+
   for (const part of ["ca", "cert"] as const) {
     if (next[part] === (before?.[part] ?? "")) continue;
     const certificates = certificatesIn(next[part]);
     const [first] = certificates;
-    if (first === undefined || certificates.length < begunIn(next[part])) {
+    if (first === undefined || certificates.length < countCertificateStarts(next[part])) {
       throw invalid(name, part, `is damaged or cut off in certificate ${certificates.length + 1}; write it again`);
     }
-    if (part === "ca" ? certificates.some(isValid) : isValid(first)) continue;
+
+    // One valid authority in a bundle is enough. In a chain, the first certificate is the holder's own.
+    const isInDate = part === "ca" ? certificates.some(isValid) : isValid(first);
+    if (isInDate) continue;
     const dates = `from ${first.validFrom} to ${first.validTo}`;
     throw invalid(name, part, `holds a certificate that is valid only ${dates}; renew it, or correct the clock`);
   }
+
   // OpenSSL notices a mismatch only between keys of the same type.
   if (!certificatesIn(next.cert)[0]?.checkPrivateKey(createPrivateKey(next.key))) {
     throw invalid(name, "key", `must hold the private key of ${name}.cert`);
@@ -90,9 +101,10 @@ export function checkRenewal(name: TlsSetting, before: TransportTls | undefined,
 }
 
 /** Counts the certificates that begin in PEM text, including one that is cut off in its first line. */
-function begunIn(pem: string): number {
+function countCertificateStarts(pem: string): number {
   const whole = pem.match(/-----BEGIN [A-Z\d ]*CERTIFICATE-----/g)?.length ?? 0;
   const last = pem.slice(pem.lastIndexOf("\n") + 1).trim();
+  // The text below lacks the last dash, so that it matches only a cut-off line. `whole` has counted a complete one.
   return last !== "" && "-----BEGIN CERTIFICATE----".startsWith(last) ? whole + 1 : whole;
 }
 
@@ -114,19 +126,24 @@ export function checkStaysNode(id: number, before: TransportTls, next: Transport
 }
 
 /**
- * @throws ConfigError if the etcd port's own authority could issue a certificate that the native port takes for a
- * node's.
+ * @throws ConfigError if the etcd port's own authority could issue a certificate that the node's own port takes for a
+ * node's. `native` is the `tls` of that port.
  */
 export function checkSeparate(etcd: TransportTls, native: TransportTls | undefined): void {
+  // Without `nodeName`, any certificate whose name is a node id counts as a node's. With it, only the names that the
+  // operator has chosen for the nodes count, so the check is skipped.
   if (native === undefined || native.nodeName !== undefined) return;
-  const ofNodes = certificatesIn(native.ca);
-  const ofClients = certificatesIn(etcd.ca);
-  // The way from an intermediate authority to the nodes' root may lead through one that only the port's certificate
-  // file has.
-  const issuers = [...ofClients, ...certificatesIn(etcd.cert)];
+
+  const nodeAuthorities = certificatesIn(native.ca);
+  const clientAuthorities = certificatesIn(etcd.ca);
+  // A clients' authority is shared if it is one of the nodes' authorities, or has a chain up to one. That chain may
+  // need an intermediate certificate that is only in the etcd port's certificate file, so that file supplies issuers
+  // too.
+  const issuers = [...clientAuthorities, ...certificatesIn(etcd.cert)];
   const isShared = (each: X509Certificate): boolean =>
-    ofNodes.some(({ publicKey }) => publicKey.equals(each.publicKey)) || leadsTo(ofNodes, [each, ...issuers]);
-  if (!ofClients.some(isShared)) return;
+    nodeAuthorities.some(({ publicKey }) => publicKey.equals(each.publicKey)) ||
+    leadsTo(nodeAuthorities, [each, ...issuers]);
+  if (!clientAuthorities.some(isShared)) return;
   const advice = "use another authority, set tls.nodeName, or leave etcdTls.caFile out to share the nodes' authority";
   throw invalid(
     "etcdTls",

@@ -4,6 +4,7 @@
 // that entry, and then asks the other voters for their digests. Each replica judges only itself, so a wrong leader has
 // no more say than a follower. A replica that was copied from another counts as one with its source: see lineage.ts.
 //
+// A comparison is "urgent" if an operator has asked for it. It then hashes faster, and also checks the node's files.
 // Values that are overwritten during a comparison stay in memory until it ends.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
@@ -45,9 +46,12 @@ export interface Digests {
   /** By node id. */
   readonly digests: ReadonlyMap<number, string>;
   readonly voters: readonly number[];
-  /** The voters that share one digest, if they are a majority when copies count too. Otherwise it is empty. */
+  /** The voters that share one digest, if they are more than half of all voters. Otherwise it is empty. */
   readonly majority: readonly number[];
-  /** Whether those voters are still a majority if each copy counts as one with its source. */
+  /**
+   * Whether `majority` is still a majority if a replica whose state was copied from another shares one vote with that
+   * source. A copy would repeat its source's corruption.
+   */
   readonly isConclusive: boolean;
   /** Whether some voter is still working on its digest. */
   readonly isPending: boolean;
@@ -81,7 +85,7 @@ export class Comparer {
   readonly #log: ReplicatedLog;
   #latest: Comparison | null = null;
   /** The urgent comparison that the status shows until `untilMs`, even if a background one has followed it. */
-  #held: { readonly comparison: Comparison; readonly untilMs: number } | null = null;
+  #pinned: { readonly comparison: Comparison; readonly untilMs: number } | null = null;
   /** Cancels the work on the latest comparison. */
   #cancel = new AbortController();
   /** This replica's recent digests, by index. */
@@ -94,6 +98,7 @@ export class Comparer {
     this.#log = options.replica.raft;
     options.replica.state[Internal.onCompare] = (index, isUrgent) => this.#onEntry(index, isUrgent);
     this.service = makeService(REPLICA_SERVICE, {
+      // The argument is `isUrgent`, which defaults to true.
       Compare: async (args) => [await this.#propose(!Array.isArray(args) || args[0] !== false)],
       Sources: () => [options.lineage.sources],
       Digest: (args) => {
@@ -105,23 +110,25 @@ export class Comparer {
   }
 
   status(): ComparisonStatus | null {
-    const held = this.#held;
-    const isHeld = held?.comparison.failure === null && this.#options.clock.now() < held.untilMs;
-    const shown = isHeld ? held.comparison : this.#latest;
+    // Show the pinned comparison if there is one, it has not failed, and its time is not over.
+    const pinned = this.#pinned;
+    const showsPinned = pinned?.comparison.failure === null && this.#options.clock.now() < pinned.untilMs;
+    const shown = showsPinned ? pinned.comparison : this.#latest;
     return shown && { ...shown };
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#cancel.abort();
+    // Now that `#isStopped` is set, this only clears the timer.
     this.schedule();
   }
 
   /** Asks the leader for a comparison. Resolves to the index of its entry, or to null if no leader has taken it. */
   async request(isUrgent = true): Promise<number | null> {
     const leader = this.#log.leaderHint();
-    const [index = null] =
-      (leader === null ? null : await this.#call<[number | null]>(leader, "Compare", [isUrgent], COMMIT_MS)) ?? [];
+    const reply = leader === null ? null : await this.#call<[number | null]>(leader, "Compare", [isUrgent], COMMIT_MS);
+    const [index = null] = reply ?? [];
     return index;
   }
 
@@ -147,6 +154,7 @@ export class Comparer {
       };
       const replies = await Promise.all(voters.filter((id) => !digests.has(id)).map(ask));
       signal.throwIfAborted();
+
       const common = majorityDigest(digests, voters);
       const majority = voters.filter((id) => common !== undefined && digests.get(id) === common);
       const isPending = replies.some((reply) => reply?.isPending === true);
@@ -201,10 +209,13 @@ export class Comparer {
   /** Runs inside `apply`, where the state is exactly that of the entry. */
   #onEntry(index: number, isUrgent: boolean): void {
     const { group, logger, replica } = this.#options;
-    // A replica that is still hashing skips the new comparison, or it might never finish any. A replica that replays
-    // its log skips the old comparisons, because a quiet log may hold thousands.
+    // A background comparison is skipped in two cases:
+    // - The replica is caught up, and still hashing for the previous comparison. Otherwise it might never finish any.
+    // - The replica is replaying its log, and this is an old entry. A quiet log may hold thousands of them.
     const isSkipped = replica.isCaughtUp ? this.#latest?.isDone === false : index < this.#log.status().commitIndex;
     if (this.#isStopped || (!isUrgent && isSkipped)) return;
+
+    // This comparison replaces the previous one.
     this.#cancel.abort();
     const { signal } = (this.#cancel = new AbortController());
     const comparison: Comparison = {
@@ -218,7 +229,8 @@ export class Comparer {
       isCopy: this.#options.lineage.isCopy,
     };
     this.#latest = comparison;
-    if (isUrgent) this.#held = null;
+    if (isUrgent) this.#pinned = null;
+
     this.#compare(comparison, isUrgent, signal).catch((err: unknown) => {
       comparison.isDone = true;
       comparison.failure = signal.aborted ? "its state was replaced meanwhile" : `it has failed: ${String(err)}`;
@@ -226,6 +238,10 @@ export class Comparer {
     });
   }
 
+  /**
+   * Hashes the state, and then does two things in parallel. `finish` completes this replica's own work, and `#judge`
+   * compares the digest with those of the other voters. A state that cannot be compared is neither hashed nor judged.
+   */
   async #compare(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<void> {
     const { clock, replica, scrub } = this.#options;
     const hashing = replica.state.isComparable ? this.#hash(comparison, isUrgent, signal) : null;
@@ -234,7 +250,7 @@ export class Comparer {
       signal.throwIfAborted();
       if (isUrgent) comparison.damagedFiles = await scrub((bytes) => (comparison.bytes += bytes));
       comparison.isDone = true;
-      if (isUrgent && !signal.aborted) this.#held = { comparison, untilMs: clock.now() + RESULT_MS };
+      if (isUrgent && !signal.aborted) this.#pinned = { comparison, untilMs: clock.now() + RESULT_MS };
       this.schedule(isUrgent ? RESULT_MS : 0);
     };
     await Promise.all([finish(), hashing?.then((digest) => this.#judge(comparison, digest, signal))]);
@@ -247,9 +263,13 @@ export class Comparer {
     const paced = isUrgent ? URGENT_SHARE : BACKGROUND_SHARE;
     // A view that later entries could change is hashed without pauses.
     const share = replica.state.hasStableSnapshots ? paced : 1;
+
     const frozen = replica.freeze(() => replica.state.canonicalSnapshot());
+    // `frozen.signal` aborts if the replica's state is replaced, for example by a snapshot. That cancels the
+    // comparison.
     const stopListening = onAbort(frozen.signal, () => this.#cancel.abort());
     const digest = await digestOf(frozen.view, { clock, signal, share, onProgress }).finally(stopListening);
+
     comparison.digest = digest;
     this.#digests.set(comparison.index, { digest, isPending: false, sources });
     if (this.#digests.size > KEPT_DIGESTS) this.#digests.delete(Math.min(...this.#digests.keys()));
@@ -265,13 +285,17 @@ export class Comparer {
     const { index } = comparison;
     // Below cluster version 4, a copy counts towards a majority like any other replica.
     const countsCopies = !supports(replica.versions.cluster, "independentWitnesses");
+
+    // The callback runs after each round of polls. It records the verdict so far, and returns whether to stop.
     const result = await this.collect(index, signal, (found) => {
       const { digests, voters, majority, isPending, isSilent } = found;
-      const right = found.isConclusive || countsCopies ? majorityDigest(digests, voters) : undefined;
-      const verdict = verdictOn(digest, digests, right);
+      const trustedDigest = found.isConclusive || countsCopies ? majorityDigest(digests, voters) : undefined;
+      const verdict = verdictOn(digest, digests, trustedDigest);
       const isFinal = verdict === "agrees" || verdict === "differs";
       if (!isFinal && isPending) return false;
-      if (verdict === "conflict" && comparison.verdict !== verdict) {
+
+      const isNewConflict = verdict === "conflict" && comparison.verdict !== verdict;
+      if (isNewConflict) {
         const what = `the replicas differ at entry ${index}, and no majority agrees, so none is rebuilt`;
         const copies =
           majority.length > 0 ? ` (nodes ${majority.join(", ")} agree, but a copy and its source count once)` : "";
@@ -280,6 +304,7 @@ export class Comparer {
       comparison.verdict = verdict;
       return isFinal || !isSilent;
     });
+
     if (comparison.verdict === "differs") onDiverged(index, result.majority);
     if (comparison.verdict === "agrees" && result.isConclusive) onConfirmed(index);
   }

@@ -67,10 +67,11 @@ export const GROUP_SERVICE = "Group";
 /** One replicated log on this node, with its storage, consensus engine, state machine and RPC services. */
 export class Group {
   readonly name: string;
+  /** The consensus engine. Despite the name, it is Multi-Paxos if the node's `engine` is "paxos". */
   readonly raft: ReplicatedLog;
   /** The key/value server, or null if the group has a custom state machine. */
   readonly kv: NodeShardServer | null;
-  /** The service of the custom state machine, or null in a key/value group. */
+  /** The service that runs the program's own (custom) state machine, or null in a key/value group. */
   readonly own: AnyService | null;
   /** The custom state machine, or undefined in a key/value group. */
   readonly stateMachine: AnyStateMachine | undefined;
@@ -82,12 +83,15 @@ export class Group {
   readonly localEnd: ClientEnd;
   /** Gives up leadership over a bad disk, and before a shutdown. */
   readonly resignation: Resignation;
-  /** @internal */
+  /** @internal Takes the replica out of its group for a while, for example while its data files are gone. */
   readonly suspension: Suspension = new Suspension(() => this.raft);
-  /** @internal */
+  /** @internal Moves leadership to the nodes in the setting `preferredLeaders`. */
   readonly preference: LeaderPreference;
   readonly integrity: Integrity;
-  /** @internal See `watchDisk`. */
+  /**
+   * @internal Checks once whether the disk hangs. The node calls it periodically. It stays a no-op in a group without a
+   * disk; otherwise the constructor replaces it.
+   */
   readonly checkDisk: () => void = () => {};
   /** @internal Called after each write to the log. */
   onWrite: (() => void) | undefined;
@@ -111,6 +115,8 @@ export class Group {
     this.name = name;
     this.#options = options;
     this.#durable = durable;
+
+    // Create the parts that move leadership. They get the engine lazily, because it does not exist yet.
     this.preference = new LeaderPreference(() => this.raft, {
       group: name,
       clock: runtime.clock,
@@ -125,36 +131,50 @@ export class Group {
       onResign: () => this.preference.pause(),
       transferTimeoutMs: config.electionTimeoutMaxMs,
     });
+
+    // Prepare the options that both kinds of group pass to their replicated service.
     this.#memory = durable === null ? new Persister() : null;
     this.localEnd = localEnd(this.servers.peer);
-    const watch: GroupWatcher | undefined = options.watcher ?? (observer && new GroupWatch(runtime.clock, observer));
+    // `wrappers` wrap the storage, the engine and the state machine. A test may pass its own as `options.watcher`. The
+    // default ones measure latencies, and report them to `observer`, which keeps the node's metrics.
+    const wrappers: GroupWatcher | undefined = options.watcher ?? (observer && new GroupWatch(runtime.clock, observer));
     const { keptLogBytes, maxLogEntries } = logLimits;
     const makeLog = engine.make;
     const storage = this.#withEvents(durable ?? (this.#memory as Persister));
-    const common = {
-      // The log takes its endpoints from `endOf`.
+    const serviceOptions = {
+      // These are placeholders that only give the number of servers. The engine gets the real endpoints from the
+      // function `endOf` in `members`.
       servers: ids.map(() => this.localEnd),
       ...members,
       me: ids.indexOf(myid),
       ids,
-      persister: watch?.storage(storage, durable) ?? storage,
+      persister: wrappers?.storage(storage, durable) ?? storage,
       ...options.service,
       growsWithState: true,
+      // On a nearly full disk, the node compacts the log in its own way instead of taking a plain snapshot.
       [Internal.compactInstead]: () => space.compactIfTight(name),
       maxLogEntries,
       runtime,
-      engine: watch?.engine?.(makeLog) ?? makeLog,
+      engine: wrappers?.engine?.(makeLog) ?? makeLog,
       config: { ...NETWORK, keptLogBytes, maxEntryBytes: maxFrameBytes - MESSAGE_BYTES, ...config },
       onFailure: (error: Error) => this.#onFailure(error),
       onFollowerDataLoss: (server: number, index: number) => this.#onFollowerDataLoss(server, index),
       onBadSnapshot: (server: number, index: number) => this.integrity.onBadSnapshot(server, index),
-      ...(watch && { watch: <E, R>(replicated: Replicated<E, R>) => watch.state(replicated) }),
+      ...(wrappers && { watch: <E, R>(replicated: Replicated<E, R>) => wrappers.state(replicated) }),
     };
+
+    // Start the replicated service, which also starts the engine, and offer it to callers.
     if (state.kind === "kv") {
       const maxSavedHistory = (): number => (this.kv ? savedHistoryBytes(this.kv, space) : Infinity);
       const { maxWatches, ttlIgnoresDowntime } = state.settings;
       const history = { maxSavedHistory, retention: retentionOf(state.settings, options) };
-      this.kv = new NodeShardServer({ ...common, ...history, guard: state.guard, maxWatches, ttlIgnoresDowntime });
+      this.kv = new NodeShardServer({
+        ...serviceOptions,
+        ...history,
+        guard: state.guard,
+        maxWatches,
+        ttlIgnoresDowntime,
+      });
       this.kv.onShards = () => {
         for (const listener of this.#shardListeners) listener();
       };
@@ -164,23 +184,29 @@ export class Group {
       this.#serveStore(this.kv, state.audit);
     } else {
       const { stateMachine } = state;
-      const { isOpen, addsNoData = () => false, ...settings } = state.settings;
+      const { isOpen: isOpenToClients, addsNoData = () => false, ...settings } = state.settings;
       this.kv = null;
-      this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
+      this.own = startService({ ...serviceOptions, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
+      // `stepFor` returns the middleware that holds back writes while the disk is full, except those that add no data.
       const service = this.suspension.forClients(
         this.own[HANDLERS].serve({ checkSpace: space.stepFor<unknown>(name, addsNoData) }),
       );
       this.servers.peer.addService(service);
-      if (isOpen) this.servers.client.addService(forwarding(service, ends));
+      if (isOpenToClients) this.servers.client.addService(forwarding(service, ends));
     }
     this.stateMachine = state.kind === "custom" ? state.stateMachine : undefined;
+
     // A node runs only the built-in engines, whose members can change.
     // eslint-disable-next-line typescript/no-unnecessary-type-assertion -- it makes the optional methods required
     this.raft = this.service.raft as ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
+    // A peer's message passes two filters before the engine: `admission` checks its sender (../identity/admission.ts),
+    // and `suspension` keeps it out while this replica is suspended. `isFenced` tightens the first check for a group
+    // that was added to the cluster later.
     this.servers.peer.addService(admission.service(this.suspension.forEngine(this.raft.service), isFenced));
     this.raft.onStateChange(() => this.#onStateChange());
-    watch?.begun?.(this.kv);
+    wrappers?.begun?.(this.kv);
+
     // A leader with a full disk cannot store entries, but another node may be able to.
     if (options.storage !== null) options.storage.onFull = () => this.resignation.giveWay();
     if (durable !== null) {
@@ -189,6 +215,8 @@ export class Group {
         () => this.resignation.onHang(durable.stats().oldestWaitMs),
       );
     }
+
+    // Set up the checks of the replica's files and state.
     const endOf = (id: number): ClientEnd | undefined => (id === myid ? this.localEnd : ends.get(id));
     this.integrity = new Integrity({
       ...options.integrity,
@@ -219,6 +247,7 @@ export class Group {
 
   /** Whether this node's replica holds a shard map. */
   get holdsMap(): boolean {
+    // `kv.group` is the group's state machine. It has a slot for each shard, and the map has a slot like a shard.
     return this.kv?.group.slots.has(MAP_SHARD) === true;
   }
 
@@ -286,6 +315,7 @@ export class Group {
       ...(this.preference.pausedMs > 0 && { preferencePausedMs: this.preference.pausedMs }),
       members: committed,
       membersInEffect: inEffect,
+      // "Rules" are the versions of a state machine. This is the newest version that this node can apply.
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.snapshotBytes,
       disk:
@@ -324,6 +354,7 @@ export class Group {
       this.#electionTerm = term;
       this.#options.listener.onElection(this.name, term, this.raft[Internal.electionReason]);
     }
+
     if (leader === this.#leader && (term === this.#term || leader === null)) return;
     this.#leader = leader;
     this.#term = term;
@@ -359,8 +390,9 @@ export class Group {
   }
 
   /**
-   * Offers the store to peers and clients, with the node's middleware steps, in the order of
-   * service/server/handlers.ts.
+   * Offers the key/value store to peers and to clients, behind middleware that measures requests and checks the disk
+   * space. Calls from clients are also audited. `handlers` builds an RPC service from such steps, and fixes their
+   * order.
    */
   #serveStore({ group, [HANDLERS]: handlers }: NodeShardServer, audit: AuditLog | undefined): void {
     const { name, space, observer } = this.#options;
@@ -383,6 +415,7 @@ export class Group {
     const reply = await next(request);
     const ms = runtime.clock.now() - begunMs;
     observer?.answered(request.kind, ms);
+    // A reply is a tuple that begins with its status. A successful reply has one answer for each operation.
     this.#answered[request.kind].add(reply[0] === Status.ok ? reply[OkReplyAt.answers].length : 0, ms);
     return reply;
   };

@@ -1,6 +1,9 @@
 // Detects and repairs corruption in one replica. Each `Group` has one `Integrity`, which connects three parts. The
 // scrubber checks its files against their checksums, the comparer checks its state against the other replicas, and the
 // rebuilder replaces a state that a majority contradicts.
+//
+// A replica whose state was copied from another cannot vouch for that source. So the lineage (lineage.ts) records the
+// sources of a copy, until a comparison with independent replicas has confirmed it.
 
 import { snapshotSenders } from "../../consensus/index.js";
 import type { Service } from "../../labrpc/internal.js";
@@ -54,7 +57,10 @@ export class Integrity {
   readonly #stopped = new AbortController();
   /** The rebuilds since a comparison last confirmed this replica's state. */
   #unconfirmedRebuilds = 0;
-  /** The differences that have begun no rebuild: their number, and the entry of the latest. */
+  /**
+   * How often this replica has differed from the majority without being rebuilt (see `#onDiverged`), and the log index
+   * of the last such comparison.
+   */
   readonly #unrepaired = { count: 0, index: 0 };
   #badSnapshots = 0;
 
@@ -62,14 +68,20 @@ export class Integrity {
     const { replica, storage } = options;
     this.#options = options;
     this.#lineage = storage?.lineage ?? new Lineage(null);
+
+    // The parts below get this function too, so it is both a field and a local. -1 is no node's id, so without a leader
+    // it does nothing.
     const logNoop = (this.logNoop = async (): Promise<unknown> => {
       const leader = options.endOf(replica.raft.leaderHint() ?? -1);
       // Closing a session that was never opened adds an entry and changes nothing.
       return leader?.call(`${replica.service.name}.${Method.endSession}`, NEVER_OPENED);
     });
+
+    // A node without persistence has no files, and so no scrubber.
     const durable = storage?.durable as ScrubberOptions["storage"] | undefined;
     const scrubber = (this.#scrubber = durable && new Scrubber({ ...options, storage: durable, logNoop }));
     if (storage !== null) storage.durable.onDamage = (error) => scrubber?.onDamage(error);
+
     const comparer = (this.#comparer = new Comparer({
       ...options,
       scrub: async (onRead) => ((await scrubber?.scrubNow(onRead)) ?? 0) + ((await options.scrubOthers?.()) ?? 0),
@@ -77,6 +89,7 @@ export class Integrity {
       onConfirmed: (index) => this.#onConfirmed(index),
       onDiverged: (index, majority) => this.#onDiverged(index, majority),
     }));
+
     const replaceFiles = (): Promise<void> => scrubber?.replaceAll() ?? replica.snapshot();
     this.#rebuilder = new Rebuilder({
       ...options,
@@ -86,6 +99,7 @@ export class Integrity {
       onCopied: (node, index) => this.#onCopied(node, index),
       onRebuilt: () => this.#confirmSoon(),
     });
+
     if (storage?.divergedFrom) this.#rebuild(storage.divergedFrom, "this replica had diverged when it stopped");
   }
 
@@ -102,6 +116,7 @@ export class Integrity {
 
   /** Call it for each snapshot, before the storage gets it. */
   onSnapshot({ data, index }: StoredSnapshot): void {
+    // The engine notes in `snapshotSenders` which node has sent a snapshot. One that this node took has no sender.
     const sender = snapshotSenders.get(data);
     if (sender !== undefined && this.#options.replica.state.isComparable) this.#onCopied(sender, index);
   }
@@ -111,17 +126,17 @@ export class Integrity {
     return this.#comparer.request();
   }
 
-  /** @internal */
+  /** @internal Starts the timer of the periodic comparisons. */
   startComparing(): void {
     this.#comparer.schedule();
   }
 
-  /** @internal */
+  /** @internal Checks the replica's files slowly, in the background. The node calls it periodically. */
   async scrub(): Promise<void> {
     await this.#scrubber?.scrubSlowly();
   }
 
-  /** @internal See `Scrubber.scrubNow`. */
+  /** @internal Checks the replica's files at once and quickly, and resolves to the number of damaged ones. */
   async scrubNow(): Promise<number> {
     return (await this.#scrubber?.scrubNow(() => {})) ?? 0;
   }
@@ -141,6 +156,7 @@ export class Integrity {
     return {
       comparison: comparison?.index === this.#unrepaired.index ? { ...comparison, differsAgain: true } : comparison,
       isRebuilding: this.#options.replica.isRebuilding,
+      // Despite its name, `rebuilds` counts each time that the replica has diverged, even if it was not rebuilt.
       rebuilds: this.#rebuilder.count + this.#unrepaired.count,
       badSnapshots: this.#badSnapshots,
     };
@@ -184,15 +200,16 @@ export class Integrity {
   /** Records that the state was copied from `node`, and asks that node from which nodes its own state was copied. */
   #onCopied(node: number, index: number): void {
     const { signal } = this.#stopped;
-    const resolve = async (): Promise<void> => {
+    const fetchSources = async (): Promise<void> => {
       const sources = await poll(this.#options.clock, { ...SOURCES_WAIT, signal }, () =>
         this.#comparer.sourcesOf(node),
       );
+      // Add the node's own sources to the lineage. Null means that they are unknown.
       this.#lineage.resolve(node, sources ?? null);
       this.#saveLineage();
     };
     this.#lineage.addCopy(node, index);
-    resolve().catch(reportTo(this.#options, "asking for the sources of a copy has failed", signal));
+    fetchSources().catch(reportTo(this.#options, "asking for the sources of a copy has failed", signal));
   }
 
   /**
@@ -214,8 +231,12 @@ export class Integrity {
     const { signal } = this.#stopped;
     await clock.sleep(CONFIRM_AFTER_MS, signal);
     await poll(clock, { ...CONFIRM_WAIT, signal }, async () => {
+      // Stop if the state has been confirmed meanwhile, or if this rebuild is a repeated one.
       if (this.#unconfirmedRebuilds !== 1) return true;
-      return this.#comparer.status()?.isDone !== false && (await this.#comparer.request(false)) !== null;
+
+      // Otherwise retry until no comparison is running here, and a leader has accepted a new, non-urgent one.
+      const isIdle = this.#comparer.status()?.isDone !== false;
+      return isIdle && (await this.#comparer.request(false)) !== null;
     });
   }
 }
