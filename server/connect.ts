@@ -1,6 +1,11 @@
 // `connect` and `KvClient`, the client of a cluster that runs in other processes. Its `clerk` reads and writes keys,
 // `rsm` calls custom state machines, and its other members serve operators. This file wires the parts together:
 // client/discovery.ts finds the members, and client/router.ts carries each call to one of them.
+//
+// The seeds are the addresses that the program has passed. An "end" is the RPC endpoint of one node. A `Deadline`
+// (client/deadline.ts) is a running timeout, and `deadline.step(ms)` starts a new one on the same clock. There are two
+// clocks: a timeout that the program gives to a call counts all time, but a default one stands still while this process
+// is paused, for example in a debugger.
 
 import { Clerks, withDefaultTimeout, type Clerk } from "../kvraft/internal.js";
 import {
@@ -71,12 +76,15 @@ export { UnavailableError };
 
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
-const OWN_SETTINGS = {
+const CONNECTION_SETTINGS = {
   connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>"),
   useReserve: setting(boolean, false),
 };
 const RETRY_MS = 50;
 const WAIT_ADVICE = "a program that may start before its cluster can pass connectTimeoutMs: Infinity to connect";
+
+/** The arguments of the admin RPC `Transfer`. A null `target` lets the leader choose. Only a retry has an `ageMs`. */
+type TransferArgs = [group: string, target: number | null, ageMs: number | null, leftMs: number];
 
 /** A client of a cluster. Close it, or the process does not exit. */
 export class KvClient implements AsyncDisposable {
@@ -98,55 +106,71 @@ export class KvClient implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #onWaiting: (waiting: Waiting) => void;
   /** Once it has passed, the cluster counts as unreachable, unless a node has been reached. */
-  readonly #connecting: Deadline;
-  /** Its steps are the timeouts that the client chooses, and not the program. */
-  readonly #own: Deadline;
+  readonly #connectDeadline: Deadline;
+  /**
+   * The template for timeouts that the client chooses itself: `step(ms)` starts one, on the clock that ignores pauses.
+   * Whether the template itself has expired does not matter.
+   */
+  readonly #defaultDeadline: Deadline;
   #wasReached = false;
   #isClosed = false;
 
   /** Use `connect`. */
   constructor(options: SeedOptions);
   /**
-   * @internal Creates a client with the credentials of another, or of a node. It believes only the cluster with this
-   * identity.
+   * @internal Creates a client with the credentials of another, or of a node. If `identity` is given, the client
+   * trusts only nodes that report this cluster identity, the random id that tells one cluster from all others.
    */
   constructor(options: SeedOptions, keyring: Keyring | undefined, identity?: string);
   constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
+
+    // Take out the options of the client itself. The remaining `settings` describe the cluster and its credentials.
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
     refuseIfSimulated(runtime);
     const { sockets, limits, connectTimeoutMs, timeoutMs: callTimeoutMs, onWaiting, useReserve, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
     keyring ??= clientKeyring({ secret, tls }, settings, runtime.clock, logger);
+
     this.#group = group;
     this.#timeoutMs = defaultTimeoutOf({ timeoutMs: callTimeoutMs });
     this.#runtime = runtime;
-    const own = resolveSettings(OWN_SETTINGS, { connectTimeoutMs, useReserve });
+    const validated = resolveSettings(CONNECTION_SETTINGS, { connectTimeoutMs, useReserve });
     this.#onWaiting = (waiting) => {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
+
+    // Connect to the seeds. `link` holds the options that all connections share.
     const link = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
     const linkOn = (clock?: Clock): typeof link => ({ ...link, runtime: withClock(runtime, clock) });
     this.#discovery = new Discovery(seeds, link, identity);
-    const givenMs = connectTimeoutMs === undefined ? undefined : own.connectTimeoutMs;
-    this.#connecting = new ConnectDeadline(runtime.clock, this.#discovery.seeds, givenMs);
-    this.#own = deadlineOf(runtime.clock, undefined);
+    // `ConnectDeadline` applies the default itself, because only the default starts again after a slow DNS lookup.
+    const givenMs = connectTimeoutMs === undefined ? undefined : validated.connectTimeoutMs;
+    this.#connectDeadline = new ConnectDeadline(runtime.clock, this.#discovery.seeds, givenMs);
+    this.#defaultDeadline = deadlineOf(runtime.clock, undefined);
     this.#router = new Router(this.#discovery, runtime.clock);
+
+    // Create the clerks. `#router` picks a node within this cluster. If the store is sharded, `routes` leads to the
+    // group that serves a key, which may be in another cluster.
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
     const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
-    const jobRuntime = options.runtime ?? {
+    // The clerks warn if this process starts a periodic job (`Clerk.every`) twice. They count the running jobs in a map
+    // on their runtime, which all clients of the same addresses and group share.
+    const clerkRuntime = options.runtime ?? {
       ...runtime,
       [Internal.runningJobs]: runningJobsIn(seeds.map(addressText), group),
     };
-    this.#clerks = new Clerks(servers(), { runtime: jobRuntime, onWaiting: this.#onWaiting }, () =>
-      routes.router((isLost) => {
+    this.#clerks = new Clerks(servers(), { runtime: clerkRuntime, onWaiting: this.#onWaiting }, () =>
+      // The shard router calls back when a shard group has been restored, with a test for the keys of that group.
+      routes.router((isKeyOfRestoredGroup) => {
         logger.warn({}, "a group was restored from a backup; this client's locks and leases in its shards are lost");
-        this.#clerks.loseLeases(isLost);
+        this.#clerks.loseLeases(isKeyOfRestoredGroup);
       }),
     );
     this.clerk = this.makeClerk();
+
     this.#rsmClients = new RsmClients({
       runtime,
       timeoutMs: this.#timeoutMs,
@@ -159,34 +183,40 @@ export class KvClient implements AsyncDisposable {
       this.#rsmClients.onRestored();
       routes.onRestored();
     });
+
+    // Create the operator's interfaces: `shards`, `members` and `users`.
     this.shards = new ClusterShards({
       routes,
       group,
       clock: runtime.clock,
       runtime,
-      status: async (timeoutMs) => (await this.#callAny("Status", [], this.#own.step(timeoutMs))).status,
+      status: async (timeoutMs) => (await this.#callAny("Status", [], this.#defaultDeadline.step(timeoutMs))).status,
       addresses: () => this.#discovery.members.map(addressText),
       admit: async (request, timeoutMs) =>
-        (await this.#callAny("AdmitGroup", request, this.#own.step(timeoutMs))).admission!,
+        (await this.#callAny("AdmitGroup", request, this.#defaultDeadline.step(timeoutMs))).admission!,
       connectTo: (other, clock) => new KvClient(optionsForGroup(linkOn(clock), other), keyring, other.clusterIdentity),
     });
     this.members = new ClusterMembers({
       clock: runtime.clock,
-      call: (id, method, args, timeoutMs) => this.#call(id, method, args, this.#own.step(timeoutMs)),
+      call: (id, method, args, timeoutMs) => this.#call(id, method, args, this.#defaultDeadline.step(timeoutMs)),
       statuses: (timeoutMs) => this.#statusOfCurrent(timeoutMs),
     });
-    const usersOn = (clock: Clock): ClusterUsers =>
+
+    // `users` measures the timeouts that the program gives. For a call without one, it first calls `Internal.reach`,
+    // which waits for a connection, and then makes the call on a copy whose clock ignores pauses.
+    const usersWithClock = (clock: Clock): ClusterUsers =>
       new ClusterUsers({
         runtime: withClock(runtime, clock),
         get secret() {
           return keyring.secret;
         },
         ask: (method, args, timeoutMs) => this.#callAny(method, args, new Deadline(clock, timeoutMs)),
-        [Internal.reach]: () => this.#ready(this.#own.step()).then(() => usersOn(this.#own.clock)),
-        statuses: async () => (await this.#statusOfAll(this.#own)).flatMap(({ status }) => status ?? []),
+        [Internal.reach]: () =>
+          this.#ready(this.#defaultDeadline.step()).then(() => usersWithClock(this.#defaultDeadline.clock)),
+        statuses: async () => (await this.#statusOfAll(this.#defaultDeadline)).flatMap(({ status }) => status ?? []),
         clientOf: (name) => this.shards.connectTo({ name, servers: this.#discovery.addresses, group: name }, clock),
       });
-    this.users = usersOn(runtime.clock);
+    this.users = usersWithClock(runtime.clock);
   }
 
   /**
@@ -206,6 +236,8 @@ export class KvClient implements AsyncDisposable {
     const report = (): void =>
       this.#onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), lastReplies: [], heard: [] });
     const cancelReport = pausesOf(this.#runtime.clock).afterRunning(WAITING_MS, report);
+
+    // Wait for the first connection. Stop early if most nodes refuse this client.
     const refused = new AbortController();
     const attempts = this.#discovery.trustedEnds.map((end) =>
       untilConnected(end, [deadline], refused.signal).catch((error: unknown) => {
@@ -216,20 +248,22 @@ export class KvClient implements AsyncDisposable {
     try {
       await Promise.any(attempts);
     } catch {
-      throw this.#discovery.refusal() ?? this.#unreachable();
+      throw this.#discovery.refusal() ?? this.#unreachableError();
     } finally {
       cancelReport();
     }
-    await this.#discovered(deadline);
+
+    await this.#waitForDiscovery(deadline);
+    // `home` decides which of the addresses lead to the right cluster (client/home.ts).
     const conflict = this.#discovery.home.refusal();
     if (conflict !== null) throw conflict;
   }
 
-  #discovered(deadline: Deadline): Promise<void> {
+  #waitForDiscovery(deadline: Deadline): Promise<void> {
     return this.#discovery.until(() => this.#discovery.isSettled, Math.min(deadline.timeoutMs, CONNECT_MS));
   }
 
-  #unreachable(advice = ""): UnavailableError {
+  #unreachableError(advice = ""): UnavailableError {
     const silent = this.#discovery.seeds.filter(({ wasTried }) => !wasTried);
     const reasons = [
       this.whyNot(),
@@ -246,7 +280,7 @@ export class KvClient implements AsyncDisposable {
     return (
       this.#discovery.home.refusal() ??
       this.#discovery.refusal() ??
-      (!this.#wasReached && this.#connecting.leftMs() <= 0 ? this.#unreachable(WAIT_ADVICE) : null)
+      (!this.#wasReached && this.#connectDeadline.leftMs() <= 0 ? this.#unreachableError(WAIT_ADVICE) : null)
     );
   };
 
@@ -281,17 +315,21 @@ export class KvClient implements AsyncDisposable {
   async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
     checkOptions("status", options, ["timeoutMs"]);
     const deadline = deadlineOf(this.#runtime.clock, options.timeoutMs);
-    await this.#members(deadline);
+    await this.#waitForMembers(deadline);
     return this.#statusOf(this.#discovery.reported, deadline.step());
   }
 
   /** @internal Returns the status of every member, also of those that the program has not named. */
   statusOfAll(timeoutMs: number): Promise<Sample[]> {
-    return this.#statusOfAll(this.#own.step(timeoutMs));
+    return this.#statusOfAll(this.#defaultDeadline.step(timeoutMs));
   }
 
+  /**
+   * Waits for the member list, and then for the statuses. Each wait gets the whole timeout of `deadline`, unless
+   * `replyMs` sets that of the second.
+   */
   async #statusOfAll(deadline: Deadline, replyMs?: number): Promise<Sample[]> {
-    await this.#members(deadline.step());
+    await this.#waitForMembers(deadline.step());
     return this.#statusOf(this.#discovery.members, deadline.step(replyMs));
   }
 
@@ -299,14 +337,18 @@ export class KvClient implements AsyncDisposable {
   async #statusOfCurrent(timeoutMs: number): Promise<Sample[]> {
     const error = this.#fatalError();
     if (error !== null) throw error;
-    const samples = await this.#statusOfAll(this.#own, timeoutMs);
+    const samples = await this.#statusOfAll(this.#defaultDeadline, timeoutMs);
+
     const peers = samples.flatMap(({ status }) => status?.peers ?? []);
     const unknown = new Map(peers.map(({ id, address }) => [id, nodeOf({ id, address })]));
     for (const { id } of samples) unknown.delete(id);
     if (unknown.size > 0) this.#discovery.refresh();
-    const all = [...samples, ...(await this.#statusOf([...unknown.values()], this.#own.step(timeoutMs)))];
-    const living = all.flatMap(({ status }) => status?.id ?? []);
-    await this.#discovery.reach(living, Math.min(timeoutMs, CONNECT_MS) / 2);
+    const all = [...samples, ...(await this.#statusOf([...unknown.values()], this.#defaultDeadline.step(timeoutMs)))];
+
+    // Wait briefly until the client has its own connection to each node that has replied. It can then do without the
+    // nodes that it knew before, which a change of members may remove.
+    const repliedIds = all.flatMap(({ status }) => status?.id ?? []);
+    await this.#discovery.reach(repliedIds, Math.min(timeoutMs, CONNECT_MS) / 2);
     return all;
   }
 
@@ -345,35 +387,41 @@ export class KvClient implements AsyncDisposable {
     const { clock } = this.#runtime;
     checkOptions("transferLeadership", options, ["timeoutMs"]);
     const deadline = deadlineOf(clock, options.timeoutMs);
-    const { id: before, preferredLeaders = [] } = await this.#leader(deadline, null);
-    // With `preferredLeaders`, a leader must get even a request that names itself, or it would still hand over to a
-    // preferred node.
-    if (target === before && preferredLeaders.length === 0) return before;
+    const { id: oldLeader, preferredLeaders = [] } = await this.#findLeader(deadline, null);
+    // If the target leads already, there is usually nothing to do. But with `preferredLeaders` the leader must still
+    // get the request, which stops it from handing over to a preferred node.
+    if (target === oldLeader && preferredLeaders.length === 0) return oldLeader;
+
+    // Sends one Transfer RPC. A retry goes to the present leader, and says how long ago the first attempt ended, so
+    // that the leader can refuse it if a newer transfer has begun since.
     const request: TransferRoute["request"] = async (retry) => {
       const leftMs = deadline.leftMs();
-      const args = [this.#group, target ?? null, retry?.ageMs ?? null, leftMs];
-      const reply = await this.#call(retry?.leader ?? before, "Transfer", args, deadline.step(leftMs));
+      const args: TransferArgs = [this.#group, target ?? null, retry?.ageMs ?? null, leftMs];
+      const reply = await this.#call(retry?.leader ?? oldLeader, "Transfer", args, deadline.step(leftMs));
       // Any user may ask for the leader that the group already has.
-      if (!reply.ok && reply.code === "NOT_PERMITTED" && target === before) return;
+      if (!reply.ok && reply.code === "NOT_PERMITTED" && target === oldLeader) return;
       accepted(reply);
     };
-    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== before : id === target);
+    const isTarget = ({ id }: NodeAddress): boolean => (target === undefined ? id !== oldLeader : id === target);
     const targets: TransferRoute["targets"] = (step) => this.#statusOf(this.#discovery.members.filter(isTarget), step);
     await transfer({ clock, group: this.#group, request, targets }, deadline);
-    if (target === before) return before;
-    const gaveWayAt = clock.now();
-    const { id: elected } = await this.#leader(deadline, null);
-    if (target === undefined ? elected !== before : elected === target) return elected;
+    if (target === oldLeader) return oldLeader;
+
+    // The old leader has stepped down. See who wins the election.
+    const steppedDownAt = clock.now();
+    const { id: elected } = await this.#findLeader(deadline, null);
+    if (target === undefined ? elected !== oldLeader : elected === target) return elected;
+
     // A target that stalls while it syncs its vote misses writes, and loses its election. Ask the winner once more.
-    await request({ leader: elected, ageMs: clock.now() - gaveWayAt });
-    return (await this.#leader(deadline, elected)).id;
+    await request({ leader: elected, ageMs: clock.now() - steppedDownAt });
+    return (await this.#findLeader(deadline, elected)).id;
   }
 
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
   async snapshot(node: number, options: { timeoutMs?: number } = {}): Promise<NodeStatus> {
     checkOptions("snapshot", options, ["timeoutMs"]);
     const deadline = deadlineOf(this.#runtime.clock, options.timeoutMs);
-    await this.#members(deadline);
+    await this.#waitForMembers(deadline);
     const ids = this.#discovery.members.map(({ id }) => id);
     if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
     return statusOf(await this.#call(node, "Snapshot", [this.#group], deadline.step()));
@@ -388,9 +436,11 @@ export class KvClient implements AsyncDisposable {
    */
   verify(options?: VerifyOptions): Promise<Verification> {
     const route: VerifyRoute = {
+      // `verify` runs its own timeout. `deadlineOf` only picks the clock, which ignores pauses if no timeout is given.
       clock: deadlineOf(this.#runtime.clock, options?.timeoutMs).clock,
       statuses: () => this.#statusOfCurrent(DEFAULT_TIMEOUT_MS),
-      begin: async () => (await this.#callAny("Verify", [], this.#own.step(2 * DEFAULT_TIMEOUT_MS))).comparisons!,
+      begin: async () =>
+        (await this.#callAny("Verify", [], this.#defaultDeadline.step(2 * DEFAULT_TIMEOUT_MS))).comparisons!,
     };
     return verify(route, options);
   }
@@ -439,39 +489,39 @@ export class KvClient implements AsyncDisposable {
     return this.close();
   }
 
-  /** Polls until a node other than `not` reports that it is the leader, and returns its status. */
-  async #leader(deadline: Deadline, not: number | null): Promise<NodeStatus> {
+  /** Polls until a node other than `excludedId` reports that it is the leader, and returns its status. */
+  async #findLeader(deadline: Deadline, excludedId: number | null): Promise<NodeStatus> {
     const leader = await deadline.poll(RETRY_MS, async (leftMs) => {
       const timeoutMs = Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5);
-      await this.#members(deadline.step(timeoutMs));
+      await this.#waitForMembers(deadline.step(timeoutMs));
       const answers = this.#discovery.members.map(async (node) => {
         const [{ id, status }] = (await this.#statusOf([node], deadline.step(timeoutMs))) as [Sample];
-        if (status !== null && status.groups[this.#group] === undefined) this.#unknownGroup(id, status);
+        if (status !== null && status.groups[this.#group] === undefined) this.#throwUnknownGroup(id, status);
         return status;
       });
       const found = await leaderAmong(answers, this.#group);
-      return found?.id === not ? undefined : found;
+      return found?.id === excludedId ? undefined : found;
     });
     if (leader !== undefined) return leader;
-    throw new UnavailableError(`no ${not === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);
+    throw new UnavailableError(`no ${excludedId === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);
   }
 
-  #unknownGroup(id: number, status: NodeStatus): never {
+  #throwUnknownGroup(id: number, status: NodeStatus): never {
     const known = Object.keys(status.groups).join(", ");
     throw new ConfigError("group", `node ${id} has no group "${this.#group}"; it has ${known}`);
   }
 
   /** Waits for the member list. If the seeds have ids, they stand in for it while no node answers. */
-  #members(deadline: Deadline): Promise<void> {
-    return this.nodes.length === 0 ? this.#ready(deadline) : this.#discovered(deadline);
+  #waitForMembers(deadline: Deadline): Promise<void> {
+    return this.nodes.length === 0 ? this.#ready(deadline) : this.#waitForDiscovery(deadline);
   }
 
   /** Sends an admin RPC that any node can serve to the first connected node. */
   async #callAny(method: string, args: unknown, deadline: Deadline): Promise<AdminReply & { ok: true }> {
     await this.#ready(deadline);
     const reply = await deadline.poll(RETRY_MS, async (leftMs) => {
-      const ready = this.#discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved)?.nodeId;
-      return ready === undefined ? undefined : this.#call(ready, method, args, deadline.step(leftMs));
+      const nodeId = this.#discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved)?.nodeId;
+      return nodeId === undefined ? undefined : this.#call(nodeId, method, args, deadline.step(leftMs));
     });
     if (reply !== undefined) return accepted(reply);
     throw new UnavailableError(`no node has answered within ${deadline.timeoutMs} ms. ${this.whyNot()}`);
@@ -482,6 +532,7 @@ export class KvClient implements AsyncDisposable {
   }
 }
 
+/** Returns a successful reply. @throws RequestRefusedError for any other */
 function accepted(reply: AdminReply): AdminReply & { ok: true } {
   if (reply.ok) return reply;
   throw new RequestRefusedError(reply.code, reply.message);
@@ -507,19 +558,27 @@ export function connect(options: WithUnits<SeedOptions>): KvClient;
 export function connect(options: WithUnits<ClientSettings>): KvClient;
 export function connect(options: ClientOptions): KvClient;
 export function connect(first?: Seeds | WithUnits<ClientSettings>, second?: WithUnits<ClientSettings>): KvClient {
-  // The settings convert the values that have units.
+  // The casts drop `WithUnits`: a value such as "5s" becomes a number later, when the settings are resolved.
   const target = first as Seeds | SeedOptions | undefined;
   const options = second as ClientSettings | undefined;
   configured(() => checkIsOptions("connect", options ?? {}, CLIENT_OPTIONS));
+
+  // The form connect(): `withFoundCluster` finds the cluster as the command line does.
   if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));
+
+  // The form connect(options). A JavaScript caller may pass anything here, even null.
   if (!isSeeds(target)) {
     const part = ["host", "port"].find((name) => Object.hasOwn(target ?? {}, name));
     if (part !== undefined) throw new ConfigError(part, `connect has no option ${part}; write connect("host:port")`);
-    // `nodes: undefined` is an error, because a variable that was meant to name the cluster is probably unset.
+
+    // Only a plain object without a `nodes` property asks to find the cluster. `nodes: undefined` is an error, because
+    // a variable that was meant to name the cluster is probably unset.
     const findsCluster = target?.constructor === Object && !Object.hasOwn(target, "nodes");
     if (options === undefined) return new KvClient(findsCluster ? withFoundCluster(target) : target);
     throw new ConfigError("options", "connect takes one object of options, or addresses and then options");
   }
+
+  // The form connect(addresses, options).
   if (options && "nodes" in options && options.nodes !== undefined) {
     throw new ConfigError("nodes", "the addresses are given twice; remove nodes from the options");
   }

@@ -1,5 +1,6 @@
-// `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0
-// (format 1). A group is a prefix of the method name, as on a node (see group-routes.ts).
+// `listen` and `connectTo` as "kvraft/server" exports them. They wrap the functions of transport/, and add the
+// deprecated options `groups` and `group`, so that programs written for release 0.1.0 keep working. The transport knows
+// no groups, so a group becomes a prefix of the method name, as in "kv/Service.Method" (protocol/group-routes.ts).
 
 import type { CallHint, Server } from "../labrpc/internal.js";
 import { CALL_OPTIONS, checkOptions, InvalidArgumentError, type CallOptions } from "../runtime/index.js";
@@ -7,6 +8,7 @@ import { invalidOptions } from "../service/internal.js";
 import * as transport from "../transport/index.js";
 import { groupServices, type Offering } from "./protocol/group-routes.js";
 
+// The option names that `listen` and `connectTo` accept. Both take those of an endpoint.
 const ENDPOINT_OPTIONS =
   "runtime sockets clusterId engine tls secret keyring limits logger memory coalesce host port".split(" ");
 const LISTEN_OPTIONS = [
@@ -81,20 +83,25 @@ export async function listen(given: ListenOptions): Promise<TransportServer> {
   if (groups !== undefined && server !== undefined) {
     throw new InvalidArgumentError("both server and groups are given; leave groups out");
   }
+
   const services = groups === undefined ? (server as transport.ListenOptions["server"]) : routerOf(groups);
   const listening = await transport.listen({ ...options, server: services });
-  const current = listening.connections.bind(listening);
+
+  // Replace the server's `connections` method with one that adds the deprecated field `nodeId` to each result.
+  const originalConnections = listening.connections.bind(listening);
   const connections = (): ConnectionInfo[] =>
-    current().map((info) => ({ ...info, nodeId: info.role === "peer" ? info.name : "" }));
+    originalConnections().map((info) => ({ ...info, nodeId: info.role === "peer" ? info.name : "" }));
   return Object.assign<Omit<TransportServer, "connections">, Pick<TransportServer, "connections">>(listening, {
     connections,
   });
 }
 
+/** Returns the services for peers and for clients, which pass each call to the group that its prefix names. */
 function routerOf(groups: NonNullable<ListenOptions["groups"]>): transport.ListenOptions["server"] {
   const offerings = new Map<string, Offering>();
   for (const [name, group] of Object.entries(groups)) {
     transport.checkName("a group's name", name);
+    // A group is either a pair of servers, or one `Server` for both roles. Only a `Server` has the method `accept`.
     offerings.set(name, { servers: "accept" in group ? { peer: group, client: group } : group });
   }
   if (offerings.size === 0) throw new InvalidArgumentError("groups must name at least one labrpc Server");

@@ -2,7 +2,11 @@
  * A store in this process, or a real cluster: nodes with a disk and TCP, and their clients.
  * @module kvraft/server
  */
+
+// The error of a node whose data directory has lost data.
 export { DataLostError } from "./identity/admission.js";
+
+// Backup and restore.
 export { backupFromDirectory, type DirectoryBackupOptions } from "./backup/directory.js";
 export { BackupError, BackupFileError } from "./backup/errors.js";
 export type { EtcdContents, EtcdUser } from "./backup/etcd-contents.js";
@@ -10,18 +14,26 @@ export type { BackupBytes, BackupHeader, GroupKind } from "./backup/format.js";
 export { inspectBackup, type BackupInspection, type InspectedGroup } from "./backup/inspect.js";
 export type { BackupOptions, BackupProgress, CommonBackupOptions } from "./backup/options.js";
 export { restore, type RestoredCluster, type RestoreOptions, type RestoreReport } from "./backup/restore.js";
+
+// The members and the users of a cluster.
 export type { ClusterMembers, MemberChange, MemberChangeOptions } from "./membership/cluster-members.js";
 export { MemberChangeError } from "./membership/member-change.js";
 export type { MemberOverview, MemberProgress, MemberStatus } from "./monitoring/member-overview.js";
 export type { ClusterUsers, ListedUser, UserSettings } from "./client/cluster-users.js";
+
+// Settings.
 export { ConfigError } from "./config/error.js";
 export type { CredentialSettings } from "./config/credential-files.js";
 export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./config/settings.js";
 export type { Duration, Size, WithUnits } from "./config/settings.js";
+
+// The client of a cluster that runs in other processes.
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
 export type { ClientSettings, SeedOptions } from "./connect.js";
 export type { SeedAddress, Seeds } from "./config/seed-addresses.js";
 export type { UserRecord } from "./protocol/admin.js";
+
+// Sharding.
 export type {
   ClusterShards,
   KeyPlace,
@@ -31,8 +43,12 @@ export type {
 } from "./shards/cluster-shards.js";
 export type { AbandonReport, LostShard, PlannedMove, ShardMove, ShardPlan, ShardProgress } from "./shards/plan.js";
 export type { ShardFigures, ShardGroupStatus, ShardsStatus, ShardStatus } from "./shards/store-status.js";
+
+// RPCs over TCP, for a program's own services.
 export { connectTo, listen } from "./deprecated-transport.js";
 export type { ConnectOptions, ListenOptions, TcpEnd, TransportServer } from "./deprecated-transport.js";
+
+// A node or an embedded store in this process.
 export type { GroupClient } from "./group/client.js";
 export { CloseTimeoutError, type GroupSettings } from "./group/group.js";
 export { WrongDirectoryError } from "./identity/identity.js";
@@ -43,6 +59,8 @@ export type { StopVerdict } from "./monitoring/readiness.js";
 export { openStore, type Store, type StoreOptions } from "./open-store.js";
 export { startNode } from "./start.js";
 export type { CloseOptions, NodeEvents, NodeOptions } from "./parts/node-options.js";
+
+// A second API for a node, in the style of MyPaxos: numbered groups pass each committed item to a callback.
 export {
   CallbackError,
   ClientClosedError,
@@ -54,6 +72,8 @@ export type { PaxosCallback, PaxosStateMachine } from "./mypaxos/callback.js";
 export { PaxosClient, type PaxosClientOptions } from "./mypaxos/client.js";
 export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
+
+// The status that a node reports.
 export type {
   EtcdStatus,
   GroupStatus,
@@ -65,6 +85,8 @@ export type {
   ShardingStatus,
   StoreStatus,
 } from "./protocol/status.js";
+
+// What a program meets of the layers below: the replicated service, the storage and the transport.
 export { VersionError, type Waiting } from "../service/internal.js";
 export {
   CorruptLogError,
@@ -80,30 +102,42 @@ export {
 export { ListenError, RefusedError, UnsafeBindError, type Logger, type TransportLimits } from "../transport/index.js";
 export type { RecoveryReport, StorageHealth, StorageStats } from "../storage/index.js";
 export type { EndState, RefusalReason } from "../transport/index.js";
+
+// The key/value API: the Clerk, and the types of its calls.
 export type {
   Change,
   Changes,
   Clerk,
   Comparison,
+  DeleteBounds,
   Entry,
   EveryOptions,
   Followed,
   FollowOptions,
+  HeldLock,
   Holder,
+  IncrementOptions,
   Job,
   JobRun,
-} from "../kvraft/internal.js";
-export type {
   KvCallOptions,
   Lease,
   LeaseId,
   LeaseOptions,
+  Lifetime,
   ListOptions,
   Lock,
   LockOptions,
+  PutOptions,
+  RangeOptions,
+  Transaction,
+  TransactionOptions,
+  TxnOp,
+  TxnResult,
+  Value,
+  WatchOptions,
 } from "../kvraft/internal.js";
-export type { DeleteBounds, IncrementOptions, TransactionOptions } from "../kvraft/internal.js";
-export type { PutOptions, Transaction, TxnOp, TxnResult, Value, WatchOptions } from "../kvraft/internal.js";
+
+// Helper functions of the key/value API.
 export {
   countKeys,
   deleteRangeOnCommit,
@@ -113,7 +147,8 @@ export {
   type IncrementOnCommitOptions,
   type ReadBounds,
 } from "../kvraft/internal.js";
-export type { HeldLock, Lifetime, RangeOptions } from "../kvraft/internal.js";
+
+// The errors of calls.
 export {
   ClockSkewError,
   ClosedError,
@@ -136,6 +171,9 @@ export {
 } from "../kvraft/internal.js";
 export { AlreadyShardedError, GroupInUseError, GroupLeftError, NotShardedError } from "../shards/internal.js";
 export { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type CallOptions } from "../runtime/index.js";
+
+// `KvClient.verify`, which compares the replicas.
 export type { ReplicaVerification, Verification, VerifyOptions } from "./client/verification.js";
 export type { ComparisonStatus, Verdict } from "./protocol/comparison.js";
+
 export * from "./deprecated.js";

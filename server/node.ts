@@ -130,7 +130,10 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     await transferWithRetry(this.#parts, { group, target, options, leftMs: options.timeoutMs ?? Infinity });
   }
 
-  /** @internal Serves a client's request for a transfer. */
+  /**
+   * @internal Makes one attempt at a leadership transfer for a `KvClient`. Unlike `transferLeadership`, it does not
+   * retry if the target loses its election, because the client does that.
+   */
   async transferOnce(request: NodeTransfer): Promise<void> {
     await transferFrom(this.#parts, request);
   }
@@ -170,24 +173,33 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.rsm<UserCommand, boolean, null, readonly UserRecord[]>(this.#groupOfUsers).query(null, ADMIN_DEADLINE);
   }
 
-  /** @internal */
+  /** @internal Returns the users, and the names of removed users that the cluster remembers. */
   async userTable(): Promise<UserTable> {
     const client = this.rsm<UserCommand, boolean, typeof TABLE_QUERY, UserTable | UserRecord[]>(this.#groupOfUsers);
     const table = await client.query(TABLE_QUERY, ADMIN_DEADLINE);
+    // A node of an older release ignores `TABLE_QUERY`, and replies with only the list of users.
     return Array.isArray(table) ? { users: table, removed: [] } : table;
   }
 
-  /** @internal */
-  async changeUsers(given: UserCommand): Promise<boolean> {
+  /**
+   * @internal Logs a change of the users, and resolves to whether it was made. Each form of a command needs a certain
+   * cluster version, which is the level of features that all nodes support.
+   * @throws VersionError if the cluster version is too low for the command
+   */
+  async changeUsers(requested: UserCommand): Promise<boolean> {
     const group = this.#groupOfUsers;
     const { service } = this.#parts.group(group);
-    // For a removal, this is the newer form of the command, after which the cluster remembers the name. Otherwise null.
-    const removal = rememberedRemoval(given);
-    // A replica that lags may show too low a version, with which a change would be refused or a removal not remembered.
-    if (service.versions.cluster < versionOf(removal ?? given)) await this.#parts.access.untilCurrent();
-    const { cluster } = service.versions;
-    const command = removal !== null && supports(cluster, "userDetails") ? removal : given;
-    if (versionOf(command) > cluster) throw new VersionError(versionTooLow(versionOf(command), cluster, true));
+
+    // A removal has a newer form, after which the cluster remembers the user's name. Other commands give null.
+    const newerForm = rememberedRemoval(requested);
+    // If the version seems too low, this replica may only be lagging. So let it catch up before deciding.
+    if (service.versions.cluster < versionOf(newerForm ?? requested)) await this.#parts.access.untilCurrent();
+
+    const { cluster: clusterVersion } = service.versions;
+    const command = newerForm !== null && supports(clusterVersion, "userDetails") ? newerForm : requested;
+    if (versionOf(command) > clusterVersion) {
+      throw new VersionError(versionTooLow(versionOf(command), clusterVersion, /* isCluster */ true));
+    }
     return this.rsm<UserCommand, boolean>(group).submit(command, WRITE_DEADLINE);
   }
 
@@ -198,13 +210,13 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /**
    * Shuts down gracefully: transfers leadership and finishes the requests in flight within `timeoutMs` (default
-   * `closeTimeout`), then waits up to `diskTimeoutMs` (default 5000, or eight slow syncs) for the disk. Acknowledged
-   * writes are durable. Repeated calls return the same promise.
+   * `closeTimeout`), then waits up to `diskTimeoutMs` for the disk. That defaults to 5000, or on a slow disk to eight
+   * times the duration of its last sync. Acknowledged writes are durable. Repeated calls return the same promise.
    * @throws CloseTimeoutError (CLOSE_TIMEOUT) if the disk hangs. Everything else is closed by then.
    */
   close(options: CloseOptions = {}): Promise<void> {
     try {
-      // As a handler of a process's signal, this method gets the signal's name.
+      // If this method is the listener of a signal, its argument is the signal's name, such as "SIGTERM".
       if (typeof options === "string" && /^SIG[A-Z0-9]+$/.test(options)) return this.close();
       checkOptions("close", options, ["timeoutMs", "diskTimeoutMs"]);
     } catch (error) {
@@ -223,17 +235,17 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.#parts.group(name);
   }
 
-  /** @internal See `NodeFiles.loading`. */
+  /** @internal How far an embedded store has loaded its data, or null if it is not loading. */
   get [Internal.loading](): Loading | null {
     return this.#parts.files.loading;
   }
 
-  /** @internal See `NodeFiles.owesSnapshot`. */
+  /** @internal Whether the node has yet to write the snapshot that follows the replay of a long log. */
   get [Internal.owesSnapshot](): boolean {
     return this.#parts.files.owesSnapshot;
   }
 
-  /** @internal See `NodeFiles.prepareToClose`. Only `openStore` calls it. */
+  /** @internal Repairs damaged files, and compacts the data for a quick next start. Only `openStore` calls it. */
   async [Internal.prepareToClose](limits: CallOptions): Promise<void> {
     const { files, goneFiles, runtime } = this.#parts;
     const endMs = runtime.clock.now() + (limits.timeoutMs ?? Infinity);

@@ -40,7 +40,10 @@ import { DEFAULT_LIMIT } from "./shared/link.js";
 import { makeNode } from "./start.js";
 import { memberError, stopAfterClosing, storeNodeOptions, untilFailed } from "./store-node.js";
 
-/** The node gets the options of the kinds "node" and "limit". In a shared store, the owner's limits apply. */
+/**
+ * Says who uses each option. "node" and "limit" options go to the node, and "store" options stay in this file. In a
+ * shared store, one process owns the files and runs the node, so only that process's "limit" options apply.
+ */
 const OPTION_KINDS: Readonly<Record<keyof StoreOptions, "node" | "limit" | "store">> = {
   dataDir: "node",
   engine: "node",
@@ -94,9 +97,12 @@ const NOT_IN_MEMORY =
   'dataDir ":memory:" is a directory of that name, in which the keys outlast this process. ' +
   'For a store in memory, leave out dataDir; to keep the directory, write "./:memory:"';
 
-// The type parameters keep wrappers and mocks of the type `typeof openStore` compiling. TypeScript erases `Url` when it
-// compares a function with overloads, so a mock need not accept a URL. It infers a wrapper's parameters only if all
-// overloads have the same type parameters. `Parameters` reads the last overload, in which `dataDir` is a string.
+// The two overloads of `openStore` differ only in whether `dataDir` may be a URL. Their form keeps a program's mocks
+// and wrappers of the type `typeof openStore` compiling:
+//
+// - A mock need not accept a URL, because TypeScript erases the type parameter `Url` when it compares overloads.
+// - A wrapper's parameters are inferred only if all overloads have the same type parameters, hence the unused `_Url`.
+// - `Parameters<typeof openStore>` reads the last overload, so the one in which `dataDir` is a string comes last.
 
 /** Opens the store in the directory that a file URL names, such as `new URL("data", import.meta.url)`. */
 // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- wrappers need it
@@ -134,15 +140,18 @@ export function openStore<_Url extends URL>(options?: WithUnits<StoreOptions>): 
 export async function openStore(given: GivenOptions = {}): Promise<Store> {
   checkStoreOptions(given);
   const options = withPath(given);
-  const warn = warnerOf(options) ?? options.runtime?.warn ?? emitWarning;
+  const warn = warnThroughLogger(options) ?? options.runtime?.warn ?? emitWarning;
   if (options.dataDir === ":memory:") warn(NOT_IN_MEMORY);
   if (typeof options.dataDir === "string") warnOfBuildOutput(options.dataDir, warn);
   const timeoutMs = defaultTimeoutOf(options);
+
   if (options.shared === true) return openSharedStore(options, timeoutMs);
+
   const { dataDir } = options;
   // Only a store in memory follows a test's fake timers. A fake time on a disk would outlast the test.
   const runtime = options.runtime ?? {
     ...(dataDir === undefined ? followingRuntime() : realRuntime()),
+    // The clerk counts its periodic jobs (`Clerk.every`) by name in this map, to warn if one is started twice.
     [Internal.runningJobs]: new Map(),
   };
   const node = makeNode(nodeOptionsOf(options, runtime));
@@ -157,10 +166,13 @@ export async function openStore(given: GivenOptions = {}): Promise<Store> {
   watchMemory(node, runtime, options, warn);
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
+
+  // The facade holds the clerk and the interceptors that its calls pass through. `withDefaultTimeout` adds one.
   const facade = owningClerk(node, runtime);
   const clerk = withDefaultTimeout(facade.clerk, timeoutMs);
-  const fake = runtime.clock[Internal.fake];
-  if (fake !== undefined) facade.intercept(fakeTimeGate(fake));
+  // Under fake timers, another interceptor delays each call until the store has caught up with the test's time.
+  const fakeTime = runtime.clock[Internal.fake];
+  if (fakeTime !== undefined) facade.intercept(fakeTimeGate(fakeTime));
   return Object.assign(clerk, { backup: node.backup.bind(node) });
 }
 
@@ -172,9 +184,11 @@ function watchMemory(
   warn: (message: string) => void,
 ): void {
   const config = node[Internal.config];
-  // The node's default `maxMemoryBytes` is only a part of the memory of the process.
-  const statedBytes = options.maxMemoryBytes === undefined ? undefined : config.maxMemoryBytes;
-  const check = disklessMemoryCheck(config, runtime, statedBytes, warn);
+  // The check takes `maxMemoryBytes` for the memory of the whole process. The node's default is only a fraction of
+  // that, so pass the value on only if the program has set it. `config` has it in bytes, also if it was given as
+  // "64MiB".
+  const givenMemoryBytes = options.maxMemoryBytes === undefined ? undefined : config.maxMemoryBytes;
+  const check = disklessMemoryCheck(config, runtime, givenMemoryBytes, warn);
   const { kv } = node.groupOf(DEFAULT_GROUP);
   if (kv !== null && check !== undefined) kv[Internal.onApplied] = () => check(kv.store.bytes);
 }
@@ -200,7 +214,8 @@ function withPath(options: GivenOptions): WithUnits<StoreOptions> {
   }
 }
 
-function warnerOf({ logger, dataDir }: WithUnits<StoreOptions>): ((message: string) => void) | undefined {
+/** Returns a function that logs a warning, or undefined if the options have no logger. */
+function warnThroughLogger({ logger, dataDir }: WithUnits<StoreOptions>): ((message: string) => void) | undefined {
   return logger && ((message) => logger.warn({ dir: dataDir }, message));
 }
 
@@ -217,15 +232,27 @@ async function openSharedStore(options: WithUnits<StoreOptions>, timeoutMs: numb
       throw new ConfigError(name, `a shared store needs the real ${name}; leave out either ${name} or shared`);
     }
   }
+
   const runtime = realRuntime();
   refuseIfSimulated(runtime);
-  const node = nodeOptionsOf(options, runtime);
-  // A process that finds the store owned by another checks its options now, and not only when it takes over.
-  const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = node;
+  const nodeOptions = nodeOptionsOf(options, runtime);
+
+  // Validate the options now, although this process starts a node only if it becomes the owner of the files.
+  const { logger: _logger, runtime: _runtime, disk: _disk, ...settings } = nodeOptions;
+  // `nodeOptionsOf` has filled in a default for `maxMemoryBytes`. Undo that, so that `limits` shows it as not set.
   const config = resolveNode({ ...settings, maxMemoryBytes: options.maxMemoryBytes });
+  // Each limit as text. `openShared` compares these with the owner's, and warns if they differ.
   const limits = Object.fromEntries(LIMITS.map((name) => [name, String(Reflect.get(config, name) ?? DEFAULT_LIMIT)]));
-  const warn = warnerOf(options);
-  const { clerk, backup } = await openShared({ dataDir: config.dataDir, node, limits, warn, isCommand: false });
+
+  const warn = warnThroughLogger(options);
+  const { clerk, backup } = await openShared({
+    dataDir: config.dataDir,
+    node: nodeOptions,
+    limits,
+    warn,
+    // This process is an application, and not the `kvraft` command line.
+    isCommand: false,
+  });
   return Object.assign(withDefaultTimeout(clerk, timeoutMs), { backup });
 }
 
@@ -234,8 +261,8 @@ function checkStoreOptions(options: GivenOptions): void {
     throw new ConfigError("dataDir", "openStore takes an object of options; write openStore({ dataDir })");
   }
   for (const [name, value] of Object.entries(options ?? {})) {
-    const isOfNode = Object.hasOwn(nodeSettings, name) || ["host", "port", "stateMachines"].includes(name);
-    if (isOfNode && value !== undefined && !STORE_OPTIONS.includes(name as keyof StoreOptions)) {
+    const isNodeOption = Object.hasOwn(nodeSettings, name) || ["host", "port", "stateMachines"].includes(name);
+    if (isNodeOption && value !== undefined && !STORE_OPTIONS.includes(name as keyof StoreOptions)) {
       const instead = "use startNode for a node of a cluster, or connect for a client";
       throw new ConfigError(name, `openStore has no option ${name}; ${instead}`);
     }
@@ -249,25 +276,34 @@ function checkStoreOptions(options: GivenOptions): void {
 
 /**
  * Returns a clerk of the node's store. Closing it closes the node too, even if its pending calls do not finish in time.
+ *
+ * The clerk's leases are "local": their ids show that only this process can hold them. So the next `openStore` of the
+ * directory revokes them at once, instead of waiting for their TTL (local-leases.ts).
  */
 function owningClerk(node: KvNode, runtime: Runtime): ClerkFacade {
   const owner = { name: "the store", isClosed: false };
   const group = node.groupOf(DEFAULT_GROUP);
+
+  // The endpoint holds calls back until the local leases of an earlier run are revoked. An empty log has none.
   const end: GatedEnd = group.wasEmpty
     ? { ...group.localEnd, isOpen: () => true }
     : afterLocalLeases(group.localEnd, group.kv as KVServer);
+  // Tells the clerk why a call has no reply yet.
   const about = (): { name: string; trouble: string | null } => {
     const loading = node[Internal.loading];
     return { name: "this node", trouble: loading && stillLoading(loading) };
   };
+
   const facade = new ClerkFacade({
     name: KV_SERVICE,
+    // The two wrappers make calls fail, instead of being retried forever, once the store is closed or has failed.
     servers: [untilClosed(untilFailed(group, { ...end, about }), owner)],
     runtime,
     maxBytes: resolveLimits().maxClientFrameBytes,
     [Internal.readLocally]: new LocalReads(group, runtime, end.isOpen).answer,
   });
   facade.plain.useLocalLeases();
+
   stopAfterClosing(facade, runtime.clock, (limits) => {
     owner.isClosed = true;
     return node[Internal.prepareToClose](limits).then(() => node.close());

@@ -68,44 +68,63 @@ export function makeNode(options: NodeOptions): KvNode {
     );
   }
   configured(() => checkSettingNames("startNode", options, NODE_OPTIONS));
+
+  // `resolveNode` takes only the settings that a configuration file can hold. So drop the options that exist only in
+  // code. The node still gets them, through `options`.
   const {
     stateMachines = {},
     groupSettings = {},
-    services: _v,
-    maxRaftStates: _x,
+    services: _services,
+    maxRaftStates: _maxRaftStates,
     logMemoryBytes: _logMemoryBytes,
     awaitsShards: _awaitsShards,
-    openEtcdFront: _e,
+    openEtcdFront: _openEtcdFront,
     ...others
   } = options;
-  const { measure: _m, logger: _l, runtime: _r, disk: _d, sockets: _s, limits: _t, watch: _w, ...settings } = others;
+  const {
+    measure: _measure,
+    logger: _logger,
+    runtime: _runtime,
+    disk: _disk,
+    sockets: _sockets,
+    limits: _limits,
+    watch: _watch,
+    ...settings
+  } = others;
   const config = resolveNode(settings);
+
   for (const [group, machine] of Object.entries(stateMachines)) {
     if (typeof machine?.apply !== "function") throw mustBe(`stateMachines.${group}`, "a state machine", machine);
+    // `nameCheck` checks the form of the name, and `checkGroupName` that no other group has it. `configured` turns
+    // their errors into ConfigErrors.
     configured(() => checkGroupName(nameCheck(group, "stateMachines: group"), `stateMachines.${group}`, config.groups));
   }
   if (config.groups.length === 0 && Object.keys(stateMachines).length === 0) {
     throw new ConfigError("groups", "a node needs at least one group; name one in groups or stateMachines");
   }
   checkGroupSettings(groupSettings, Object.keys(stateMachines));
+
+  // Warn of unsafe settings.
   for (const field of config.exposed) {
     options.logger?.warn(
       { field },
       `every user of this machine can read the file that ${field} names; run chmod 600 on it`,
     );
   }
-  // Releases have accepted such a text as a secret, so it cannot be refused.
+  // The pattern finds a pair of secrets that was written as one string, such as '{"peer": "a", "client": "b"}'. Earlier
+  // releases have accepted that string as a single secret, so it gets a warning and not an error.
   if (typeof config.secret === "string" && /^\s*\{.*\b(peer|client)"?\s*:/s.test(config.secret)) {
     options.logger?.warn(
       { field: "secret" },
       'the secret looks like {"peer": ..., "client": ...}, but a secret file or a variable holds one secret, so the whole text counts as that; write the pair as "secret" in the configuration file',
     );
   }
-  const plaintext = plaintextWarning(config);
-  if (plaintext !== null) options.logger?.warn({ field: plaintext.field }, plaintext.message);
-  const plain = Object.entries(groupSettings).map(([group, each]) => [group, plainSettingsOf(group, each)] as const);
-  const logger = options.logger && { logger: auditingAtAnyLevel(options.logger) };
-  return new KvNode(config, { ...options, ...logger, groupSettings: Object.fromEntries(plain) });
+  const warning = plaintextWarning(config);
+  if (warning !== null) options.logger?.warn({ field: warning.field }, warning.message);
+
+  const copies = Object.entries(groupSettings).map(([group, each]) => [group, plainSettingsOf(group, each)] as const);
+  const loggerOption = options.logger && { logger: auditingAtAnyLevel(options.logger) };
+  return new KvNode(config, { ...options, ...loggerOption, groupSettings: Object.fromEntries(copies) });
 }
 
 /**
@@ -138,18 +157,20 @@ const GROUP_SETTINGS: readonly (keyof GroupSettings)[] = [
   "isOpen",
   "addsNoData",
 ];
-const NEAR_MAX_RULES = /^max[-_]?(rules?|(machine)?version)$/i;
+/** Matches the names that a program may write when it means `maxRules`, such as "max_rule" or "maxVersion". */
+const MAX_RULES_MISSPELLING = /^max[-_]?(rules?|(machine)?version)$/i;
 
 /**
- * Checks the names in `groupSettings`. It is strictest with `maxRules`, the cap on a group's state machine version:
- * that version never decreases, so an ignored cap could not be repaired later.
+ * Checks the names in `groupSettings`. There, `rules` means the version of a state machine, and `maxRules` is the
+ * highest version that its group may move to. The check is strictest with `maxRules`, because the version never
+ * decreases, so an ignored cap could not be repaired later.
  * @throws ConfigError
  */
 function checkGroupSettings(groupSettings: NonNullable<NodeOptions["groupSettings"]>, groups: readonly string[]): void {
   for (const [group, settings] of Object.entries(groupSettings)) {
     for (const name of Object.keys(settings ?? {})) {
       const field = `groupSettings.${group}.${name}`;
-      if (name !== "maxRules" && NEAR_MAX_RULES.test(name)) {
+      if (name !== "maxRules" && MAX_RULES_MISSPELLING.test(name)) {
         throw new ConfigError(field, `${field} is unknown; write maxRules`);
       }
       if (name === "maxRules" && !groups.includes(group)) {

@@ -2,6 +2,10 @@
 // directory, then starts the peer connections, the replicated groups, the listener, the etcd port and the HTTP server.
 // Last come the background tasks (tasks.ts), one of which asks the peers to admit the node. It stops the etcd port
 // first, while its calls can still finish, and the others in the opposite order.
+//
+// A group is a replicated log with its state machine. Besides the program's groups, a node runs the system group
+// (`USERS_GROUP`), which stores the users and the desired members: those that an operator wants the cluster to have.
+// Most parts get the `Assembly` itself, as `NodeParts`, and reach each other through it.
 
 import type { EventEmitter } from "node:events";
 
@@ -62,7 +66,10 @@ import { OwnClients } from "../parts/own-clients.js";
 import { isListed, startGroup } from "./start-group.js";
 import { startTask, tasksOf } from "./tasks.js";
 
-/** The share of a close's time that is kept for finishing the requests in flight. */
+/**
+ * The share of a close's time that is kept for finishing the requests in flight. Each slow step before that may use
+ * only the other 70 % of the time that is left when the step begins.
+ */
 const DRAIN_FRACTION = 0.3;
 const CLERK_CLOSE_MS = 500;
 /** How long a node waits for the cluster to accept the replacement of a peer that has asked for it. */
@@ -86,8 +93,10 @@ export class Assembly implements NodeParts {
   readonly users: UserStore | null;
   readonly credentials: NodeCredentials;
   readonly keyring: Keyring;
+  /** Changes secrets and certificates while the node runs. */
   readonly rotation: Rotation;
   readonly access: Access;
+  /** Changes the members of the cluster, through the system group. */
   readonly system: System;
   readonly backups: NodeBackups;
   readonly runtime: Runtime;
@@ -98,6 +107,8 @@ export class Assembly implements NodeParts {
   readonly goneFiles: GoneFiles = new GoneFiles(this, (error) => this.onFatal(error));
   readonly slowness: SlownessWatch;
   readonly startedAt: number;
+
+  // The groups. `start` fills both maps.
   readonly groups = new Map<string, Group>();
   /** The groups that a program sees: all but the system group of a cluster without authentication. */
   readonly listed = new Map<string, Group>();
@@ -106,16 +117,24 @@ export class Assembly implements NodeParts {
     () => this.#transport?.connections() ?? [],
     () => this.#transport && clusterStatus(this),
   );
+
+  /** Undefined until `start` has opened the data directory. */
   #peers: Peers | undefined;
+  // The getters `connectionBudget` and `clients` create these two on first use.
   #connectionBudget: ConnectionBudget | undefined;
   #ownClients: OwnClients | undefined;
+
+  /** Undefined if the node measures no latencies. */
   readonly metrics: NodeMetrics | undefined;
   /** Aborted by close(). */
   readonly #shutdown = new AbortController();
   readonly events: EventRelay;
+
+  // The node's three ports. Each is undefined until `start` has opened it, and stays so if the node has no such port.
   #transport: TransportServer | undefined;
   http: HttpServer | undefined;
   etcd: EtcdPort | undefined;
+
   #closing: Promise<void> | undefined;
 
   constructor(node: Facade, config: ResolvedNode, options: NodeOptions) {
@@ -126,6 +145,8 @@ export class Assembly implements NodeParts {
     this.runtime = options.runtime ?? realRuntime();
     refuseIfSimulated(this.runtime);
     this.logger = options.logger ?? silentLogger;
+
+    // The files.
     const directory = joinPath(config.dataDir, `node-${config.myid}`);
     this.files = new NodeFiles({
       config,
@@ -144,36 +165,45 @@ export class Assembly implements NodeParts {
       pings: () => this.peers.pings(),
     });
     this.startedAt = this.runtime.clock.now();
-    // Disconnects the callers of a user that has been changed or removed.
+
+    // The users. When one is changed or removed, `dismissals` disconnects its callers. It does so again when the
+    // overlap ends, in which the user's old secret still works. The users count as current only once no dismissal is
+    // pending.
     const dismissals = new Dismissals(this.runtime.clock, () => this.#transport);
     const isCurrent = (): boolean => !dismissals.arePending && this.groups.get(USERS_GROUP)?.service.isCurrent === true;
     const onUserChange = (name: string): void => {
       dismissals.add(name);
       this.rotation.afterOverlap(name, () => dismissals.add(name));
     };
-    const users = new SystemState(onUserChange, isCurrent);
-    this.users = config.secret === undefined && config.tls === undefined ? null : users;
-    this.stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
+    // The state machine of the system group. It extends `UserStore`, and so also serves as the store of users.
+    const systemState = new SystemState(onUserChange, isCurrent);
+    this.users = config.secret === undefined && config.tls === undefined ? null : systemState;
+    this.stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: systemState };
     this.credentials = new NodeCredentials(config, options, this.runtime.clock, this.logger);
     this.keyring = this.credentials.keyring;
     this.rotation = new Rotation(this, (keys) => shareRetiredKeys(this, keys));
-    this.system = new System(this, users);
-    this.access = new Access(users, this.runtime.clock, this.logger, () => node.users());
-    const { listed: groups, access, keyring, logger, runtime } = this;
+    this.system = new System(this, systemState);
+    this.access = new Access(systemState, this.runtime.clock, this.logger, () => node.users());
+
+    // The options of all connections, and the online backups.
+    const { listed, access, keyring, logger, runtime } = this;
     const { limits, sockets } = options;
     const memory = memoryFor(limits, runtime.heapBytes);
     this.transportOptions = { runtime, sockets, logger, limits, memory, keyring };
     this.backups = new NodeBackups({
       config,
       clusterIdentity: () => this.identity.clusterIdentity,
-      groups,
+      groups: listed,
       allGroups: this.groups,
       access,
       runtime,
       limits,
       peers: () => this.#peers,
     });
-    if (options.measure ?? (config.http ?? config.etcd) !== undefined) this.metrics = this.makeMetrics();
+
+    // By default, the node measures if it has an HTTP or etcd port, at which the metrics can be read.
+    const shouldMeasure = options.measure ?? (config.http ?? config.etcd) !== undefined;
+    if (shouldMeasure) this.metrics = this.makeMetrics();
     this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
   }
 
@@ -229,9 +259,12 @@ export class Assembly implements NodeParts {
     try {
       if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
       const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd, this.options.openEtcdFront));
+
+      // 1. Open the data directory, and prepare the connections to the peers.
       const identity = await files.openIdentity();
       this.#peers = new Peers(config, this.transportOptions, identity);
-      // An embedded store never changes its members, so it does not start the hidden system group, which records them.
+
+      // 2. Start the groups. An embedded store never changes its members, so it needs no hidden system group.
       const names = [...config.groups, ...Object.keys(this.stateMachines)].filter(
         (name) => hasPort || isListed(this, name),
       );
@@ -245,8 +278,11 @@ export class Assembly implements NodeParts {
       for (const [name, group] of this.groups) if (isListed(this, name)) this.listed.set(name, group);
       addServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
+      // Give each group the first members that the system group has recorded for it (membership/group-starts.ts).
       this.system.starts.update();
       this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
+
+      // 3. Prepare to join the cluster. `clientFlags` gives the flags with which a `kvraft` command reaches this node.
       const reports = hasPort ? MemoryReports.start(this) : null;
       const clientFlags = clientFlagsOf(this.options);
       const joining = new Joining({
@@ -255,55 +291,74 @@ export class Assembly implements NodeParts {
         peers: this.#peers,
         admission,
         cluster: this.#joiningCluster(),
-        clientFlags: clientFlags(true),
+        clientFlags: clientFlags(/* isLocal */ true),
         memory: memoryOf(config, this.runtime),
         measure: () => measureCapacity(config, this.runtime, files.reserve.disk, identity.directory),
         clock,
         logger,
       });
-      const waitFor = ({ host }: { host: string }) => ({ host, timeoutMs: config.resolveTimeout, clock, logger });
-      if (hasPort) this.#transport = await awaitName(waitFor(config.bind), () => listenFor(this, this.#node, joining));
-      // This port opens after the listener, whose handler for a full memory budget it extends.
+
+      // 4. Open the ports. `awaitName` retries while a port's host name does not resolve yet.
+      const dnsWaitOf = ({ host }: { host: string }) => ({ host, timeoutMs: config.resolveTimeout, clock, logger });
+      if (hasPort)
+        this.#transport = await awaitName(dnsWaitOf(config.bind), () => listenFor(this, this.#node, joining));
+      // The etcd port must open second. The listener sets the memory budget's `onFull` handler, and this port wraps it.
       if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
       if (config.http !== undefined) {
         const metrics = this.metrics ?? this.makeMetrics();
         const status = (): NodeStatus => this.#node.status();
         const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
-        const http = { ...config.http, names: hosts, status, ...clusterViews(this), clientFlags, metrics };
-        this.http = await awaitName(waitFor(http), () => serveHttp(http, this.connectionBudget.limits.handshakes));
+        const httpOptions = { ...config.http, names: hosts, status, ...clusterViews(this), clientFlags, metrics };
+        // The HTTP server gets as many connections as each port allows for callers that have not authenticated yet.
+        this.http = await awaitName(dnsWaitOf(httpOptions), () =>
+          serveHttp(httpOptions, this.connectionBudget.limits.handshakes),
+        );
       }
+
+      // 5. Start the background tasks.
       files.watch.start();
       const userTable = () => this.#node.userTable();
       for (const task of tasksOf(this, { hasPort, joining, reports, userTable })) if (task) startTask(task, this);
     } catch (error) {
+      // Stop whatever has started.
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
       await this.#stop(0);
       releaseMachines(this, this.groups.values());
+
+      // `#peers` is set right after the identity has been read. The advice below needs that identity.
       if (this.#peers === undefined) throw error;
+
+      // If the error is about damaged files, add how to save what is intact.
       const customGroups = Object.keys(this.options.stateMachines ?? {});
       const { directory, isAlone } = this.identity;
-      // If the settings name no peer but the members have changed, only the damaged logs could tell.
+      // The advice depends on whether other nodes have the data. That is unknown if the settings name no peer but the
+      // members have changed since, because the present members are recorded in the damaged logs.
       const peers = config.nodes.length > 1 ? "some" : isAlone ? "none" : "unknown";
       throw adviseSalvage(error, { directory, groups: config.groups, customGroups }, peers);
     }
+
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;
     const etcd = this.etcd && { etcd: this.etcd.url };
     this.logger.info({ node: this.id, address, ...etcd, groups: [...this.listed.keys()] }, "the node has started");
   }
 
+  /** Returns the replicated state that `Joining` reads and changes while it gets nodes admitted to the cluster. */
   #joiningCluster(): JoiningCluster {
     const { starts } = this.system;
     return {
       get logs() {
+        // A group has begun unless it still waits for its first members.
         return starts.begun.map(({ raft }) => raft);
       },
       groups: [...this.groups.keys()],
       version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
       reachedVersion: () => this.clusterView.reachedVersion(),
+      // `desired` returns the desired members that this node knows, and `hear` takes those that a peer has applied.
       desired: () => this.system.desired(),
       hear: (desired) => this.system.hear(desired),
+      // The leader cannot dial a joining node that has the leader's own id, so this node relays its question.
       probe: (node) => this.system.relay(node),
       replace: async (node) => {
         await this.#node.members.replace(node.id, node, { wait: false, timeoutMs: REPLACE_TIMEOUT_MS });
@@ -352,13 +407,16 @@ export class Assembly implements NodeParts {
     const { clock } = this.runtime;
     const end = clock.now() + timeoutMs;
     const left = (): number => Math.max(0, end - clock.now());
+
     if (this.etcd !== undefined) await this.etcd.close(Math.min(timeoutMs * DRAIN_FRACTION, CLERK_CLOSE_MS));
     await this.clients.close(Math.min(left(), CLERK_CLOSE_MS));
     await this.goneFiles.repairAtClose({ timeoutMs: left() * (1 - DRAIN_FRACTION) });
-    // A closing leader may spend 70 % of `closeTimeout` on its transfer.
+
+    // Hand over the groups that this node leads. Like the repair, this leaves `DRAIN_FRACTION` of the remaining time.
     const transferMs = left() * (1 - DRAIN_FRACTION);
     const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
     await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));
+
     await this.goneFiles.warnAtClose();
     await this.#stop(left(), diskTimeoutMs);
     this.logger.info({ node: this.id }, "the node has closed");
@@ -370,9 +428,11 @@ export class Assembly implements NodeParts {
     const drained = this.#transport?.close({ timeoutMs: drainMs });
     for (const group of this.groups.values()) group.kv?.releaseWatches();
     await drained;
+
     await this.http?.close();
     this.backups.close();
     this.access.close();
+
     const closing = [...this.groups.values()].map((group) => group.close(diskTimeoutMs));
     const results = await Promise.allSettled([...closing, this.files.close(closing, diskTimeoutMs)]);
     await this.#peers?.close();

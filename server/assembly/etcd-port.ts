@@ -1,5 +1,6 @@
 // Opens the port on which a node serves etcd's API. The module etcd/ implements that API, and is loaded only if
 // `etcdPort` is set. This file gives it what it needs from the node: the store, the members and the credentials.
+// The "front" is that module's server.
 
 import type { Front, HostMember } from "../../etcd/index.js";
 import type { KVServer } from "../../kvraft/internal.js";
@@ -34,37 +35,45 @@ type EtcdParts = StatusParts &
 /**
  * Loads the module etcd/. Loading blocks the event loop, so it comes before the node sets its timers. Returns a
  * function that opens the port once the groups and the listener are open, and that throws ListenError.
+ * The simulator passes `openSimulatedFront`, which replaces the module.
  * @throws UnsafeBindError
  */
 export async function loadEtcdPort(
   config: ResolvedNode,
   etcd: ResolvedEtcd,
-  simulated: NodeOptions["openEtcdFront"],
+  openSimulatedFront: NodeOptions["openEtcdFront"],
 ): Promise<(parts: EtcdParts) => Promise<EtcdPort>> {
   const { secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
   const hasTls = (config.etcdTls ?? config.tls) !== undefined;
   const { host, port } = etcd;
-  const mayBeReachable = hasTls || secret !== undefined || config.allowUnauthenticated;
-  if (!mayBeReachable && !LOOPBACK.test(host)) throw new UnsafeBindError(host);
-  const openFront = simulated ?? (await import("../../etcd/index.js")).openFront;
+  const allowsRemoteCallers = hasTls || secret !== undefined || config.allowUnauthenticated;
+  if (!allowsRemoteCallers && !LOOPBACK.test(host)) throw new UnsafeBindError(host);
+  const openFront = openSimulatedFront ?? (await import("../../etcd/index.js")).openFront;
+
   return async (parts) => {
     const { runtime, logger, identity } = parts;
     if (!supports(config.maxClusterVersion ?? Infinity, "etcdApi")) {
       const what = "etcdPort is set, but maxClusterVersion is 1: etcd's API refuses reads and writes";
       logger.warn({ node: parts.id }, `${what} until that setting is removed from all nodes`);
     }
+
+    // 1. Describe the members, for etcd's MemberList.
     const group = parts.group(etcd.group);
     const others = new EtcdMembers(parts.peers, group.name);
     const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, hasTls);
     const members = async (): Promise<HostMember[]> => {
       await others.refresh();
-      const urls = { ...others.urls, [parts.id]: urlOf(await opening) };
+      // This node's own URL needs the bound port, so it waits for the front that step 3 opens.
+      const urls = { ...others.urls, [parts.id]: urlOf(await frontOpened) };
+      // `complete` fills in the addresses that the committed member list lacks.
       const list = parts.peers.complete(group.raft.members().committed, parts.transport.advertised);
       return list.members.map(({ id, isVoter, address }) => {
         const peerUrl = address === "" ? undefined : `kvraft://${address}`;
         return { id, isVoter, peerUrl, clientUrl: urls[id] };
       });
     };
+
+    // 2. Collect what the front needs from the node.
     const server = group.kv as KVServer;
     const metrics = parts.metrics ?? parts.makeMetrics();
     const options = {
@@ -106,16 +115,24 @@ export async function loadEtcdPort(
       storeName: `${config.clusterId} ${group.name}`,
       instanceId: () => identity.instanceId ?? "",
     };
+
+    // 3. Open the front. `awaitName` retries while the host name does not resolve yet.
     const wait = { host, timeoutMs: config.resolveTimeout, clock: runtime.clock, logger };
-    const opening = awaitName(wait, () => openFront(options));
-    const front = await opening;
+    const frontOpened = awaitName(wait, () => openFront(options));
+    const front = await frontOpened;
+
+    // 4. The front does not serve a sharded group, and the group may become sharded at any time.
     const refuseIfSharded = (): void => {
       if (group.kv?.group.isSharded === true) front.refuseSharded();
     };
     group.onShards(refuseIfSharded);
     refuseIfSharded();
+
+    // 5. Return the port. In its status, `historyLimit` names the setting that limits the history: `historyRetention`
+    //    if
+    // that is set, and otherwise `maxHistoryBytes`. It is null if the history is kept until a client compacts it.
     const url = urlOf(front);
-    const sizeLimit = etcd.keepsHistory ? null : "maxHistoryBytes";
+    const sizeSettingName = etcd.keepsHistory ? null : "maxHistoryBytes";
     return {
       address: front.address,
       url,
@@ -127,7 +144,7 @@ export async function loadEtcdPort(
         watches: front.watches,
         compactRevision: Math.max(0, server.store.view.compacted),
         evictedRevisions: server.store.evictedRevisions,
-        historyLimit: etcd.retentionMs === undefined ? sizeLimit : "historyRetention",
+        historyLimit: etcd.retentionMs === undefined ? sizeSettingName : "historyRetention",
         calls: front.calls(),
         peerUrls: others.urls,
       }),

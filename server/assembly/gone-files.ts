@@ -1,7 +1,10 @@
 // A running node's reaction when another program deletes, moves or changes its data files, which
-// storage/directory/file-watch.ts detects. While its files are gone, the node suspends its groups. It keeps running,
-// because its memory may be the last copy of the data. A change to any other data file starts a scrub, which reads the
-// files back. The node then rewrites damaged ones from memory.
+// storage/directory/file-watch.ts detects. There are two cases:
+//
+// - The files are "gone" if an open log segment or a directory's lock is missing. The node then suspends its groups. It
+//   keeps running, because its memory may be the last copy of the data.
+// - A change to any other data file, such as a snapshot, starts a scrub, which reads the files back. The node then
+//   rewrites damaged ones from memory. The watch's `inventory` tracks these files, and exists only on the real disk.
 //
 // A closing node tries such a repair once within its timeout, and warns if the repair fails.
 
@@ -32,6 +35,7 @@ export class GoneFiles {
   /** The paths that the last check has found changed. */
   #suspects = new Set<string>();
   #scrubbing: Promise<void> | undefined;
+  /** Set once a repair at closing has timed out or was aborted, so that it is not tried again. */
   #hasGivenUp = false;
 
   /** `stop` fails the node, so that its supervisor starts it again. */
@@ -47,8 +51,12 @@ export class GoneFiles {
     await files.watch.check();
     const { error } = files.watch;
     if (this.#node.isClosing) return;
+
+    // `error` is set while the files are gone, and null while they are in place.
     if (error !== before) this.#onChange(error);
-    if (error === null && files.watch.inventory !== undefined) await this.#checkOthers();
+    if (error === null && files.watch.inventory !== undefined) await this.#scrubLastingChanges();
+
+    // With `replaceLostData`, once the files have been gone for `REPLACE_AFTER_MS`, stop to get a fresh copy.
     if (error === null || !config.replaceLostData || runtime.clock.now() < this.#goneAtMs + REPLACE_AFTER_MS) return;
     if (await this.#isMajorityHealthy()) this.#stop(new FilesGoneError(error.file, REPLACEMENT));
   }
@@ -58,17 +66,20 @@ export class GoneFiles {
     const { files, runtime } = this.#node;
     const { inventory, error } = files.watch;
     if (inventory === undefined || error !== null || this.#hasGivenUp) return;
+
     const ended = new AbortController();
     const { signal } = ended;
     const repair = async (): Promise<void> => {
-      // A string is the path of a segment or lock that is still missing, so nothing can be repaired.
-      if (typeof (await files.watch.relock()) === "string") return;
+      // Take lost locks again. If a segment or a lock is still missing after that, nothing can be repaired.
+      const missingPath = await files.watch.relock();
+      if (typeof missingPath === "string") return;
       await this.#scrubbing;
       const changed = await files.watch.findChanged();
       if (signal.aborted) return;
       await this.#scrub(changed);
       await poll(runtime.clock, { intervalMs: REPAIR_POLL_MS, signal }, () => !files.isRepairing);
     };
+
     const timeoutMs = Number.isFinite(limits.timeoutMs) ? (limits.timeoutMs as number) : REPAIR_MS;
     const repairing = repair().catch(
       reportTo({ logger: this.#node.logger }, "a repair before closing has failed", signal),
@@ -92,10 +103,10 @@ export class GoneFiles {
   }
 
   /**
-   * Scrubs the data files that two checks in a row have found changed. The scrub runs in the background, because its
-   * disk operations may wait until a later check finds missing files again.
+   * Scrubs the data files that two checks in a row have found changed. It does not await the scrub, which could
+   * deadlock: if the files go missing meanwhile, the scrub's disk operations wait until a later `check` sees them back.
    */
-  async #checkOthers(): Promise<void> {
+  async #scrubLastingChanges(): Promise<void> {
     if (this.#scrubbing !== undefined) return;
     const changed = await this.#node.files.watch.findChanged();
     const lasting = changed.filter(({ path }) => this.#suspects.has(path));
@@ -112,9 +123,12 @@ export class GoneFiles {
       const within = changed.filter(({ path }) => dirname(path) === directory);
       const paths = within.map(({ path }) => path);
       const group = [...groups.values()].find(({ name }) => files.realDirectoryOf(name) === directory);
-      const damaged = await (group?.integrity.scrubNow() ?? files.scrubIdentity());
+      // A directory of no group is the node's own, which holds its identity file, node.json.
+      const damagedCount = await (group?.integrity.scrubNow() ?? files.scrubIdentity());
+
+      // Make the watch accept each file as it is now, so that it does not report the same change again.
       for (const file of within) file.accept();
-      if (damaged === 0) continue;
+      if (damagedCount === 0) continue;
       const what = `${paths.join(", ")} was deleted or changed, and this node writes its data anew from memory`;
       this.#report("warn", `${what}; keep other programs out of its directory`);
     }
@@ -142,8 +156,11 @@ export class GoneFiles {
     }
   }
 
+  /** Whether every group has a leader, and its voters could elect one without this node. */
   async #isMajorityHealthy(): Promise<boolean> {
     const { electorates, leaderless } = healthOf(await clusterStatus(this.#node));
-    return leaderless.length === 0 && electorates.every((electorate) => canElect(electorate, [this.#node.id]));
+    return (
+      leaderless.length === 0 && electorates.every((electorate) => canElect(electorate, /* lost */ [this.#node.id]))
+    );
   }
 }

@@ -37,30 +37,41 @@ type ListenerParts = Pick<
 /** Opens a node's port, with the services of its groups and those of the node itself. */
 export function listenFor(parts: ListenerParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
   const { address, bind, myid, clusterId, engine, allowUnauthenticated } = parts.config;
-  const node = { peer: new Server(), client: new Server() };
-  for (const server of [node.peer, node.client]) {
+
+  // The RPC servers of the reserved group "node": one for peers and one for clients.
+  const servers = { peer: new Server(), client: new Server() };
+  for (const server of [servers.peer, servers.client]) {
     server.addService(makeNodeService(actions, parts.access, parts.rotation));
   }
-  for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
-  node.peer.addService(joining.service);
-  node.peer.addService(parts.files.space.service);
-  node.peer.addService(makePreferenceService(parts.groups));
-  node.peer.addService(makePeerService((...who) => joining.meet(...who)));
-  const { service: announcements, followers: observer } = parts.system.announcements;
-  for (const server of [node.peer, node.client]) server.addService(announcements);
-  node.client.addService(
+  for (const server of [servers.peer, servers.client]) server.addService(parts.backups.service);
+  servers.peer.addService(joining.service);
+  servers.peer.addService(parts.files.space.service);
+  servers.peer.addService(makePreferenceService(parts.groups));
+  servers.peer.addService(makePeerService((...who) => joining.meet(...who)));
+
+  // Clients learn of new members with a long poll. `followers` tracks those clients, and is unrelated to Raft's role.
+  const { service: announcements, followers: pollObserver } = parts.system.announcements;
+  for (const server of [servers.peer, servers.client]) server.addService(announcements);
+  servers.client.addService(
     makeMembersService(parts.peers, {
       clock: parts.runtime.clock,
       signal: parts.shutdown,
-      observer,
+      observer: pollObserver,
       clients: () => parts.connectionBudget.used,
     }),
   );
+
+  // `get` routes a call to any group. `keys` only supplies the names for the error about an unknown group, so it leaves
+  // out a hidden system group.
   const groups = {
-    get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),
+    get: (name: string) => (name === NODE_GROUP ? { servers } : parts.groups.get(name)),
     keys: () => [NODE_GROUP, ...parts.listed.keys()],
   };
-  const client = underCurrentUsers(explainingClosed(groupServices(groups, "client"), parts), parts.users, myid);
+
+  // The clients' services get two wrappers. The inner one improves an error. The outer one tells users to retry their
+  // calls to custom groups while this node's replica of the users lags.
+  const client = underCurrentUsers(explainPrivateGroups(groupServices(groups, "client"), parts), parts.users, myid);
+
   const { host, port } = address;
   return listen({
     ...bind,
@@ -72,7 +83,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     ...parts.transportOptions,
     connectionBudget: parts.connectionBudget,
     ...parts.peers.listenOptions,
-    users: parts.users === null ? undefined : usersOfPort(parts.users, observer),
+    users: parts.users === null ? undefined : usersOfPort(parts.users, pollObserver),
     // Without authentication every client is an operator, and a connection is no login.
     onLogin: parts.users === null ? undefined : (caller) => parts.access.audit.recordLogin(caller, "native"),
     server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },
@@ -81,18 +92,18 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
 }
 
 /**
- * Explains why a client cannot call one of the program's groups that is not open. The error reveals only the group's
- * name, which every client can list, and nothing of the services that peers may call.
+ * Wraps the clients' services to give a helpful error for a private group: a custom group without `isOpen`, which only
+ * nodes may call. The error reveals only the group's name, which every client can list, and nothing of its services.
  */
-function explainingClosed(services: Services, { options }: ListenerParts): Services {
+function explainPrivateGroups(services: Services, { options }: ListenerParts): Services {
   const { stateMachines = {}, groupSettings } = options;
-  const closed = Object.keys(stateMachines).filter((name) => !groupSettings?.[name]?.isOpen);
-  if (closed.length === 0) return services;
+  const privateGroups = Object.keys(stateMachines).filter((name) => !groupSettings?.[name]?.isOpen);
+  if (privateGroups.length === 0) return services;
   return {
     accept: (route) => {
       const handler = services.accept(route);
       if (!(handler instanceof RemoteError) || handler.code !== "UNKNOWN_SERVICE") return handler;
-      const name = closed.find((each) => route.startsWith(`${each}/${GROUP_SERVICE}.`));
+      const name = privateGroups.find((each) => route.startsWith(`${each}/${GROUP_SERVICE}.`));
       if (name === undefined) return handler;
       const remedy = `to let every client that may connect call it, set groupSettings.${name}.isOpen on all nodes`;
       return new RemoteError("UNKNOWN_SERVICE", `group "${name}" takes calls only from its nodes; ${remedy}`);

@@ -1,5 +1,9 @@
 // The server's side of the admin RPCs behind `KvClient` and the command line: status, leadership transfer, snapshots,
 // verification, users and members. Most errors are sent as data, so that their code reaches the client.
+//
+// `access.operate` (users/access.ts) checks that the caller is an operator, and then queues the command: operator
+// commands run one at a time, with a cooldown after each. A command that `isCheap` gets the shortest cooldown. One that
+// `isReplaceable` is superseded by a newer one, and so holds the queue for less time.
 
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { NotLeaderError } from "../../raft/internal.js";
@@ -40,12 +44,13 @@ export interface NodeActions {
   beginComparisons(): Promise<Record<string, number>>;
 }
 
+/** The fields that an RPC adds to a successful reply. */
+type ReplyFields = Omit<AdminReply & { ok: true }, "ok" | "status">;
+
 /** Creates the admin service, which checks the caller of each RPC and passes it on to the node. */
 export function makeNodeService(node: NodeActions, access: Access, rotation: Pick<Rotation, "overview">): Service {
-  const toReply = async (
-    group: string | null,
-    act: () => Promise<Omit<AdminReply & { ok: true }, "ok" | "status"> | void>,
-  ): Promise<AdminReply> => {
+  /** Runs `act`, and turns its result or its KvraftError into a reply. A NotLeaderError names the leader of `group`. */
+  const toReply = async (group: string | null, act: () => Promise<ReplyFields | void>): Promise<AdminReply> => {
     try {
       const result = (await act()) ?? {};
       return { ok: true, status: node.status(), ...result };
@@ -53,16 +58,20 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
       if (!(error instanceof KvraftError)) throw error;
       const leader = error instanceof NotLeaderError && group !== null ? node.leaderOf(group) : null;
       const { code, message } = error;
-      // A client of release 0.2.0 repeats a change of members until its timeout if it does not know the code.
+      // A client of release 0.2.0 repeats a change of members until its timeout if it does not know the code. So the
+      // newer code NODE_TOO_SMALL travels in `exactCode`, and `code` holds one that such a client knows.
       if (code === "NODE_TOO_SMALL") return { ok: false, code: "NODE_MISMATCH", exactCode: code, message, leader };
       return { ok: false, code, message, leader };
     }
   };
+
   return makeService(NODE_SERVICE, {
     Status: (): AdminReply => ({ ok: true, status: node.status() }),
     Transfer: (args: unknown, caller) => {
-      const [group, target] = parse(args);
+      const [group, target] = parseGroupAndNode(args);
       const what = `transfer leadership of group ${quote(group)} to ${target === null ? "another node" : `node ${target}`}`;
+      // Two optional arguments follow the group and the target: for a retry, the time since the first attempt ended,
+      // and the time that the client has left. Both are corrected for the wait in the queue.
       const [, , sentAgeMs, sentLeftMs] = args as unknown[];
       const act = (queuedMs: number): Promise<void> => {
         const ageMs = typeof sentAgeMs === "number" ? sentAgeMs + queuedMs : undefined;
@@ -72,7 +81,7 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
       return toReply(group, () => access.operate(caller, what, act, { isReplaceable: true }));
     },
     Snapshot: (args: unknown, caller) => {
-      const [group] = parse(args);
+      const [group] = parseGroupAndNode(args);
       return toReply(group, () =>
         access.operate(caller, `take a snapshot of group ${quote(group)}`, () => node.snapshot(group)),
       );
@@ -93,6 +102,7 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     Rights: (_args: unknown, caller) =>
       toReply(null, async () => ({
         readable: await access.readableBy(caller),
+        // A call from within this process has no `caller`, and may do everything.
         isOperator: !caller || access.isOperator(caller),
       })),
     ChangeMembers: (args: unknown, caller) => {
@@ -103,11 +113,12 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
       }));
     },
     AdmitGroup: (args: unknown, caller) => {
-      const [mapGroup, given, dryRun] = Array.isArray(args) ? (args as unknown[]) : [];
+      // `mapGroup` names the key/value group that holds the shard map. The second argument is the group that joins.
+      const [mapGroup, uncheckedGroup, dryRun] = Array.isArray(args) ? (args as unknown[]) : [];
       if (typeof mapGroup !== "string" || typeof dryRun !== "boolean") {
         throw new InvalidArgumentError("malformed request: expected a group name, a shard group and a boolean");
       }
-      const group = checkGroup(given);
+      const group = checkGroup(uncheckedGroup);
       const what = `${dryRun ? "check" : "admit"} shard group ${quote(group.name)} at ${clip(JSON.stringify(group.servers), 500)}`;
       // Operator commands run one at a time, and an admission waits for another cluster. So only an empty command takes
       // its turn in that queue, and the admission runs afterwards.
@@ -129,7 +140,7 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
   });
 }
 
-function parse(args: unknown): [group: string, node: number | null] {
+function parseGroupAndNode(args: unknown): [group: string, node: number | null] {
   const [group, node = null] = Array.isArray(args) ? (args as unknown[]) : [];
   if (typeof group !== "string" || !(node === null || Number.isSafeInteger(node))) {
     throw new InvalidArgumentError("malformed request: expected a group name, and a node id or null");
