@@ -5,7 +5,7 @@
 // The seeds are the addresses that the program has passed. An "end" is the RPC endpoint of one node. A `Deadline`
 // (client/deadline.ts) is a running timeout, and `deadline.step(ms)` starts a new one on the same clock. There are two
 // clocks: a timeout that the program gives to a call counts all time, but a default one stands still while this process
-// is paused, for example in a debugger.
+// is paused, for example while its event loop is blocked.
 
 import { Clerks, withDefaultTimeout, type Clerk } from "../kvraft/internal.js";
 import {

@@ -1,5 +1,8 @@
 // Starts this node's replica of one group, which is a replicated log with its state machine. assembly.ts calls it for
 // each group. It turns the node's settings, storage and peer connections into the options of `Group`.
+//
+// The founders are the cluster's first members. An incarnation is the random id of a node's data directory. An "end" is
+// the RPC endpoint of a peer.
 
 import { Internal } from "../../runtime/index.js";
 import type { Member } from "../../consensus/index.js";
@@ -36,22 +39,30 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   const { config, identity, options, peers, runtime } = node;
   const { guard, audit } = node.access;
   const stateMachine = node.stateMachines[group];
-  const listed = isListed(node, group);
+  const isVisible = isListed(node, group);
+
+  // `admission.end` adds the incarnations to each message. Messages go to the member's listed address. The last
+  // argument leads to the address that the node with this id has announced, and serves only a Paxos replica that
+  // catches up.
   const endOf = (member: Member): ClientEnd =>
     admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
-  // Whether this node is forbidden to begin the group with the cluster's first members (`identity.founders`).
+  // A group that is added after the members have changed must not begin with the founders, or two disjoint majorities
+  // could each start a log. The node is then "fenced" from doing so (membership/group-starts.ts).
   const isFenced = (): boolean => node.system.starts.isFenced(group);
+  // A leader that steps down for an operator or over its disk pauses `preferredLeaders` on all nodes, so that the next
+  // leader does not hand the group straight back.
   const announcePause = (): void => {
     for (const id of peers.ids) void peers.call(id, `${PREFERENCE_SERVICE}.Pause`, group);
   };
+
   const maxRaftState = options.maxRaftStates?.[group] ?? config.maxRaftState;
   const started = new Group({
     name: group,
     runtime,
     logger: node.logger,
-    listener: listed ? node.events : unlistedListener(node),
-    observer: listed ? node.metrics?.observerOf(group) : undefined,
-    watcher: listed ? options.watch?.(group) : undefined,
+    listener: isVisible ? node.events : unlistedListener(node),
+    observer: isVisible ? node.metrics?.observerOf(group) : undefined,
+    watcher: isVisible ? options.watch?.(group) : undefined,
     storage: node.files.storageOf(group),
     space: node.files.space,
     consensus: engineOptionsOf(config, runtime, resolveLimits(options.limits).maxFrameBytes, hasPort),
@@ -60,11 +71,11 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
       myid: node.id,
       ends: peers.endsOf(group),
       members: {
-        endOf: listed ? endOf : (member) => fromMembersVersion(node.clusterView, endOf(member)),
+        endOf: isVisible ? endOf : (member) => silentUntilMemberChanges(node.clusterView, endOf(member)),
         incarnation: identity.memberIncarnation,
-        // Whether the node must wait until a member list names its incarnation, the id of its data directory. This can
-        // be a function, because a node that replaces its lost data learns only from its peers whether it will be added
-        // again.
+        // A joining node does not campaign until a leader has added its incarnation. If that is known now, pass `true`.
+        // Otherwise pass a function, which the engine asks before each campaign: a node that replaces its lost data,
+        // for example, learns only later from its peers whether it must be added again.
         isJoining: needsListing(identity.state) || (() => needsListing(identity.state) || isFenced()),
       },
       admission,
@@ -81,6 +92,7 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
     },
     integrity: {
       intervalMs: config.verifyInterval,
+      // The identity file, node.json, belongs to no group. So the system group checks it when an operator verifies.
       ...(group === USERS_GROUP && { scrubOthers: () => node.files.scrubIdentity() }),
       copyFrom: (id, signal, store) => node.backups.copyOf(group, id, signal, store),
     },
@@ -91,15 +103,21 @@ export function startGroup(node: GroupParts, group: string, admission: Admission
   });
   started.raft[Internal.preferredLeaders] = config.preferredLeaders ?? [];
   if (options.awaitsShards === true) started.kv?.awaitShards();
-  const given = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
-  // A `maxRaftState` of -1 turns snapshots off. If none was given, a small store also takes early snapshots.
-  const isByDefault = (given ?? options.maxRaftState) === undefined;
-  const takesSnapshots = (given ?? maxRaftState) !== -1;
+
+  // `maxRaftState` is the log size that triggers a snapshot. A value for this group, in `groupSettings` or else in
+  // `maxRaftStates`, overrides the node's. -1 turns snapshots off. If the program has set none of these, a small store
+  // also takes snapshots before its log reaches the default size.
+  const groupMaxRaftState = options.groupSettings?.[group]?.maxRaftState ?? options.maxRaftStates?.[group];
+  const takesEarlySnapshots = (groupMaxRaftState ?? options.maxRaftState) === undefined;
+  const takesSnapshots = (groupMaxRaftState ?? maxRaftState) !== -1;
   warnOfMachine(node, started, takesSnapshots);
-  return node.files.adopt(started, takesSnapshots, isByDefault);
+  return node.files.adopt(started, takesSnapshots, takesEarlySnapshots);
 }
 
-/** Returns the view of an embedded store, which rests at an older cluster version, and has no peers to wait for. */
+/**
+ * Returns what the groups of an embedded store know of their cluster. The store has no peers to wait for, and it stays
+ * at `RESTING_CLUSTER_VERSION` until a call needs a newer cluster version.
+ */
 function embeddedView(view: ClusterView): ClusterView {
   return {
     isNew: () => view.isNew(),
@@ -112,22 +130,25 @@ function embeddedView(view: ClusterView): ClusterView {
  * Drops the calls of the hidden system group until the cluster version supports changes of members. Before that, a peer
  * may run a release without the group.
  */
-function fromMembersVersion(view: ClusterView, end: ClientEnd): ClientEnd {
-  const isAwake = (): boolean => supports(view.reachedVersion(), "memberChanges");
-  return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };
+function silentUntilMemberChanges(view: ClusterView, end: ClientEnd): ClientEnd {
+  const isSupported = (): boolean => supports(view.reachedVersion(), "memberChanges");
+  return {
+    ...end,
+    call: (method, args, hint) => (isSupported() ? end.call(method, args, hint) : Promise.resolve(null)),
+  };
 }
 
 /**
  * Returns the listener of the hidden system group. A program gets only the event of that group's failure, and only if
  * no listed group has failed with the same error.
  */
-function unlistedListener({ events, listed }: GroupParts): GroupListener {
+function unlistedListener({ events, listed: listedGroups }: GroupParts): GroupListener {
   return {
     onElection: () => {},
     onLeader: () => {},
     onSnapshot: () => {},
     onFailure: (group, error) => {
-      if (![...listed.values()].some(({ failure }) => failure === error)) events.onFailure(group, error);
+      if (![...listedGroups.values()].some(({ failure }) => failure === error)) events.onFailure(group, error);
     },
   };
 }

@@ -34,10 +34,11 @@ export interface Task {
 
 /** Runs a task until it finishes or the node closes. */
 export function startTask(task: Task, node: Pick<NodeParts, "runtime" | "logger" | "shutdown">): void {
-  // Node warns of a leak if more than ten sleeps share a signal.
+  // Each task gets its own signal, because Node.js warns of a leak if more than ten sleeps share one.
   const stop = new AbortController();
   const { signal } = stop;
   onAbort(node.shutdown, () => stop.abort());
+
   const onError = task.onFatal ?? reportTo(node, `${task.name} has failed`);
   const runOnce = async (): Promise<unknown> => await task.run(signal);
   const report = (error: unknown): void => {
@@ -45,9 +46,14 @@ export function startTask(task: Task, node: Pick<NodeParts, "runtime" | "logger"
   };
   const repeat = async (everyMs: number): Promise<void> => {
     if (everyMs <= 0) return;
-    while (!signal.aborted) await node.runtime.clock.sleep(everyMs, signal).then(runOnce).catch(report);
+    while (!signal.aborted) {
+      // A run that fails is reported, and the loop goes on.
+      await node.runtime.clock.sleep(everyMs, signal).then(runOnce).catch(report);
+    }
   };
-  (task.everyMs === undefined ? runOnce() : repeat(task.everyMs)).catch(report);
+
+  const running = task.everyMs === undefined ? runOnce() : repeat(task.everyMs);
+  running.catch(report);
 }
 
 interface TaskParts extends NodeParts {
@@ -57,7 +63,9 @@ interface TaskParts extends NodeParts {
   onFatal(cause: unknown): void;
 }
 
-interface Start {
+/** What the tasks need from `Assembly.start`, besides the node's parts. */
+interface TaskInputs {
+  /** False for the node of an embedded store, which has neither peers nor remote clients. */
   readonly hasPort: boolean;
   readonly joining: Joining;
   readonly reports: MemoryReports | null;
@@ -67,16 +75,18 @@ interface Start {
 /**
  * Returns the node's background tasks, in the order in which they start. A reaction to an event, such as the rebuild of
  * a diverged replica, is not listed: it starts with the event, and shares only the policy for errors, `reportTo`.
+ * A falsy element stands for a task that this node does not need.
  */
-export function tasksOf(node: TaskParts, start: Start): (Task | false | null | undefined)[] {
-  const { hasPort, joining, reports, userTable } = start;
+export function tasksOf(node: TaskParts, inputs: TaskInputs): (Task | false | null | undefined)[] {
+  const { hasPort, joining, reports, userTable } = inputs;
   const { config, etcd, files, runtime, system, users } = node;
   const { isPersistent } = node.identity;
   const tls = config.tls ?? config.etcdTls;
   const onFatal = (error: unknown): void => node.onFatal(error);
-  const stored = isPersistent ? [...node.groups.values()] : [];
+  const groupsOnDisk = isPersistent ? [...node.groups.values()] : [];
   const { preferredLeaders = [] } = config;
-  const yielding = prefersOthers(node.id, preferredLeaders) ? [...node.groups.values()] : [];
+  const groupsToHandOver = prefersOthers(node.id, preferredLeaders) ? [...node.groups.values()] : [];
+
   return [
     ...Array.from(node.groups.values(), ({ name, integrity }) => ({
       name: `comparing the replicas of group ${name}`,
@@ -86,7 +96,7 @@ export function tasksOf(node: TaskParts, start: Start): (Task | false | null | u
     hasPort && { name: "checking the node's own name", run: () => logLoopbackWarning(node, node.logger) },
     etcd && { name: "warming up the etcd port", run: etcd.warmUp },
     etcd && { name: "automatic compaction", run: etcd.compactPeriodically },
-    ...stored.flatMap(({ name, checkDisk, integrity }) => [
+    ...groupsOnDisk.flatMap(({ name, checkDisk, integrity }) => [
       { name: `watching the disk of group ${name}`, run: checkDisk, everyMs: DISK_CHECK_MS },
       { name: `scrubbing group ${name}`, run: () => integrity.scrub(), everyMs: config.verifyInterval },
     ]),
@@ -94,6 +104,7 @@ export function tasksOf(node: TaskParts, start: Start): (Task | false | null | u
     hasPort && { name: "beginning a group", run: () => system.starts.check(), everyMs: GROUP_START_CHECK_MS },
     reports && { name: "learning the members' memory", run: () => reports.poll(), everyMs: MEMORY_POLL_MS },
     { name: "changing the members", run: (signal) => system.start(signal), onFatal },
+    // After a change of the nodes' secret, users still recognize a node by the old secret's keys (users/rotation.ts).
     hasPort && { name: "storing the previous secret's keys", run: () => node.rotation.start() },
     tls && { name: "checking the certificates", run: () => node.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
     hasPort && { name: "moving shards", run: () => startMovers(node, userTable) },
@@ -107,7 +118,7 @@ export function tasksOf(node: TaskParts, start: Start): (Task | false | null | u
       run: () => node.slowness.check(),
       everyMs: SLOWNESS_CHECK_MS,
     },
-    ...yielding.map(({ name, preference }) => ({
+    ...groupsToHandOver.map(({ name, preference }) => ({
       name: `handing group ${name} to a preferred leader`,
       run: () => preference.check(preferredLeaders, (id) => node.peers.statusOf(id)),
       everyMs: PREFERENCE_CHECK_MS,

@@ -3,6 +3,10 @@
 //
 // A node does not know which of its last entries were committed, so all of them are taken. That keeps every
 // acknowledged write that reached this node, and possibly writes whose clients got no reply.
+//
+// Damaged files fail the backup, unless it is a salvage. A salvage saves what is intact, and describes each loss in the
+// backup's header. The node's own file, node.json, names its cluster and records which log files each group should
+// have.
 
 import { readdir } from "node:fs/promises";
 import { basename } from "node:path";
@@ -70,11 +74,12 @@ interface NodeFile extends Pick<Content, "groups" | "salts" | "ends"> {
 const NODE_FILE = "node.json";
 /** Format 2 is that of a restored cluster. It only adds the id of the instance. */
 const NODE_FORMATS: readonly unknown[] = [1, 2];
+/** A salvage uses this in place of a node.json that is missing or damaged. */
 const UNKNOWN_NODE: NodeFile = { format: 1, clusterId: "kvraft" };
-const HOPELESS = "Nothing can be salvaged; keep the directory, and use another node or an earlier backup";
+const NOTHING_TO_SALVAGE = "Nothing can be salvaged; keep the directory, and use another node or an earlier backup";
 /** The bytes of a group that stay in memory after they have been checked. The rest is read again when it is written. */
 const MEMORY_BYTES = 1 << 20;
-const names = listOf(nonEmpty, "group names");
+const checkGroupNames = listOf(nonEmpty, "group names");
 
 /**
  * Streams a backup from a stopped node's directory, `DATA_DIR/node-ID`, and changes nothing there. **Acknowledged
@@ -98,40 +103,56 @@ export function backupFromDirectory(dir: string, options: DirectoryBackupOptions
   const { salvage = false, onLoss } = options;
   boolean(salvage, "salvage");
   if (onLoss !== undefined && typeof onLoss !== "function") throw mustBe("onLoss", "a function", onLoss);
+
   const kinds = new Map<string, GroupKind>();
-  for (const name of names(options.groups ?? [DEFAULT_GROUP], "groups")) kinds.set(name, "kv");
-  for (const name of names(options.customGroups ?? [], "customGroups")) kinds.set(name, "custom");
+  for (const name of checkGroupNames(options.groups ?? [DEFAULT_GROUP], "groups")) kinds.set(name, "kv");
+  for (const name of checkGroupNames(options.customGroups ?? [], "customGroups")) kinds.set(name, "custom");
   kinds.set(USERS_GROUP, "system");
+
   const dirs = [nonEmpty(dir, "dir"), ...listOf(nonEmpty, "directories")(options.shardDirs ?? [], "shardDirs")];
   return writeBackup(partsOf(dirs, kinds, options, progressOf(options)));
 }
 
+/** Yields the parts of the backup (format.ts). Each of `dirs` is a node of another cluster. */
 async function* partsOf(
   dirs: readonly string[],
   kinds: ReadonlyMap<string, GroupKind>,
   options: DirectoryBackupOptions,
   progress: ReturnType<typeof progressOf>,
 ): AsyncGenerator<BackupPart> {
-  let cancelled = refusal("backup", options);
-  const check = (): void => {
-    if (cancelled !== undefined) throw cancelled;
+  // Set once the caller's timeout has passed or its signal has fired. `refusal` finds out if that is so from the start.
+  let cancelError = refusal("backup", options);
+  const checkCancelled = (): void => {
+    if (cancelError !== undefined) throw cancelError;
   };
-  check();
-  const stopWatching = watchDeadline(realRuntime().clock, "backup", options, (limit) => (cancelled = limit(false)));
+  checkCancelled();
+  const stopWatching = watchDeadline(
+    realRuntime().clock,
+    "backup",
+    options,
+    (makeError) => (cancelError = makeError(/* maybeApplied */ false)),
+  );
+
   const opened: OpenedState[] = [];
   try {
     // All groups are read first, so that a damaged one is reported before any byte is written.
     const clusters: StoredCluster[] = [];
-    for (const dir of dirs) clusters.push(await readCluster(dir, kinds, check, options.salvage === true, opened));
-    const losses = clusters.flatMap(({ groups, ownLoss = [] }) => [...ownLoss, ...groups.flatMap(lossOf)]);
+    for (const dir of dirs)
+      clusters.push(await readCluster(dir, kinds, checkCancelled, options.salvage === true, opened));
+    const losses = clusters.flatMap(({ groups, ownLoss: nodeLosses = [] }) => [
+      ...nodeLosses,
+      ...groups.flatMap(lossOf),
+    ]);
     for (const loss of losses) options.onLoss?.(loss);
-    const total = clusters
+
+    const totalBytes = clusters
       .flatMap(({ groups }) => groups)
       .reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
-    const about = { createdAtMs: Date.now(), source: "directory", release: RELEASE } as const;
+    const commonFields = { createdAtMs: Date.now(), source: "directory", release: RELEASE } as const;
     for (const [i, { clusterId, clusterIdentity, engine, groups }] of clusters.entries()) {
+      // Each cluster has a header. Only the first one lists the losses, and has `isSharded` if more clusters follow.
       const header = {
-        ...about,
+        ...commonFields,
         clusterId,
         ...(clusterIdentity && { clusterIdentity }),
         engine,
@@ -139,21 +160,23 @@ async function* partsOf(
         groups: groups.map(({ name }) => name),
       };
       yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
+
       for (const { name, snapshot, entries, files } of groups) {
         const index = snapshot?.index ?? 0;
         // The first field of a snapshot's metadata is its term or ballot.
         const term = (snapshot?.about[0] as number | undefined) ?? 0;
         const group = { name, kind: kinds.get(name) as GroupKind, index, term };
-        let next = index + 1;
+
+        let nextIndex = index + 1;
         for await (const part of partsOfGroup({ ...group, snapshot: snapshot?.data ?? null, entries })) {
-          check();
-          if (part.type === "snapshot") progress(name, part.bytes.length, total);
+          checkCancelled();
+          if (part.type === "snapshot") progress(name, part.bytes.length, totalBytes);
           if (part.type !== "entries") {
             yield part;
           } else {
-            progress(name, bytesOf(part.entries), total);
-            yield { ...part, entries: await withData(part.entries, next, files) };
-            next += part.entries.length;
+            progress(name, bytesOf(part.entries), totalBytes);
+            yield { ...part, entries: await withData(part.entries, nextIndex, files) };
+            nextIndex += part.entries.length;
           }
         }
       }
@@ -180,8 +203,8 @@ interface StoredCluster {
   readonly engine: EngineName;
   readonly groups: StoredGroup[];
   /**
-   * Describes the problems other than damaged logs that a salvage has accepted: a lost node.json, and replicas that had
-   * diverged.
+   * The losses of the node as a whole, as messages: a lost node.json, and replicas that had diverged from the other
+   * nodes. Only a salvage has any. Damaged logs are in each group's `damage` instead.
    */
   readonly ownLoss?: readonly string[];
 }
@@ -206,46 +229,59 @@ function lossOf(group: StoredGroup): string[] {
   return [`${what}: ${damage.file} is damaged at byte ${damage.offset} (${damage.reason})${advice}`];
 }
 
+/** Reads all groups of one node. It adds the files that it leaves open to `opened`, for the caller to close. */
 async function readCluster(
   given: string,
   kinds: ReadonlyMap<string, GroupKind>,
-  check: () => void,
-  salvages: boolean,
+  checkCancelled: () => void,
+  isSalvage: boolean,
   opened: OpenedState[],
 ): Promise<StoredCluster> {
   const dir = await nodeDirectory(given);
-  const found = await readNodeFile(dir, salvages);
-  const node = found ?? UNKNOWN_NODE;
+  const nodeFile = await readNodeFile(dir, isSalvage);
+  const node = nodeFile ?? UNKNOWN_NODE;
+  // If node.json is lost, the loop below corrects this when it meets a log of Paxos.
   let engine = (node.engine ?? "raft") as EngineName;
+  // Converts a stored state in an older format.
   const upgrade = (old: StoredState): StoredState => engines[engine].upgrade(old, node.nodes ?? []);
+
   const groups: StoredGroup[] = [];
-  const { present, lost } = await groupsIn(dir, node, kinds, salvages);
+  const { present, lost } = await groupsIn(dir, node, kinds, isSalvage);
   for (const name of lost) {
     const damage = new CorruptLogError(joinPath(dir, name), 0, "all its files are missing");
     groups.push({ name, snapshot: null, entries: [], damage });
   }
-  const advise = (error: unknown): never => {
-    throw withAdvice(error, () => (salvages ? HOPELESS : salvageAdvice(dir, kinds)));
+
+  const throwWithAdvice = (error: unknown): never => {
+    throw withAdvice(error, () => (isSalvage ? NOTHING_TO_SALVAGE : salvageAdvice(dir, kinds)));
   };
-  const doubts: string[] = [];
+  const divergences: string[] = [];
   for (const name of present) {
-    check();
+    checkCancelled();
     if ((await list(joinPath(dir, name))).includes(DIVERGED_FILE)) {
       const what = `group "${name}" in ${dir} had diverged from the other nodes, so its state may be wrong`;
-      if (!salvages) throw new WrongDirectoryError(`${what}; use another node, or add --salvage to save it anyway`);
-      doubts.push(what);
+      if (!isSalvage) throw new WrongDirectoryError(`${what}; use another node, or add --salvage to save it anyway`);
+      divergences.push(what);
     }
+
     let damage: CorruptLogError | undefined;
     const onDamage = (error: CorruptLogError): void => void (damage = error);
     const path = joinPath(dir, name);
+    // What node.json records about the newest log file, by which storage notices if that file is missing.
     const witness = witnessIn(node, name);
-    const files = salvages
+
+    // A normal backup opens the files, and leaves large data on disk until it is written. A salvage opens none, and
+    // instead reads everything before the first damage into memory with `readStored`.
+    const files = isSalvage
       ? undefined
-      : await openStored(path, upgrade, witness, pagingOptionsOf(MEMORY_BYTES, true)).catch(advise);
+      : await openStored(path, upgrade, witness, pagingOptionsOf(MEMORY_BYTES, /* streamsSnapshot */ true)).catch(
+          throwWithAdvice,
+        );
     if (files !== undefined) opened.push(files);
-    const state = files?.state ?? (await readStored(path, upgrade, witness, onDamage).catch(advise));
-    // Only the hard state of Paxos has three fields.
-    if (found === null && state.head?.length === 3) engine = "paxos";
+    const state = files?.state ?? (await readStored(path, upgrade, witness, onDamage).catch(throwWithAdvice));
+
+    // `head` is the stored hard state. Only that of Paxos has three fields.
+    if (nodeFile === null && state.head?.length === 3) engine = "paxos";
     groups.push({
       name,
       snapshot: state.snapshot,
@@ -254,18 +290,21 @@ async function readCluster(
       damage,
     });
   }
+
   // An empty backup must not look like a success.
-  const stores = groups.filter(({ name }) => name !== USERS_GROUP);
+  const dataGroups = groups.filter(({ name }) => name !== USERS_GROUP);
   const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
-  if (stores.length > 0 && stores.every(isLost)) throw withAdvice(stores[0]?.damage, () => HOPELESS);
-  const unknown = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
-  const ownLoss = found === null ? [`${joinPath(dir, NODE_FILE)} is missing or damaged: ${unknown}`] : [];
+  if (dataGroups.length > 0 && dataGroups.every(isLost))
+    throw withAdvice(dataGroups[0]?.damage, () => NOTHING_TO_SALVAGE);
+
+  const consequence = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
+  const nodeFileLosses = nodeFile === null ? [`${joinPath(dir, NODE_FILE)} is missing or damaged: ${consequence}`] : [];
   return {
     clusterId: node.clusterId,
     clusterIdentity: node.clusterIdentity,
     engine,
     groups,
-    ownLoss: [...ownLoss, ...doubts],
+    ownLoss: [...nodeFileLosses, ...divergences],
   };
 }
 
@@ -286,7 +325,8 @@ function withoutStale(state: StoredState): StoredState {
 }
 
 /**
- * Returns the log up to its first hole. Only Paxos has holes, and an entry behind one may depend on the missing entry.
+ * Returns the log up to its first hole. Only Paxos has holes, and an entry after a hole may depend on the missing
+ * entry.
  */
 function entriesOf({ rows }: Pick<StoredState, "rows">): BackupEntry[] {
   const hole = rows.findIndex((row) => row === undefined);
@@ -320,8 +360,8 @@ async function nodeDirectory(dir: string): Promise<string> {
   throw new ConfigError("dir", `${dir} holds several nodes (${nodes.join(", ")}); ${advice}`);
 }
 
-/** With `salvages`, it resolves to null if the file is missing or damaged. */
-async function readNodeFile(dir: string, salvages: boolean): Promise<NodeFile | null> {
+/** With `isSalvage`, it resolves to null if the file is missing or damaged. */
+async function readNodeFile(dir: string, isSalvage: boolean): Promise<NodeFile | null> {
   const file = joinPath(dir, NODE_FILE);
   const node = await retrying
     .readFile(file)
@@ -332,7 +372,7 @@ async function readNodeFile(dir: string, salvages: boolean): Promise<NodeFile | 
     throw new WrongDirectoryError(`${dir} holds an unfinished restore; run kvraft restore again`);
   }
   if (typeof node?.clusterId !== "string" || !Object.hasOwn(engines, node.engine ?? "raft")) {
-    if (salvages) return null;
+    if (isSalvage) return null;
     throw new WrongDirectoryError(`${file} is missing or damaged; use another node, or add --salvage`);
   }
   if (NODE_FORMATS.includes(node.format)) return node;
@@ -340,14 +380,16 @@ async function readNodeFile(dir: string, salvages: boolean): Promise<NodeFile | 
 }
 
 /**
- * Returns the groups that have data, and those that had some. @throws if one is of an unknown kind, or is lost without
- * `salvages`.
+ * Returns the groups that have a log or a snapshot in `dir` as `present`, and the others that node.json lists as
+ * `lost`.
+ * @throws WrongDirectoryError if no group is present, or if one is lost and this is no salvage; ConfigError if `kinds`
+ * lacks one of the groups
  */
 async function groupsIn(
   dir: string,
   node: NodeFile,
   kinds: ReadonlyMap<string, GroupKind>,
-  salvages: boolean,
+  isSalvage: boolean,
 ): Promise<{ present: string[]; lost: string[] }> {
   const groups: string[] = [];
   for (const name of await list(dir)) {
@@ -356,12 +398,15 @@ async function groupsIn(
     const files = await list(joinPath(dir, name)).catch((error: unknown) => (isKnown ? Promise.reject(error) : []));
     if (files.some((file) => /^(wal|snapshot)-\d/.test(file))) groups.push(name);
   }
+
   const lost = Object.keys(node.groups ?? {}).filter((name) => !groups.includes(name));
-  if (groups.length === 0 || (lost.length > 0 && !salvages)) {
+  if (groups.length === 0 || (lost.length > 0 && !isSalvage)) {
+    // The message names the first lost group, if there is one. It suggests a salvage only if a group is left to save.
     const what = lost.length === 0 ? "holds no log" : `has lost the log of group "${lost[0]}"`;
     const salvage = groups.length === 0 ? "" : ", or add --salvage to save the other groups";
     throw new WrongDirectoryError(`${dir} ${what}; use the directory of another node${salvage}`);
   }
+
   const unknown = [...groups, ...lost].filter((name) => !kinds.has(name));
   if (unknown.length === 0) return { present: groups, lost };
   const advice = "name key/value groups in groups (--groups), and the others in customGroups (--custom-groups)";

@@ -40,7 +40,10 @@ export interface EtcdContents {
   readonly roles: readonly string[];
   /** The size of the keys and leases, as `maxStateBytes` counts it. */
   readonly stateBytes: number;
-  /** The least memory and V8 heap with which the default limits of a node with one group allow that state. */
+  /**
+   * The memory and the V8 heap that a node with one group needs for these data. A node derives its default limits from
+   * both, so with less it would find the data too large.
+   */
   readonly needs: { readonly memoryBytes: number; readonly heapBytes: number };
   readonly largestValueBytes: number;
   /** The keys above 8 KiB, which etcd's port can read and delete, but not put. */
@@ -65,12 +68,16 @@ export function limitsOfNode(
   return stateLimitsOf({ groups: [DEFAULT_GROUP], maxMemoryBytes, ...defaults, ...unset }, machine);
 }
 
-function leastBytes(isEnough: (bytes: number) => boolean): number {
+function smallestSufficientBytes(isEnough: (bytes: number) => boolean): number {
   let bytes = MIN_NEEDED_BYTES;
   while (!isEnough(bytes)) bytes += STEP_BYTES;
   return bytes;
 }
 
+/**
+ * Describes a file that has been read. `rightsOf` converts etcd's permissions on key ranges into the closest rights on
+ * key prefixes. The caller passes it in, because the module etcd/ is loaded only on demand.
+ */
 export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRights): EtcdContents {
   const { file, auth, state, revision, largestValueBytes, keysWithLostLease } = database;
   return {
@@ -87,9 +94,11 @@ export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRig
     roles: [...auth.roles.keys()],
     stateBytes: state.bytes,
     needs: {
-      memoryBytes: leastBytes((bytes) => limitsOfNode(bytes, {}).stateBytes >= state.bytes),
+      memoryBytes: smallestSufficientBytes((bytes) => limitsOfNode(bytes, {}).stateBytes >= state.bytes),
       // If the memory is not known, the heap alone limits the state.
-      heapBytes: leastBytes((heapBytes) => limitsOfNode(undefined, { heapBytes }).stateBytes >= state.heapBytes),
+      heapBytes: smallestSufficientBytes(
+        (heapBytes) => limitsOfNode(undefined, { heapBytes }).stateBytes >= state.heapBytes,
+      ),
     },
     largestValueBytes,
     longKeys: database.longKeys.map(({ key }) => ({
@@ -100,25 +109,31 @@ export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRig
   };
 }
 
+/** Returns the command that creates the kvraft user closest to a user of etcd, and notes on how the two differ. */
 function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick<EtcdUser, "commands" | "notes"> {
-  const without = (note: string): Pick<EtcdUser, "commands" | "notes"> => ({ commands: [], notes: [note] });
-  if (name === ROOT) return without("needs no user, and logs in with the nodes' secret as its password");
+  const noCommand = (note: string): Pick<EtcdUser, "commands" | "notes"> => ({ commands: [], notes: [note] });
+  if (name === ROOT) return noCommand("needs no user, and logs in with the nodes' secret as its password");
   if (name === DEFAULT_USER) {
-    return without("this name stands for every caller without a user; add it under another one");
+    return noCommand("this name stands for every caller without a user; add it under another one");
   }
   if (!USER_NAME.test(name) || name.startsWith("-")) {
-    return without('add it under a name of up to 64 letters, digits, ".", "_", "@" and "-"');
+    return noCommand('add it under a name of up to 64 letters, digits, ".", "_", "@" and "-"');
   }
+
   const add = (...flags: string[]): string => shell`kvraft user add ${name} ${flags}`;
   if (isRoot) return { commands: [add("--all", "--role", "operator")], notes: [] };
 
+  // kvraft grants rights only on prefixes that are text. So a right on a single key widens to a prefix, and a range
+  // that no such prefix describes, such as "a" to "m", is left out.
   const notes = new Set<string>();
   const quoted = (key: string): string => JSON.stringify(key.slice(0, SHOWN_KEY_BYTES));
   for (const key of rights.widened) notes.add(`gains the keys that begin with ${quoted(key)}, which was a single key`);
   for (const [start, end] of rights.omitted) {
     notes.add(`lacks the range from ${quoted(start)} to ${quoted(end)}, which is no prefix of text`);
   }
+
   const flagsOf = (right: "read" | "write"): string[] => {
+    // The empty prefix covers all keys.
     if (rights[right][0] === "") return [`--${right}-all`];
     // The flag splits at commas and drops the blanks after them, and a terminal does not show control characters.
     const fits = (prefix: string): boolean => prefix.length <= MAX_PREFIX_LENGTH && !/^\s|[,\p{C}]/u.test(prefix);

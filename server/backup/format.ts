@@ -4,12 +4,15 @@
 //   part       type 1 | number 4 | length 4 | crc 4 | payload | crc 4
 //   order      header, then for each group: group, snapshot..., entries...; then the end mark
 //
-// Format 2 is that of a sharded store. It repeats the header and the groups for each further cluster. Other backups
-// have format 1. A payload's CRC continues that of the previous one, so a part from another backup does not fit in
-// either.
+// The magic is "KVRAFTBK". Parts are numbered from 0, and no bytes may follow the end mark.
 //
-// The magic is "KVRAFTBK", and each other checksum covers the fields before it. Parts are numbered from 0. In format 2
-// the first header has `isSharded`. No bytes may follow the end mark. The types and their payloads are:
+// The version is the format. A backup of one cluster has format 1. A sharded store has format 2: its first header has
+// `isSharded`, and a header and its groups follow for each further cluster.
+//
+// The CRC of the preamble, and the first CRC of a part, cover the fields before them. The CRC after a payload continues
+// that of the previous payload, so a part from another backup is detected even if it has the right number.
+//
+// The types of parts and their payloads are:
 //
 //   1 header     a MessagePack map: createdAtMs, source ("online" or "directory"), release, clusterId, clusterIdentity
 //                if there is one, engine, the names in groups, and losses if the backup was salvaged
@@ -31,8 +34,9 @@ import {
 import { extendChecksum } from "../../storage/index.js";
 import { BackupFileError } from "./errors.js";
 
-const ONE_CLUSTER = 1;
-const SEVERAL_CLUSTERS = 2;
+// The two formats. The second is the newest that this release reads.
+const PLAIN_FORMAT = 1;
+const SHARDED_FORMAT = 2;
 
 /** A backup's metadata. */
 export interface BackupHeader {
@@ -109,9 +113,10 @@ export async function* writeBackup(
     view.setUint32(HEAD_BYTES + payload.length, crc);
     return bytes;
   };
+
   for await (const part of parts) {
     // The preamble waits for the header, so that a backup that cannot begin writes nothing.
-    if (number === 0) yield preamble(part.type === "header" && part.header.isSharded ? SEVERAL_CLUSTERS : ONE_CLUSTER);
+    if (number === 0) yield preamble(part.type === "header" && part.header.isSharded ? SHARDED_FORMAT : PLAIN_FORMAT);
     yield frame(TYPES[part.type], payloadOf(part));
   }
   yield frame(TYPES.end, new Uint8Array(0));
@@ -145,13 +150,16 @@ export async function* readParts(source: BackupBytes): AsyncGenerator<BackupPart
     for (let number = 0; ; number++) {
       const { offset } = input;
       const damaged = (why: string): Error => damage(`part ${number} at byte ${offset} ${why}`);
+
       const head = await input.takeAll(HEAD_BYTES);
       const view = viewOf(head);
       if (view.getUint32(9) !== crc32(head.subarray(0, 9))) throw damaged("has a wrong checksum");
       if (view.getUint32(1) !== number) throw damaged(`is out of order: part ${view.getUint32(1)} stands in its place`);
+
       const payload = await input.takeAll(view.getUint32(5));
       crc = extendChecksum(crc, payload);
       if (viewOf(await input.takeAll(CRC_BYTES)).getUint32(0) !== crc) throw damaged("has a wrong checksum");
+
       if (head[0] === TYPES.end) {
         if (!order.isComplete) throw damaged("ends the backup before its last group");
         break;
@@ -187,11 +195,12 @@ function checkPreamble(bytes: Uint8Array): void {
     const ifExport = "load a file of `kvraft export` into a running cluster with `kvraft import FILE`";
     throw new BackupFileError("NOT_A_BACKUP", `this is not a kvraft backup; ${advice}; ${ifExport}`);
   }
+
   if (bytes.length < PREAMBLE_BYTES) throw truncation(bytes.length);
   const version = viewOf(bytes).getUint32(8);
   if (viewOf(bytes).getUint32(12) !== crc32(bytes.subarray(0, 12))) throw damage("its preamble has a wrong checksum");
-  if (version <= SEVERAL_CLUSTERS) return;
-  const what = `the backup has format ${version}, and this release reads up to ${SEVERAL_CLUSTERS}`;
+  if (version <= SHARDED_FORMAT) return;
+  const what = `the backup has format ${version}, and this release reads up to ${SHARDED_FORMAT}`;
   throw new BackupFileError("BACKUP_TOO_NEW", `${what}; use the release that wrote it, or a later one`);
 }
 
@@ -217,12 +226,17 @@ const isName = (name: unknown): boolean => typeof name === "string" && /^(?!\.\.
 
 function isHeader(value: unknown): value is BackupHeader {
   const { createdAtMs, source, release, clusterId, engine, groups } = (value ?? {}) as Record<string, unknown>;
-  const areNames = Array.isArray(groups) && groups.every(isName) && new Set(groups).size === groups.length;
+  const hasValidGroupNames = Array.isArray(groups) && groups.every(isName) && new Set(groups).size === groups.length;
+
+  // These two fields are optional, so a missing one gets a default that passes the check.
   const { clusterIdentity = "", losses = [] } = (value ?? {}) as Record<string, unknown>;
-  const areStrings =
+  const hasValidStrings =
     Array.isArray(losses) &&
     [release, clusterId, clusterIdentity, engine, ...losses].every((field) => typeof field === "string");
-  return isCount(createdAtMs) && (source === "online" || source === "directory") && areStrings && areNames;
+
+  return (
+    isCount(createdAtMs) && (source === "online" || source === "directory") && hasValidStrings && hasValidGroupNames
+  );
 }
 
 function isGroup(value: unknown): value is GroupHeader {
@@ -238,27 +252,33 @@ function isEntry(value: unknown): value is BackupEntry {
 
 /** Checks that the parts follow the grammar, and that the groups are those of the header. */
 class Order {
-  #names: readonly string[] = [];
-  #groups = 0;
+  /** The groups that the latest header lists, and how many of them have begun. */
+  #groupNames: readonly string[] = [];
+  #groupsSeen = 0;
   #isSharded = false;
+  /** The type of the previous part, or null before the first. */
   #last: BackupPart["type"] | null = null;
 
   get isComplete(): boolean {
-    return this.#last !== null && this.#groups === this.#names.length;
+    return this.#last !== null && this.#groupsSeen === this.#groupNames.length;
   }
 
   accepts(part: BackupPart): boolean {
     const last = this.#last;
     const isComplete = this.isComplete;
     this.#last = part.type;
+
+    // A header comes first. In a sharded store's backup, another may follow once a cluster has all its groups.
     if (part.type === "header") {
       if (last === null) this.#isSharded = part.header.isSharded === true;
-      this.#names = part.header.groups;
-      this.#groups = 0;
+      this.#groupNames = part.header.groups;
+      this.#groupsSeen = 0;
       return last === null || (this.#isSharded && isComplete);
     }
     if (last === null) return false;
-    if (part.type === "group") return part.group.name === this.#names[this.#groups++];
+    if (part.type === "group") return part.group.name === this.#groupNames[this.#groupsSeen++];
+
+    // A snapshot or entries must be inside a group, and no snapshot may follow the group's entries.
     return last !== "header" && (part.type === "entries" || last !== "entries");
   }
 }

@@ -29,10 +29,11 @@ export interface InspectedGroup {
   /** The last log index that the backup covers. */
   readonly lastIndex: number;
   readonly snapshotBytes: number;
-  /** The number of log entries behind the snapshot. */
+  /** The number of log entries after the snapshot. */
   readonly entries: number;
   /**
-   * Null unless it is a key/value group. `lastRunMs` is the start of the last period that a job of `every` completed.
+   * Null unless it is a key/value group. `jobs` lists the periodic jobs of `Clerk.every`, and `lastRunMs` is the start
+   * of the last period that a job has completed.
    */
   readonly store: {
     readonly keys: number;
@@ -87,8 +88,12 @@ export interface BackupInspection extends Omit<BackupHeader, "groups"> {
 export async function inspectBackup(backup: BackupBytes, options: CallOptions = {}): Promise<BackupInspection> {
   checkOptions("inspectBackup", options, CALL_OPTIONS);
   const { clock } = realRuntime();
+  // `within` turns the timeout and the caller's signal into one signal, which stops `inspect` at its next chunk.
+  // `withDeadline` rejects at once, even if the stream hangs and no next chunk comes.
   return within(clock, "inspectBackup", options, (limits) =>
-    withDeadline(clock, "inspectBackup", limits, inspect(backup, limits.signal), (limit) => limit(false)),
+    withDeadline(clock, "inspectBackup", limits, inspect(backup, limits.signal), (makeError) =>
+      makeError(/* maybeApplied */ false),
+    ),
   );
 }
 
@@ -96,6 +101,7 @@ export async function inspectBackup(backup: BackupBytes, options: CallOptions = 
 export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promise<BackupInspection> {
   const source = await openSource(backup);
   if (source.isEtcd) return inspectEtcd(source, () => signal?.throwIfAborted());
+
   const hash = createHash("sha256");
   let bytes = 0;
   async function* hashed(): AsyncGenerator<Uint8Array> {
@@ -107,6 +113,7 @@ export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promis
     }
   }
   const replayed = await Replayed.of(hashed());
+
   const { users, sharded, problem } = replayed;
   const [first, ...others] = replayed.clusters;
   const groupsOf = (cluster: ReplayedCluster): InspectedGroup[] =>
@@ -139,8 +146,9 @@ async function inspectEtcd(source: Source, checkCancelled: () => void): Promise<
     }
   }
   try {
-    const located = await locate({ ...source, chunks: chunks() }, spool);
-    return await withEtcdFile(source, located, { keepsHistory: true, runtime, checkCancelled }, inspectionOf);
+    // etcd's file is read by position. `locate` returns its path, or else copies the stream into the spool.
+    const seekableFile = await locate({ ...source, chunks: chunks() }, spool);
+    return await withEtcdFile(source, seekableFile, { keepsHistory: true, runtime, checkCancelled }, inspectionOf);
   } finally {
     await spool.close();
   }
@@ -158,13 +166,18 @@ function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: Gr
   if (found === undefined) return { ...group, store: null };
   const { bytes: _, ...store } = replayed.contentsOf(found);
   const inspected = { ...group, store };
+
+  // `enrollment` is set if the group has joined a sharded store, and `mapOf` if it holds such a store's shard map.
+  // `slots` has the state of each shard in the group.
   const { enrollment, mapOf, slots } = found.store;
-  // The group has neither joined a sharded store nor holds a shard map.
   if (enrollment === null && !mapOf) return inspected;
+
+  // If the backup covers the group's store, list the shards that a restore would give to the group. Otherwise list
+  // those that it was serving, apart from the special shard that holds the map.
   const isCovered = !replayed.isForeign(found);
-  const kept = replayed.sharded?.shardsOf(found.store) ?? [];
-  const held = [...slots].filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving");
-  const shards = (isCovered ? kept : held.map(([shard]) => shard)).sort((a, b) => a - b);
+  const restoredShards = replayed.sharded?.shardsOf(found.store) ?? [];
+  const servingSlots = [...slots].filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving");
+  const shards = (isCovered ? restoredShards : servingSlots.map(([shard]) => shard)).sort((a, b) => a - b);
   return {
     ...inspected,
     sharding: { name: enrollment?.member[ShardMemberAt.name] ?? null, hasMap: Boolean(mapOf), isCovered, shards },

@@ -2,6 +2,15 @@
 // (a capture), pulls one piece whenever the reader of the stream asks for more, and writes the file format. Remote
 // clients and nodes differ only in their `BackupRoute`. If the cluster holds a shard map, the clusters of the store's
 // groups follow it in the same file (sharded.ts).
+//
+//   Plan                  any node lists the cluster's groups
+//   for each group:
+//     Open(token, group)  the leader captures the group's state under a random token
+//     Pull(token, 0...)   the leader returns the capture's pieces, one for each request
+//     Close(token)        the leader releases the capture
+//
+// A node whose data files were deleted keeps its state in memory, but cannot lead. If a group has no leader, the backup
+// falls back to the memory of such a node, and warns that it may lack writes.
 
 import {
   AbortError,
@@ -104,15 +113,16 @@ export function downloadGroup(
   return new Download(route, { requestTimeoutMs: 2 * ATTEMPT_MS }).copyOf(group, signal, store);
 }
 
+/** One running backup, or one copy of a group for a replica that is being rebuilt. */
 class Download {
   /** The route to the cluster that is being copied. */
   #route: BackupRoute;
   readonly #options: CallOptions;
-  readonly #onLoss: (warning: string) => void;
+  readonly #warnOfLoss: (warning: string) => void;
   /** Set if the copy rebuilds a replica. It must then come from the leader, and not from another node's memory. */
   #needsLeader = false;
-  /** Each request is a step of this deadline. */
-  readonly #requests: Deadline;
+  /** The template for the timeout of a request: `step()` starts a new timeout of the same length, on the same clock. */
+  readonly #requestTimeout: Deadline;
   readonly #progress: ReturnType<typeof progressOf>;
   /** Aborted when the caller's deadline passes or its signal fires. The reason is the error to throw. */
   readonly #cancelled = new AbortController();
@@ -123,7 +133,7 @@ class Download {
    * The resources that a sharded store's backup must close, in the order of opening: the pause of shard moves, and
    * connections.
    */
-  readonly #opened: Closable[] = [];
+  readonly #toClose: Closable[] = [];
   #createdAtMs = 0;
   #totalBytes = 0;
 
@@ -132,8 +142,8 @@ class Download {
     if (requestTimeoutMs !== undefined) number(1, Infinity)(requestTimeoutMs, "requestTimeoutMs");
     this.#route = route;
     this.#options = options;
-    this.#requests = deadlineOf(route.runtime.clock, requestTimeoutMs, REQUEST_TIMEOUT_MS);
-    this.#onLoss = typeof options.onLoss === "function" ? options.onLoss : emitWarning;
+    this.#requestTimeout = deadlineOf(route.runtime.clock, requestTimeoutMs, REQUEST_TIMEOUT_MS);
+    this.#warnOfLoss = typeof options.onLoss === "function" ? options.onLoss : emitWarning;
     this.#progress = progressOf(options);
   }
 
@@ -142,17 +152,18 @@ class Download {
       this.#totalBytes = plan.groups.reduce((sum, { bytes }) => sum + bytes, 0);
       const maps = plan.groups.filter(({ role }) => role?.hasMap);
       const map = maps.find(({ name }) => name === this.#route.shards?.group) ?? maps[0];
-      if (map === undefined) return this.#cluster(unlessOnlyShards(plan), null);
-      return this.#unlessStalled(this.#store(plan, map));
+      // Without a shard map, the backup covers only this cluster. `checkRestorable` throws if that would be useless.
+      if (map === undefined) return this.#streamCluster(checkRestorable(plan), null);
+      return this.#cancelIfStalled(this.#streamShardedStore(plan, map));
     });
   }
 
   /** Yields one group in etcd's format, which its leader writes. */
   etcdFile(group: string): AsyncGenerator<Uint8Array> {
-    return this.#run((plan) => this.#etcdFile(plan, group));
+    return this.#run((plan) => this.#streamEtcdFile(plan, group));
   }
 
-  async *#etcdFile(plan: Plan, name: string): AsyncGenerator<Uint8Array> {
+  async *#streamEtcdFile(plan: Plan, name: string): AsyncGenerator<Uint8Array> {
     const stores = plan.groups.filter(({ kind }) => kind === "kv");
     const group = stores.find((each) => each.name === name);
     if (group === undefined) {
@@ -165,7 +176,7 @@ class Download {
     const [id, { format }] = await this.#capture(name, "etcd");
     if (format === undefined) throw unsupported(id, "etcd's format");
     // The caller gets copies, because each piece is verified after it has been yielded.
-    for await (const bytes of this.#pieces(id, name)) if (bytes.length > 0) yield bytes.slice();
+    for await (const bytes of this.#streamPieces(id, name)) if (bytes.length > 0) yield bytes.slice();
   }
 
   /** Asks a node for the plan, which lists the cluster's groups, and follows it within the caller's deadline. */
@@ -173,10 +184,12 @@ class Download {
     const { runtime } = this.#route;
     const refused = refusal("backup", this.#options);
     if (refused !== undefined) throw refused;
-    const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => this.cancel(limit(false)));
+    const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (makeError) =>
+      this.cancel(makeError(/* maybeApplied */ false)),
+    );
     try {
       this.#createdAtMs = timeOfDay(runtime);
-      yield* follow(await this.#plan());
+      yield* follow(await this.#fetchPlan());
     } finally {
       stopWatching?.();
       await this.#close();
@@ -188,7 +201,7 @@ class Download {
     const release = onAbort(signal, () => this.cancel(signal.reason as Error));
     try {
       const [id, { index }] = await this.#capture(group);
-      return { index, data: await store(index, this.#pieces(id, group)) };
+      return { index, data: await store(index, this.#streamPieces(id, group)) };
     } finally {
       release();
       await this.#close();
@@ -202,22 +215,22 @@ class Download {
   }
 
   async #close(): Promise<void> {
-    await this.#release();
-    for (const each of this.#opened.splice(0).reverse()) await each.close();
+    await this.#releaseCapture();
+    for (const each of this.#toClose.splice(0).reverse()) await each.close();
   }
 
-  #open<T extends Closable>(each: T): T {
-    this.#opened.push(each);
+  #closeLater<T extends Closable>(each: T): T {
+    this.#toClose.push(each);
     return each;
   }
 
-  async #plan(): Promise<Plan> {
-    const [, plan] = await this.#find<Plan>("Plan", [], "no node has answered");
+  async #fetchPlan(): Promise<Plan> {
+    const [, plan] = await this.#askUntilAccepted<Plan>("Plan", [], "no node has answered");
     return plan;
   }
 
   /** Yields the map's cluster, and then each cluster with a group that the backup still lacks. */
-  async *#store(plan: Plan, map: PlannedGroup): AsyncGenerator<BackupPart> {
+  async *#streamShardedStore(plan: Plan, map: PlannedGroup): AsyncGenerator<BackupPart> {
     const home = this.#route;
     const { shards } = home;
     if (shards === undefined) {
@@ -227,38 +240,54 @@ class Download {
         `this store is sharded, and a node backs up only its own cluster; ${advice}`,
       );
     }
+
     // Closing the client must also close the connections to the other clusters.
     const unsubscribe = shards.onChange(() => {
       const error = home.fatalError();
       if (error !== null) this.cancel(error);
     });
-    this.#open({ close: async () => unsubscribe() });
-    const { controller } = this.#open(shards.openMap(map.name, this.#requests.clock));
-    const store = this.#open(new PausedStore(controller, this.#cancelled.signal, this.#requests.timeoutMs));
-    await store.begin(map.mapInMemory).finally(() => this.#check());
+    this.#closeLater({ close: async () => unsubscribe() });
+
+    // Pause the moves of shards. If the backup is cancelled meanwhile, the `finally` throws the reason for that, in
+    // place of whatever error it has caused in `begin`.
+    const { controller } = this.#closeLater(shards.openMap(map.name, this.#requestTimeout.clock));
+    const paused = this.#closeLater(
+      new PausedStore(controller, this.#cancelled.signal, this.#requestTimeout.timeoutMs),
+    );
+    await paused.begin(map.mapInMemory).finally(() => this.#throwIfStopped());
+
+    // Add the groups of other clusters to the estimated size.
     const local = new Set(plan.groups.map(({ role }) => role?.member?.[ShardMemberAt.name]));
-    for (const { group, bytes } of store.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
-    // A restore takes the first map in the file for that of the store.
-    yield* this.#cluster({ ...plan, groups: [map, ...plan.groups.filter((each) => each !== map)] }, store, true);
-    for (const { group } of store.groups) {
-      if (store.has(group)) continue;
-      this.#check();
-      this.#route = this.#open(shards.openCluster(group)).route;
+    for (const { group, bytes } of paused.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
+
+    // The map's group goes first, because a restore takes the first map in the file for that of the store.
+    yield* this.#streamCluster(
+      { ...plan, groups: [map, ...plan.groups.filter((each) => each !== map)] },
+      paused,
+      /* isSharded */ true,
+    );
+    for (const { group } of paused.groups) {
+      // Skip a group that was copied with an earlier cluster.
+      if (paused.has(group)) continue;
+      this.#throwIfStopped();
+      this.#route = this.#closeLater(shards.openCluster(group)).route;
       try {
-        yield* this.#cluster(await this.#plan(), store);
+        yield* this.#streamCluster(await this.#fetchPlan(), paused);
       } catch (error) {
         throw this.#cancelled.signal.aborted ? error : inGroup(group, error);
       }
-      await store.check(group);
+      await paused.check(group);
     }
-    await store.finish().finally(() => this.#cancelled.signal.throwIfAborted());
+
+    // End the pause. This throws if a shard has moved in spite of it. Again, a cancellation takes precedence.
+    await paused.finish().finally(() => this.#cancelled.signal.throwIfAborted());
   }
 
   /**
    * Cancels the backup if the reader stalls, which would otherwise keep shard moves paused for as long as this process
    * lives.
    */
-  async *#unlessStalled(parts: AsyncIterable<BackupPart>): AsyncGenerator<BackupPart> {
+  async *#cancelIfStalled(parts: AsyncIterable<BackupPart>): AsyncGenerator<BackupPart> {
     const { clock } = this.#route.runtime;
     const what = `the reader has taken nothing for ${IDLE_MS} ms, so shards may move again; take the backup again`;
     for await (const part of parts) {
@@ -273,7 +302,8 @@ class Download {
     }
   }
 
-  async *#cluster(plan: Plan, store: PausedStore | null, isSharded = false): AsyncGenerator<BackupPart> {
+  /** Yields a cluster's header and its groups. `paused` is null unless the backup is of a sharded store. */
+  async *#streamCluster(plan: Plan, paused: PausedStore | null, isSharded = false): AsyncGenerator<BackupPart> {
     const { clusterId, clusterIdentity, engine, groups } = plan;
     const about = { createdAtMs: this.#createdAtMs, source: "online", release: RELEASE, clusterId, engine } as const;
     yield {
@@ -285,38 +315,46 @@ class Download {
         ...(isSharded && { isSharded }),
       },
     };
-    for (const group of groups) yield* this.#group(group, store);
+    for (const group of groups) yield* this.#streamGroup(group, paused);
   }
 
-  async *#group({ name, kind, role: planned }: PlannedGroup, store: PausedStore | null): AsyncGenerator<BackupPart> {
+  async *#streamGroup(
+    { name, kind, role: plannedRole }: PlannedGroup,
+    paused: PausedStore | null,
+  ): AsyncGenerator<BackupPart> {
     const [id, { index, term, role }] = await this.#capture(name);
     // `role` is the group's part in a sharded store. A plain group has none.
-    if (role !== undefined && planned === undefined && store === null) {
+    if (role !== undefined && plannedRole === undefined && paused === null) {
       throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
     }
-    if (role !== undefined) store?.onCaptured(name, role);
+    if (role !== undefined) paused?.onCaptured(name, role);
     yield { type: "group", group: { name, kind, index, term } };
-    for await (const bytes of this.#pieces(id, name)) yield { type: "snapshot", bytes };
+    for await (const bytes of this.#streamPieces(id, name)) yield { type: "snapshot", bytes };
   }
 
-  /** Makes a group's leader capture its state, and returns that node. */
-  #capture(group: string, ...format: readonly "etcd"[]): Promise<[id: number, opened: Opened]> {
+  /**
+   * Makes a group's leader capture its state, and returns that node. `format` is a rest parameter so that the request
+   * has no third argument unless etcd's format is wanted.
+   */
+  #capture(group: string, ...format: [] | ["etcd"]): Promise<[id: number, opened: Opened]> {
     this.#token = randomToken(this.#route.runtime);
-    return this.#find<Opened>("Open", [this.#token, group, ...format], `group "${group}" has no leader`);
+    return this.#askUntilAccepted<Opened>("Open", [this.#token, group, ...format], `group "${group}" has no leader`);
   }
 
-  async *#pieces(id: number, name: string): AsyncGenerator<Uint8Array> {
+  async *#streamPieces(id: number, name: string): AsyncGenerator<Uint8Array> {
     for (let next = 0, crc = 0, isLast = false; !isLast; next++) {
       const piece = await this.#pull(id, next);
       // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. Comparing the two copies
       // detects damage in transit.
       const expected = piece.crc ?? extendChecksum(crc, (await this.#pull(id, next)).bytes);
       isLast = piece.isLast;
-      if (isLast) await this.#release();
+      if (isLast) await this.#releaseCapture();
       this.#progress(name, piece.bytes.length, this.#totalBytes);
       yield piece.bytes;
-      // The piece is verified only after the backup file's own checksum covers it, so that no damage can slip in
-      // between.
+
+      // Verify the piece only now. During the `yield`, the consumer has computed the file's own checksum over these
+      // bytes. If they are still intact after that, the file's checksum covers the right bytes. A check before the
+      // `yield` would miss a bit that flips in memory between the two.
       crc = extendChecksum(crc, piece.bytes);
       if (crc !== expected) throw damagedInTransit(id, name);
     }
@@ -324,31 +362,43 @@ class Download {
 
   /**
    * Tries the nodes in turn, a hinted leader first, until one accepts the request. Returns that node and its result.
+   * It repeats such rounds until the request's timeout, and then falls back to a node's memory.
+   * `problem` begins the error message if no node accepts.
    */
-  async #find<T>(method: "Plan" | "Open", args: readonly unknown[], problem: string): Promise<[id: number, value: T]> {
-    const deadline = this.#requests.step();
+  async #askUntilAccepted<T>(
+    method: "Plan" | "Open",
+    args: readonly unknown[],
+    problem: string,
+  ): Promise<[id: number, value: T]> {
+    const deadline = this.#requestTimeout.step();
     let leader: number | null = null;
     let busy: KvraftError | null = null;
     // A refusal which says that so many nodes have lost their files that only memory may hold the data.
     let lastCopy: KvraftError | null = null;
     // The nodes whose files are gone, each with the last log index that it has applied in memory.
     const memoryIndexes = new Map<number, number>();
-    for (let oldRounds = 0; deadline.leftMs() > 0; await this.#backOff()) {
+
+    for (let roundsWithOnlyOld = 0; deadline.leftMs() > 0; await this.#backOff()) {
       const untried = new Set(this.#route.ids());
-      let old: number | null = null;
-      let hasNew = false;
+      // A node of this round whose release has no online backup, if there is one.
+      let oldNode: number | null = null;
+      let hasNewerNodeAnswered = false;
       while (untried.size > 0 && deadline.leftMs() > 0) {
         const id: number = leader !== null && untried.has(leader) ? leader : ([...untried][0] as number);
         untried.delete(id);
         const reply: BackupReply<T> | "old" | null = await this.#call<T>(id, method, args, ATTEMPT_MS);
         if (reply === "old") {
           if (id === leader) throw unsupported(id);
-          old = id;
+          oldNode = id;
           continue;
         }
+
+        // A node that has not replied may have opened a capture all the same.
         if (method === "Open" && (reply === null || reply.ok)) this.#holders.add(id);
         if (reply === null) continue;
         if (reply.ok) return [id, reply.value];
+
+        // The node has refused. Keep what the refusal says, for the next attempt and for the final error.
         const error = new BackupError(reply.code, reply.message);
         if (!TRANSIENT.includes(reply.code)) throw error;
         if (reply.code === "BUSY") busy = error;
@@ -358,46 +408,60 @@ class Download {
         } else {
           memoryIndexes.set(id, reply.memoryIndex);
         }
-        hasNew = true;
+        hasNewerNodeAnswered = true;
         leader = reply.leader ?? leader;
       }
-      if (old !== null && !hasNew && ++oldRounds === OLD_ROUNDS) throw unsupported(old);
-      // The other nodes are too few to elect a leader.
+
+      if (oldNode !== null && !hasNewerNodeAnswered && ++roundsWithOnlyOld === OLD_ROUNDS) throw unsupported(oldNode);
+      // If half of the nodes or more have lost their files, no leader can be elected, so stop waiting for one.
       if (memoryIndexes.size > 0 && 2 * memoryIndexes.size >= new Set(this.#route.ids()).size) break;
     }
+
+    // No node has accepted. Fall back to the memory of a node whose files are gone.
     const fromMemory = this.#needsLeader ? undefined : await this.#openMemory<T>(memoryIndexes, args);
     if (fromMemory !== undefined) return fromMemory;
+
+    // Throw the most telling error. `LAST_COPY` is a warning that ends in "keep every node running".
     if (lastCopy !== null) throw lastCopy;
     if (memoryIndexes.size > 0 && !this.#needsLeader) {
       throw new BackupError("UNAVAILABLE", `${LAST_COPY}; no node has sent its memory, so take the backup again`);
     }
     const advice =
       "check `kvraft status`; if no node says that its files are gone, and the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
-    throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requests.timeoutMs} ms; ${advice}`);
+    throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requestTimeout.timeoutMs} ms; ${advice}`);
   }
 
   async #pull(id: number, piece: number): Promise<Piece> {
-    for (const deadline = this.#requests.step(); deadline.leftMs() > 0; await this.#backOff()) {
+    for (const deadline = this.#requestTimeout.step(); deadline.leftMs() > 0; await this.#backOff()) {
       const reply = await this.#call<Piece>(id, "Pull", [this.#token, piece], deadline.leftMs());
       if (reply === "old") throw unsupported(id);
       if (reply?.ok) return reply.value;
       if (reply !== null && !TRANSIENT.includes(reply.code)) throw new BackupError(reply.code, reply.message);
     }
-    const what = `node ${id}, which was sending the backup, has not answered for ${this.#requests.timeoutMs} ms`;
+    const what = `node ${id}, which was sending the backup, has not answered for ${this.#requestTimeout.timeoutMs} ms`;
     throw new BackupError("BACKUP_INTERRUPTED", `${what}; take the backup again`);
   }
 
-  /** Captures the memory of the node that has applied most, among those whose files are gone. */
+  /**
+   * Captures the memory of the node that has applied most, among those whose files are gone. The second parameter holds
+   * the arguments of the refused `Open` request. Only refusals of `Open` fill `indexes`.
+   */
   async #openMemory<T>(
     indexes: ReadonlyMap<number, number>,
     [token, group, format = null]: readonly unknown[],
   ): Promise<[id: number, value: T] | undefined> {
     for (const [id] of [...indexes].sort(([, a], [, b]) => b - a)) {
       this.#holders.add(id);
-      const reply = await this.#call<T>(id, "Open", [token, group, format, true], this.#requests.timeoutMs);
+      const reply = await this.#call<T>(
+        id,
+        "Open",
+        [token, group, format, /* from memory */ true],
+        this.#requestTimeout.timeoutMs,
+      );
       if (reply === "old" || reply?.ok !== true) continue;
       const what = `Since group "${group as string}" has no leader, it is read from the memory of node ${id}`;
-      this.#onLoss(
+      // This reads: "... keep every node running until this backup is complete. Since group ..."
+      this.#warnOfLoss(
         `${LAST_COPY} until this backup is complete. ${what}; the backup may be behind, and lack acknowledged writes`,
       );
       return [id, reply.value];
@@ -407,15 +471,15 @@ class Download {
 
   /** Resolves to null if there is no reply in time, and to "old" if the node's release has no online backup. */
   async #call<T>(id: number, method: string, args: unknown, timeoutMs: number): Promise<BackupReply<T> | "old" | null> {
-    this.#check();
+    this.#throwIfStopped();
     const limits = { timeoutMs, signal: this.#cancelled.signal };
     const reply = this.#route.call<BackupReply<T>>(id, `${BACKUP_SERVICE}.${method}`, args);
     try {
-      return await withDeadline(this.#requests.clock, method, limits, reply);
+      return await withDeadline(this.#requestTimeout.clock, method, limits, reply);
     } catch (error) {
       // A request that was cancelled in flight may still open a capture.
       if (method === "Open") this.#holders.add(id);
-      this.#check();
+      this.#throwIfStopped();
       const { code } = error as KvraftError;
       if (code === "TIMEOUT") return null;
       if (code !== "UNKNOWN_SERVICE") throw error;
@@ -425,18 +489,18 @@ class Download {
   }
 
   async #backOff(): Promise<void> {
-    this.#check();
-    await this.#requests.clock.sleep(RETRY_MS, this.#cancelled.signal);
+    this.#throwIfStopped();
+    await this.#requestTimeout.clock.sleep(RETRY_MS, this.#cancelled.signal);
   }
 
-  #check(): void {
+  #throwIfStopped(): void {
     this.#cancelled.signal.throwIfAborted();
     const error = this.#route.fatalError();
     if (error !== null) throw error;
   }
 
   /** Releases the current capture. If a request is lost, the node's idle timeout does it. */
-  async #release(): Promise<void> {
+  async #releaseCapture(): Promise<void> {
     const holders = [...this.#holders];
     const token = this.#token;
     this.#holders.clear();
@@ -449,10 +513,10 @@ class Download {
 }
 
 /**
- * Refuses a cluster that has nothing but groups with shards, because their backup could not be restored without the
- * map's.
+ * Returns the plan of a cluster without a shard map.
+ * @throws BackupError if all its data groups belong to a sharded store, which cannot be restored without its map
  */
-function unlessOnlyShards(plan: Plan): Plan {
+function checkRestorable(plan: Plan): Plan {
   const groups = plan.groups.filter(({ kind }) => kind !== "system");
   const { member, mapAddress } = groups[0]?.role ?? {};
   if (!member || groups.some(({ role }) => role === undefined)) return plan;

@@ -1,5 +1,11 @@
 // The first pass over a backup: it replays one group at a time, keeps a summary of each, and relates the key/value
 // groups to a sharded store. Restore, inspection and the refill of a lost shard group share this.
+//
+// A restore makes a second pass, in which it loads the groups again to write them. In between, they wait in a temporary
+// file, the spool (spool.ts), so that only one is in memory at a time.
+//
+// A sharded store spans key/value groups in one or more clusters, and one of those groups holds its shard map.
+// `ReplayedStore`, `LoadedStore` and `stores` are each about single key/value groups, whether sharded or not.
 
 import type { KvStore } from "../../kvraft/internal.js";
 import { InvariantError } from "../../runtime/index.js";
@@ -31,6 +37,10 @@ export interface GroupSummary {
 /** A key/value group of a backup, without its keys. */
 export interface ReplayedStore extends Pick<LoadedStore, "damagedKey"> {
   readonly name: string;
+  /**
+   * The group's outline: the sharded store that it has joined (`enrollment`), whether it holds a map (`mapOf`), and the
+   * states of its shards. Of the keys, it has only those of the map.
+   */
   readonly store: SavedGroup;
   readonly clusterVersion: number;
   /** The highest revision, version or epoch that the group has given out. */
@@ -62,10 +72,13 @@ export interface StoreContents extends ShardSizes {
   readonly jobs: readonly Job[];
 }
 
-/** Says which groups are needed again. */
+/** Says which groups the second pass will load, so that the first pass spools them. */
 export interface SecondPass {
   readonly spool: Spool;
-  /** Selects key/value groups. Default: all groups are needed, of any kind. */
+  /**
+   * If given, only the key/value groups that pass this test are kept, and no custom group. Without it, all groups of
+   * both kinds are kept.
+   */
   readonly needs?: (group: SavedGroup) => boolean;
 }
 
@@ -81,26 +94,34 @@ class ClusterReader implements Omit<ReplayedCluster, "members"> {
     this.header = header;
   }
 
-  async add(group: BackupGroup, again: SecondPass | undefined, isFirstCluster: boolean): Promise<void> {
+  async add(group: BackupGroup, secondPass: SecondPass | undefined, isFirstCluster: boolean): Promise<void> {
     const { name, kind, index, snapshot, entries } = group;
     const sizes = { lastIndex: index + entries.length, snapshotBytes: snapshot?.length ?? 0, entries: entries.length };
     this.groups.push({ name, kind, ...sizes });
+
     const { isSharded, groups: names } = this.header;
     // If this is the backup's only group with data, it stays in memory for the second pass, and is not spooled to disk.
-    const isOnly = isFirstCluster && !isSharded && names.every((each) => each === name || each === USERS_GROUP);
+    const staysInMemory = isFirstCluster && !isSharded && names.every((each) => each === name || each === USERS_GROUP);
+
     if (kind === "system") {
       this.system ??= await replaySystem(group);
     } else if (kind === "kv") {
       const loaded = await replayStore(group);
       const summary = unlessMalformed(name, () => summarize(loaded));
       let load: ReplayedStore["load"] = notSpooled;
-      if (again !== undefined && again.needs?.(summary.store) !== false) {
-        load = isOnly ? kept(loaded) : reloaded(await again.spool.add(this.header, group), replayStore);
+      // Keep the group for a second pass, unless that has a `needs` test which rejects it.
+      if (secondPass !== undefined && secondPass.needs?.(summary.store) !== false) {
+        load = staysInMemory
+          ? fromMemory(loaded)
+          : fromSpool(await secondPass.spool.add(this.header, group), replayStore);
       }
       this.stores.push({ name, ...summary, load });
-    } else if (again !== undefined && again.needs === undefined) {
+    } else if (secondPass !== undefined && secondPass.needs === undefined) {
+      // This is a custom group, which only a second pass over all groups needs.
       const state = await keepCustom(group);
-      this.customs.push(isOnly ? kept(state) : reloaded(await again.spool.add(this.header, group), keepCustom));
+      this.customs.push(
+        staysInMemory ? fromMemory(state) : fromSpool(await secondPass.spool.add(this.header, group), keepCustom),
+      );
     }
   }
 }
@@ -108,11 +129,11 @@ class ClusterReader implements Omit<ReplayedCluster, "members"> {
 const notSpooled = (): Promise<never> => Promise.reject(new InvariantError("this group of the backup was not kept"));
 
 // These closures are made outside `add`, whose variables they would otherwise keep in memory.
-function kept<T>(value: T): () => Promise<T> {
+function fromMemory<T>(value: T): () => Promise<T> {
   return () => Promise.resolve(value);
 }
 
-function reloaded<T>(spooled: Spooled, replay: (group: BackupGroup) => Promise<T>): () => Promise<T> {
+function fromSpool<T>(spooled: Spooled, replay: (group: BackupGroup) => Promise<T>): () => Promise<T> {
   return () => spooled().then(replay);
 }
 
@@ -131,6 +152,10 @@ function measure(store: KvStore): StoreContents {
   return { keys, ...sizesOf(store), leases: leases.size, revision, jobs: jobsOf(store) };
 }
 
+/**
+ * The result of the first pass: a summary of each cluster and group of a backup, the sharded store that they form, if
+ * any, and whether they can be restored.
+ */
 export class Replayed {
   /** The cluster that the backup was taken from comes first. */
   readonly clusters: readonly [ReplayedCluster, ...ReplayedCluster[]];
@@ -138,11 +163,11 @@ export class Replayed {
   readonly sharded: SavedStore | null;
 
   /** Reads a backup to its end. @throws BackupFileError, and the errors of the spool. */
-  static async of(backup: BackupBytes, again?: SecondPass): Promise<Replayed> {
+  static async of(backup: BackupBytes, secondPass?: SecondPass): Promise<Replayed> {
     const clusters: ClusterReader[] = [];
     await visitBackup(backup, {
       onCluster: (header) => void clusters.push(new ClusterReader(header)),
-      onGroup: (group) => clusters.at(-1)?.add(group, again, clusters.length === 1),
+      onGroup: (group) => clusters.at(-1)?.add(group, secondPass, clusters.length === 1),
     });
     try {
       return new Replayed(clusters);
@@ -154,8 +179,10 @@ export class Replayed {
   }
 
   private constructor(clusters: readonly Omit<ReplayedCluster, "members">[]) {
-    const found = SavedStore.find(clusters.flatMap(({ stores }) => stores.map(({ store }) => store)));
-    const sharded = clusters[0]?.stores.some(({ store }) => store === found?.mapGroup) ? found : null;
+    // Look for a sharded store among the outlines of all groups. It counts only if its map is in the first cluster.
+    const found = SavedStore.find(clusters.flatMap(({ stores }) => stores.map(({ store: outline }) => outline)));
+    const sharded = clusters[0]?.stores.some(({ store: outline }) => outline === found?.mapGroup) ? found : null;
+
     const withMembers = (cluster: Omit<ReplayedCluster, "members">): ReplayedCluster => {
       const members = new Map<string, ReplayedStore>();
       for (const each of cluster.stores) {
@@ -187,7 +214,9 @@ export class Replayed {
     return !isOwn && (store.enrollment !== null || Boolean(store.mapOf));
   }
 
+  /** Adds up what a restore keeps of a group: its keys outside any shard, and the shards that it is given. */
   contentsOf({ store, plain, shards }: ReplayedStore): StoreContents {
+    // A backup without a sharded store gives the group no shards.
     const all = [plain, ...(this.sharded?.shardsOf(store).flatMap((shard) => shards.get(shard) ?? []) ?? [])];
     const sum = (field: "keys" | "bytes" | "leases"): number => all.reduce((total, each) => total + each[field], 0);
     return {
@@ -203,21 +232,29 @@ export class Replayed {
   get problem(): string | null {
     const [first, ...others] = this.clusters;
     const advice = "use a backup of the whole store, taken from the cluster with the shard map";
+
+    // Without a map, a restore leaves the groups of a sharded store empty. That is accepted only if the backup is of a
+    // single cluster that also has other data to restore.
     const foreign = first.stores.filter((each) => this.isForeign(each));
-    const hasMore = first.groups.filter(({ kind }) => kind !== "system").length > foreign.length;
-    if (this.sharded === null && foreign.length > 0 && (!hasMore || others.length > 0)) {
+    const hasOtherData = first.groups.filter(({ kind }) => kind !== "system").length > foreign.length;
+    if (this.sharded === null && foreign.length > 0 && (!hasOtherData || others.length > 0)) {
       const name = JSON.stringify(foreign[0]?.store.enrollment?.member[ShardMemberAt.name]);
       const why = "its shards may have moved since, and would then have two owners";
       return `the backup has group ${name} of a sharded store without its map, and a group cannot be restored alone: ${why}; ${advice}`;
     }
+
+    // Every shard of the map must be in the backup.
     const { missing = [], state } = this.sharded ?? {};
     if (missing.length > 0) {
       const owners = new Set(missing.flatMap((shard) => state?.placements[shard]?.owner?.name ?? []));
       const what = `the backup lacks ${missing.length} of ${state?.placements.length} shards`;
       return `${what}, which its map gives to ${[...owners].join(", ") || "no group yet"}; ${advice}, or add those groups with --shard-dirs`;
     }
+
+    // Every further cluster must have a group of the store.
     const stray = others.findIndex(({ members }) => members.size === 0);
     if (stray < 0) return null;
+    // The message counts clusters from 1, and `others` begins with the second.
     return `cluster ${stray + 2} of the backup has no group of the store, or repeats another cluster; ${advice}, or correct --shard-dirs`;
   }
 }

@@ -65,7 +65,8 @@ const directoriesOf = ({ dataDir, ids }: Pick<NewCluster, "dataDir" | "ids">): s
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
 /**
- * Returns the files of a node's directory and of its groups, but for locks and the ignore file. node.json comes last.
+ * Returns the files of a node's directory and of its groups' subdirectories, with node.json last. It leaves out the
+ * lock sockets and .gitignore.
  */
 async function filesIn(directory: string, disk: Disk): Promise<string[]> {
   const list = async (path: string): Promise<string[]> =>
@@ -75,9 +76,11 @@ async function filesIn(directory: string, disk: Disk): Promise<string[]> {
     const advice = diagnosisOf(error) ?? "choose a directory that this process may write to";
     throw new ConfigError("dataDir", `dataDir: ${directory} cannot be used (${codeOf(error)}); ${advice}`);
   });
+
   const files: string[] = [];
   // The root of a mounted volume has lost+found.
   for (const name of names.filter((each) => each !== "lost+found")) {
+    // A name that cannot be listed as a directory counts as a plain file.
     const inner = await list(joinPath(directory, name)).catch(() => null);
     files.push(...(inner?.map((file) => `${name}/${file}`) ?? [name]));
   }
@@ -95,24 +98,27 @@ async function identityIn(directory: string, disk: Disk): Promise<{ format?: unk
 
 /** @throws WrongDirectoryError if a node's directory holds anything but the remains of an unfinished restore. */
 export async function checkEmpty(clusters: readonly Pick<NewCluster, "dataDir" | "ids">[], disk: Disk): Promise<void> {
-  const crashed = new Set<unknown>();
-  const used = new Map<string, unknown>();
+  // A restore writes the new cluster's instance id into each node.json, finished or not. So a finished directory
+  // with the id of an unfinished one is from the same crashed restore, and gets its own error message.
+  const unfinishedIds = new Set<unknown>();
+  const idsOfOccupied = new Map<string, unknown>();
   for (const directory of clusters.flatMap(directoriesOf)) {
     const files = await filesIn(directory, disk);
     if (files.every((file) => file === `${IDENTITY}.tmp`)) continue;
     const { format, instanceId } = await identityIn(directory, disk);
     if (format === UNFINISHED) {
-      crashed.add(instanceId);
+      unfinishedIds.add(instanceId);
     } else {
-      used.set(directory, instanceId ?? null);
+      idsOfOccupied.set(directory, instanceId ?? null);
     }
   }
-  if (used.size === 0) return;
-  const names = [...used.keys()].join(", ");
-  const [are, those] = used.size === 1 ? ["is", "that directory"] : ["are", "those directories"];
+  if (idsOfOccupied.size === 0) return;
+
+  const names = [...idsOfOccupied.keys()].join(", ");
+  const [are, those] = idsOfOccupied.size === 1 ? ["is", "that directory"] : ["are", "those directories"];
   const advice = `stop any node that uses ${those}, move ${those} away`;
   throw new WrongDirectoryError(
-    [...used.values()].every((instanceId) => crashed.has(instanceId))
+    [...idsOfOccupied.values()].every((instanceId) => unfinishedIds.has(instanceId))
       ? `an earlier restore crashed after it had finished only ${names}; ${advice}, and run this restore again; discard any copies too`
       : `${names} ${are} not empty, and a restore never overwrites data; ${advice}, or choose another dataDir`,
   );
@@ -131,6 +137,7 @@ export async function writeClusters(clusters: readonly NewCluster[], context: Wr
       await disk.makeDirectory(path, true);
       locks.push(await disk.lock(path));
     }
+
     // Reading the backup may have taken minutes since the first check.
     await checkEmpty(clusters, disk);
     await fill(clusters, directories, context).catch(async (error: unknown) => {
@@ -155,6 +162,8 @@ async function fill(
   context: WriteContext,
 ): Promise<void> {
   const { runtime, disk } = context;
+
+  // 1. Mark every directory as unfinished, and remove what a crashed restore has left.
   for (const cluster of clusters) {
     const marker = Buffer.from(`${JSON.stringify({ format: UNFINISHED, instanceId: cluster.instanceId })}\n`);
     for (const directory of directoriesOf(cluster).map((path) => new Directory(path, disk))) {
@@ -162,10 +171,14 @@ async function fill(
     }
   }
   for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
+
+  // 2. Write the logs of all groups.
   const ends: LogEnds = new Map();
   for (const cluster of clusters) {
     for (const load of cluster.groups) await writeToAll({ ...cluster, ...context }, load, ends);
   }
+
+  // 3. Write the real node.json files, which let the nodes start.
   context.checkCancelled();
   for (const { dataDir, ids, groups: _, ...cluster } of clusters) {
     const members = ids.map((id) => ({ id, incarnation: randomIncarnation(runtime) }));
@@ -188,29 +201,31 @@ async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string)
   }
 }
 
-async function writeToAll(
-  cluster: NewCluster & WriteContext,
-  load: () => Promise<FirstState>,
-  ends: LogEnds,
-): Promise<void> {
-  cluster.checkCancelled();
+/** A cluster to write, together with the disk and the runtime to write it with. */
+type WriteTarget = NewCluster & WriteContext;
+
+/** Loads one group, and writes it into the directory of every node of the cluster. */
+async function writeToAll(target: WriteTarget, load: () => Promise<FirstState>, ends: LogEnds): Promise<void> {
+  target.checkCancelled();
   const group = await load();
-  for (const path of directoriesOf(cluster)) {
+  for (const path of directoriesOf(target)) {
     const noteClosedEnd = async (end: ClosedEnd): Promise<void> => {
       ends.set(path, { ...ends.get(path), [group.name]: end });
     };
-    await writeGroup(cluster, joinPath(path, group.name), group, noteClosedEnd);
+    await writeGroup(target, joinPath(path, group.name), group, noteClosedEnd);
   }
 }
 
+/** Writes one replica's snapshot and log. When the storage closes, it tells `noteClosedEnd` where the log ends. */
 async function writeGroup(
-  cluster: NewCluster & WriteContext,
+  target: WriteTarget,
   dir: string,
   group: FirstState,
   noteClosedEnd: (end: ClosedEnd) => Promise<void>,
 ): Promise<void> {
-  const { engine, ids, disk, runtime, checkCancelled } = cluster;
+  const { engine, ids, disk, runtime, checkCancelled } = target;
   const { index, entries } = group;
+
   // A storage waits for free space, but a restore should fail instead.
   let fail!: (error: Error) => void;
   const failed = new Promise<never>((_, reject) => (fail = reject));
@@ -224,8 +239,11 @@ async function writeGroup(
       if (health.state !== "ok") fail(health.error);
     },
   });
+
   async function* pieces(): AsyncGenerator<Uint8Array> {
     const bytes = group.snapshot();
+    // Each write may cost a sync, so join small pieces. `coalesce` takes only a synchronous iterable. An asynchronous
+    // snapshot comes from `newStore` (restore-groups.ts), which has joined each chunk with its framing already.
     for await (const piece of Symbol.asyncIterator in bytes ? bytes : coalesce(bytes)) {
       checkCancelled();
       yield piece;
@@ -237,15 +255,20 @@ async function writeGroup(
     );
     return Promise.race([failed, written]);
   };
+
   try {
     storage.load();
     const term = entries.at(-1)?.[0] ?? group.term;
     // The hard state: the term or promised ballot, and no vote.
     const head: Row = [term, null];
     if (index > 0) {
+      // `take` streams the snapshot into a file. It is optional in the type, but a storage on a disk has it.
       const data = await (storage as Required<typeof storage>).take(index, pieces());
+      // This write commits the file. `about` is the snapshot's metadata: its term and the members. `isForeign` says
+      // that no stored entries cover the snapshot, so the write completes only once the snapshot is durable.
       await write({ head, snapshot: { index, about: [group.term, ids], data }, isForeign: true, cutFrom: index + 1 });
     }
+
     // All nodes get the same entries, so their first leader commits them. For Paxos each is a vote in the promised
     // ballot.
     const rows = entries.map((entry): Row => (engine === "paxos" ? [term, ...entry] : entry));

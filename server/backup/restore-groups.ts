@@ -1,7 +1,11 @@
 // Converts the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and
 // snapshotted anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
 //
-// A cluster that is restored from a file of etcd begins at cluster version 3, with a new identity.
+// A restore also accepts a snapshot file of etcd, which has no such groups. `newSystem` and `newStore` then create
+// them. That cluster begins at cluster version 3, with a new identity.
+//
+// A replay runs a state machine inside `Sessions`, the layer that deduplicates the clients' requests. This file also
+// finds the periodic jobs in a replayed store, for the reports of a restore and an inspection.
 
 import { EntryType } from "../../consensus/index.js";
 import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";
@@ -24,7 +28,7 @@ export interface FirstState {
   readonly term: number;
   /** Returns the snapshot's bytes. It is called once for each node of the new cluster. */
   readonly snapshot: () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
-  /** The entries behind the snapshot. Their terms never fall. */
+  /** The entries after the snapshot. Their terms never fall. */
   readonly entries: readonly BackupEntry[];
 }
 
@@ -39,9 +43,11 @@ async function replay<C, R>(group: BackupGroup, sessions: Sessions<C, R>): Promi
   try {
     if (group.snapshot !== null) {
       const chunks = new SnapshotChunks(group.snapshot);
+      // Give the reader of the snapshot a heap check, so that it throws before V8 runs out of memory.
       chunks[Internal.guardHeap](guardHeap);
       await sessions.restore(chunks);
     }
+
     let applied = 0;
     const checkHeap = guardHeap(() => applied / group.entries.length);
     for (const [i, [term, type, data]] of group.entries.entries()) {
@@ -76,12 +82,18 @@ function unreadable(name: string, cause: unknown): Error {
   return new BackupFileError("BACKUP_DAMAGED", `${why}; use another backup`, { cause });
 }
 
+/** A group's name, and the last log index that the backup covers. */
+interface GroupPosition {
+  readonly name: string;
+  readonly lastIndex: number;
+}
+
 /**
  * Returns a state that is one snapshot without sessions, so that a request of the old cluster is never applied in the
  * new one.
  */
 function compacted(
-  { name, lastIndex }: { readonly name: string; readonly lastIndex: number },
+  { name, lastIndex }: GroupPosition,
   sessions: { snapshot(): Iterable<Uint8Array> },
   state: () => Iterable<Uint8Array>,
 ): FirstState {
@@ -98,7 +110,7 @@ function compacted(
   return { name, index: Math.max(1, lastIndex), term: FIRST_TERM, snapshot: () => framed(chunks()), entries: [] };
 }
 
-const endOf = ({ name, index, entries }: BackupGroup): Parameters<typeof compacted>[0] => ({
+const positionOf = ({ name, index, entries }: BackupGroup): GroupPosition => ({
   name,
   lastIndex: index + entries.length,
 });
@@ -119,8 +131,9 @@ export interface LoadedStore {
   readonly store: GroupStore;
   readonly clusterVersion: number;
   /**
-   * The first key for which a logged comparison holds text that an old release has damaged. The replay may then have
-   * lost writes.
+   * Releases 0.3.0 to 0.5.0 could store NUL bytes in place of the end of a long text. This is the first key for which a
+   * logged condition compares the intact text with such a damaged copy. That condition fails in the replay, so writes
+   * may have been lost.
    */
   readonly damagedKey: string | undefined;
   /** Returns the group's first state, in which `state` is the snapshot of the store. */
@@ -136,22 +149,26 @@ const NO_HISTORY: Retention = {
   onEvicted: () => {},
 };
 
+/** Replays a key/value group into memory. @throws BackupFileError, HeapTooSmallError */
 export async function replayStore(group: BackupGroup, retention = NO_HISTORY): Promise<LoadedStore> {
   const store = new GroupStore(0);
   store[Internal.hooks].retention = retention;
   let damagedKey: string | undefined;
   store[Internal.hooks].onDamagedCopy = (key) => void (damagedKey ??= key);
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
-  const end = endOf(group);
+  const position = positionOf(group);
   return {
     store,
     clusterVersion: sessions.clusterVersion,
     damagedKey,
-    beginWith: (state) => compacted(end, sessions, state),
+    beginWith: (state) => compacted(position, sessions, state),
   };
 }
 
-/** The progress of a job of `every`. */
+/**
+ * The progress of a periodic job (`Clerk.every`). A job keeps it in an ordinary key, `JOBS + name + PROGRESS_KEY`, so
+ * the functions below can read it from a replayed store.
+ */
 export interface Job {
   readonly name: string;
   readonly lastRunMs: number;
@@ -181,11 +198,13 @@ export async function replaySystem(group: BackupGroup): Promise<{ state: FirstSt
     system.forgetMembers();
     return system.list().map(({ name }) => name);
   });
-  return { state: compacted(endOf(group), sessions, () => system.snapshot()), users };
+  return { state: compacted(positionOf(group), sessions, () => system.snapshot()), users };
 }
 
 /** Returns a group whose log only puts cluster version 3 into force, as the first leader of a new cluster does. */
 function newGroup(name: string, kind: GroupKind): BackupGroup {
+  // A `rules` entry sets the versions in force: here the cluster version that has introduced cluster identities, which
+  // is 3, and the first version of the state machine.
   const versions = encode([EntryKind.rules, ...clusterTag(SINCE.clusterIdentity), FIRST_RULES]);
   return { name, kind, index: 0, term: 0, snapshot: null, entries: [[FIRST_TERM, EntryType.command, versions]] };
 }
@@ -197,6 +216,8 @@ export async function newSystem(): Promise<FirstState> {
 
 /** Returns a key/value group of a new cluster, whose store has the snapshot that `state` yields. */
 export async function newStore(name: string, state: () => AsyncIterable<Uint8Array>): Promise<FirstState> {
+  // Take the snapshot of a group without store chunks. It has the magic, the header and, as its last frame, the end
+  // mark. The chunks of `state` go before that end mark.
   const empty = (await replayStore(newGroup(name, "kv"))).beginWith(() => []);
   const frames = [...(empty.snapshot() as Iterable<Uint8Array>)];
   async function* snapshot(): AsyncGenerator<Uint8Array> {
@@ -221,14 +242,18 @@ const NO_MACHINE: StateMachine<unknown, null> = {
  */
 export async function keepCustom(group: BackupGroup): Promise<FirstState> {
   const { name, index, snapshot } = group;
+  // The replay only finds the open sessions. So the stand-in accepts every version of the program's state machine.
   const sessions = await replay(group, new Sessions(NO_MACHINE, { newestRules: Infinity }));
+
   const firstTerm = Math.max(FIRST_TERM, group.term);
   let term = firstTerm;
   const entries = group.entries.map(([written, type, data]): BackupEntry => {
-    // Paxos can choose an earlier leader's entry behind a later one's, but Raft needs terms that never fall.
+    // Paxos can choose an earlier leader's entry after a later one's, but Raft needs terms that never fall.
     term = Math.max(term, written);
+    // A member list names the nodes of the old cluster. A no-op takes its place, so that the indexes stay the same.
     return type === EntryType.members ? [term, EntryType.noop, NO_DATA] : [term, type, data];
   });
+
   for (const id of splitSessions(sessions.snapshot()).ids) {
     entries.push([term, EntryType.command, encode([EntryKind.end, id, null])]);
   }
