@@ -300,8 +300,9 @@ export class Assembly implements NodeParts {
 
       // 4. Open the ports. `awaitName` retries while a port's host name does not resolve yet.
       const dnsWaitOf = ({ host }: { host: string }) => ({ host, timeoutMs: config.resolveTimeout, clock, logger });
-      if (hasPort)
+      if (hasPort) {
         this.#transport = await awaitName(dnsWaitOf(config.bind), () => listenFor(this, this.#node, joining));
+      }
       // The etcd port must open second. The listener sets the memory budget's `onFull` handler, and this port wraps it.
       if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
       if (config.http !== undefined) {

@@ -137,8 +137,9 @@ async function* partsOf(
   try {
     // All groups are read first, so that a damaged one is reported before any byte is written.
     const clusters: StoredCluster[] = [];
-    for (const dir of dirs)
+    for (const dir of dirs) {
       clusters.push(await readCluster(dir, kinds, checkCancelled, options.salvage === true, opened));
+    }
     const losses = clusters.flatMap(({ groups, ownLoss: nodeLosses = [] }) => [
       ...nodeLosses,
       ...groups.flatMap(lossOf),
@@ -294,8 +295,9 @@ async function readCluster(
   // An empty backup must not look like a success.
   const dataGroups = groups.filter(({ name }) => name !== USERS_GROUP);
   const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
-  if (dataGroups.length > 0 && dataGroups.every(isLost))
+  if (dataGroups.length > 0 && dataGroups.every(isLost)) {
     throw withAdvice(dataGroups[0]?.damage, () => NOTHING_TO_SALVAGE);
+  }
 
   const consequence = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
   const nodeFileLosses = nodeFile === null ? [`${joinPath(dir, NODE_FILE)} is missing or damaged: ${consequence}`] : [];
