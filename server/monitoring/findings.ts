@@ -1,5 +1,8 @@
 // Turns the statuses of a cluster's nodes into findings, each of which says what is wrong and what to do about it.
 // `kvraft status` and the dashboard only present these findings.
+//
+// `findingsOf` runs all checks. Each check is a function that returns a list of findings, which is usually empty. The
+// input is a `Health` (health.ts). It has a sample of each node: the node's status, or null if the node did not answer.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { getOrMake } from "../../runtime/index.js";
@@ -34,47 +37,59 @@ export interface Finding {
 export function findingsOf(health: Health): Finding[] {
   const { samples } = health;
   if (isMemoryLastCopy(health)) return rescueFindings(health);
-  const outage = outageOf(health);
+
+  const outage = outageFindings(health);
   const isDefaultOpen = samples.some(({ status }) => status?.isDefaultOpen);
-  const warnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
+  const settingWarnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
   return [
     ...outage,
+
+    // The key/value store of each group.
     ...[...newestStores(samples)].flatMap(([name, store]) => [
-      ...capacityOf(name, store),
+      ...capacityFindings(name, store),
       ...oldLimitWarnings(name, store),
       ...historyFindings(samples, name),
     ]),
-    ...conflictsOf(samples),
-    ...nameFindings(samples),
-    ...slowFindings(samples),
+
+    // Causes that can make nodes fail, and then the nodes that have failed.
+    ...replicaConflictWarnings(samples),
+    ...dnsWarnings(samples),
+    ...slownessWarnings(samples),
     ...nodeErrors(health, outage.length > 0),
+
+    // The resources and settings of each node that has answered.
     ...samples.flatMap(({ status }) =>
       status === null
         ? []
         : [
-            ...unrepairedOf(status),
+            ...repeatedDivergenceWarnings(status),
             ...smallNodeWarnings(status),
-            ...inodesOf(status),
-            ...spaceOf(status),
-            ...expiriesOf(status),
-            ...connectionsOf(status),
-            ...keptFilesOf(status),
+            ...inodeWarnings(status),
+            ...diskSpaceWarnings(status),
+            ...certificateWarnings(status),
+            ...connectionWarnings(status),
+            ...keptFileFindings(status),
             ...preferenceNotes(status),
             ...versionNotes(status),
           ],
     ),
-    ...warnings.map((text): Finding => ({ severity: "warning", text })),
-    ...rotationNotes(samples),
+
+    // The settings of the whole cluster.
+    ...settingWarnings.map((text): Finding => ({ severity: "warning", text })),
+    ...secretRotationNotes(samples),
   ];
 }
 
 /** Whether a node's files are gone, and no majority is known to serve without it. */
 export function isMemoryLastCopy(health: Health): boolean {
   if (health.samples.every(({ status }) => status?.filesGone === undefined)) return false;
+
   const intact = health.samples.flatMap(({ id, status }) => (status && status.filesGone === undefined ? id : []));
-  const hasMajority = ({ voters }: Health["electorates"][number]): boolean =>
+  const hasIntactMajority = ({ voters }: Health["electorates"][number]): boolean =>
     2 * voters.filter((id) => intact.includes(id)).length > voters.length;
-  return !health.electorates.every(hasMajority) || (isWhole(health) && !overviewOf(health).hasMajority);
+  // The first test only counts the voters that still have their files. The overview also checks that a majority works
+  // and is connected, but it can judge that only if all voters were asked.
+  return !health.electorates.every(hasIntactMajority) || (isWhole(health) && !overviewOf(health).hasMajority);
 }
 
 /**
@@ -83,15 +98,15 @@ export function isMemoryLastCopy(health: Health): boolean {
  */
 function rescueFindings(health: Health): Finding[] {
   const advice = `move the same files back, or run "kvraft backup FILE" with the nodes' secret or certificate; see "Files that are gone" in docs/operate/recovery.md`;
-  const effects = [...outageOf(health), ...nodeErrors(health, true)].map(({ severity, text, node }) => ({
+  const withoutAdvice = [...outageFindings(health), ...nodeErrors(health, true)].map(({ severity, text, node }) => ({
     severity,
     text,
     ...(node !== undefined && { node }),
   }));
-  return [{ severity: "error", text: LAST_COPY, advice }, ...effects];
+  return [{ severity: "error", text: LAST_COPY, advice }, ...withoutAdvice];
 }
 
-/** Whether all members were asked. A user may name only some, to see just those. */
+/** Whether all voters were asked for their status. A user may name only some nodes, to see just those. */
 export function isWhole({ electorates, samples }: Health): boolean {
   return electorates.every(({ voters }) => voters.every((id) => samples.some((sample) => sample.id === id)));
 }
@@ -99,6 +114,7 @@ export function isWhole({ electorates, samples }: Health): boolean {
 /** Returns each key/value group's store, as the replica that has applied most reports it. */
 export function newestStores(samples: readonly Sample[]): Map<string, StoreStatus> {
   const groups = samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
+  // A Map keeps the last entry for each name, so the replica with the highest index must come last.
   groups.sort(([, a], [, b]) => a.appliedIndex - b.appliedIndex);
   return new Map(groups.flatMap(([name, { store }]) => (store === null ? [] : [[name, store] as const])));
 }
@@ -122,17 +138,20 @@ function stoppedGroupFinding(group: string, samples: readonly Sample[]): Finding
   };
 }
 
-function outageOf(health: Health): Finding[] {
+/** Returns the reasons why the cluster, or one of its groups, serves no calls. */
+function outageFindings(health: Health): Finding[] {
   if (health.samples.every(({ status }) => status === null)) {
     return [{ severity: "error", text: "no node answers", advice: "start the nodes, or check their addresses" }];
   }
   if (!isWhole(health)) return [];
+
   const { hasMajority, hasLeader, members, stoppedGroups } = overviewOf(health);
   if (stoppedGroups !== undefined) {
     const findings = stoppedGroups.map((group) => stoppedGroupFinding(group, health.samples));
     return health.leaderless.every((group) => stoppedGroups.includes(group)) ? findings : [...findings, NO_LEADER];
   }
   if (hasMajority) return hasLeader ? [] : [NO_LEADER];
+
   const missing = members.filter(({ role, problem }) => role === "voter" && problem !== null).map(({ id }) => id);
   const advice =
     missing.length === 0
@@ -141,8 +160,8 @@ function outageOf(health: Health): Finding[] {
   return [{ severity: "error", text: "there is no majority, so the cluster serves no reads or writes", advice }];
 }
 
-/** Names DNS as a cause. Nodes that have the same problem share one finding. */
-function nameFindings(samples: readonly Sample[]): Finding[] {
+/** Reports host names that resolve badly. Nodes that have the same problem with a peer's name share one finding. */
+function dnsWarnings(samples: readonly Sample[]): Finding[] {
   const findings: Finding[] = [];
   const nodesByProblem = new Map<string, Set<number>>();
   for (const { id, status } of samples) {
@@ -153,6 +172,7 @@ function nameFindings(samples: readonly Sample[]): Finding[] {
       if (dnsProblem !== undefined) getOrMake(nodesByProblem, dnsProblem, () => new Set<number>()).add(id);
     }
   }
+
   const advice = "if that machine is running, check its DNS record and the name servers in /etc/resolv.conf";
   for (const [problem, ids] of nodesByProblem) {
     findings.push({ severity: "warning", text: `node ${[...ids].join(", ")}: ${problem}`, advice });
@@ -161,17 +181,21 @@ function nameFindings(samples: readonly Sample[]): Finding[] {
 }
 
 /** Reports slow disks and links. If both ends report a slow link, it gets one finding. */
-function slowFindings(samples: readonly Sample[]): Finding[] {
+function slownessWarnings(samples: readonly Sample[]): Finding[] {
   return samples.flatMap(({ id, status }) =>
     (status?.slow ?? []).flatMap((slowness): Finding[] => {
-      const other = samples.find((sample) => sample.id === slowness.peer);
-      if (other !== undefined && other.id < id && slowMsOf(other.status, id) > 0) return [];
+      const peer = samples.find((sample) => sample.id === slowness.peer);
+      // Of two nodes that both find their link slow, the node with the lower id reports it.
+      const isReportedByPeer = peer !== undefined && peer.id < id && slowMsOf(peer.status, id) > 0;
+      if (isReportedByPeer) return [];
+
       const { text, advice } = describeSlowness(slowness);
       return [{ severity: "warning", text: `node ${id}: ${text}`, advice, node: id }];
     }),
   );
 }
 
+/** Explains why the setting `preferredLeaders` does not move the leadership away from this node. */
 function preferenceNotes({ id, groups, peers, preferredLeaders = [] }: NodeStatus): Finding[] {
   if (!prefersOthers(id, preferredLeaders)) return [];
   if (!peers.some((peer) => preferredLeaders.includes(peer.id))) {
@@ -185,7 +209,7 @@ function preferenceNotes({ id, groups, peers, preferredLeaders = [] }: NodeStatu
   });
 }
 
-function conflictsOf(samples: readonly Sample[]): Finding[] {
+function replicaConflictWarnings(samples: readonly Sample[]): Finding[] {
   const groups = samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
   const names = groups.flatMap(([name, { comparison }]) => (comparison?.verdict === "conflict" ? name : []));
   return Array.from(new Set(names), (name) => ({
@@ -195,7 +219,8 @@ function conflictsOf(samples: readonly Sample[]): Finding[] {
   }));
 }
 
-function unrepairedOf({ id, groups }: NodeStatus): Finding[] {
+/** Reports each replica whose state differs from the majority's again, although the replica was rebuilt. */
+function repeatedDivergenceWarnings({ id, groups }: NodeStatus): Finding[] {
   const { text, advice } = DIFFERS_AGAIN;
   return Object.entries(groups).flatMap(([name, { comparison }]): Finding[] =>
     comparison?.differsAgain
@@ -204,25 +229,30 @@ function unrepairedOf({ id, groups }: NodeStatus): Finding[] {
   );
 }
 
-function capacityOf(name: string, store: StoreStatus): Finding[] {
+/** Reports a store that is full or nearly full. A store limits its keys and its bytes, and null means no limit. */
+function capacityFindings(name: string, store: StoreStatus): Finding[] {
   const fraction = fullness(store);
   if (fraction < NEARLY_FULL) return [];
+
   const { keys, maxKeys, maxBytes, limitedBy } = store;
+  // `fullness` returns the larger of two quotients unchanged, so this comparison tells which limit is nearer.
   const isByKeys = keys / (maxKeys ?? Infinity) === fraction;
-  const room = (maxBytes ?? Infinity) - store.bytes;
-  // The store also counts as full if a key of average size no longer fits.
+  const freeBytes = (maxBytes ?? Infinity) - store.bytes;
+  // The store is full if it has its maximum of keys, if it has almost its maximum of bytes (`FULL` is 99 %), or if a
+  // key of average size no longer fits.
   const isFull =
-    keys >= (maxKeys ?? Infinity) || store.bytes >= FULL * (maxBytes ?? Infinity) || room < store.bytes / keys;
+    keys >= (maxKeys ?? Infinity) || store.bytes >= FULL * (maxBytes ?? Infinity) || freeBytes < store.bytes / keys;
+
   const used = isByKeys
     ? `${count(keys)} of ${count(maxKeys ?? 0)} keys`
     : `${bytes(store.bytes)} of ${bytes(maxBytes ?? 0)}`;
-  const usage = name === "kv" ? '"kvraft usage"' : `"kvraft usage --group ${name}"`;
+  const usageCommand = name === "kv" ? '"kvraft usage"' : `"kvraft usage --group ${name}"`;
   const limit = isByKeys ? "maxKeys" : "maxStateBytes or the memory";
   const remedy =
     isByKeys || limitedBy === undefined
       ? `raise ${limit} on every node`
       : `give node ${limitedBy.node}, and every node as small, ${MORE_OF[limitedBy.kind]}`;
-  const advice = `run ${usage} to find keys to delete, or ${remedy}`;
+  const advice = `run ${usageCommand} to find keys to delete, or ${remedy}`;
   return isFull
     ? [{ severity: "error", text: `group ${name}: the store is full (${used}), so it refuses new data`, advice }]
     : [{ severity: "warning", text: `group ${name}: the store is ${percent(fraction)} full (${used})`, advice }];
@@ -234,24 +264,28 @@ export function historyBytesOf(samples: readonly Sample[], group: string): numbe
   return sizes.length === 0 ? null : Math.max(...sizes);
 }
 
-/** Returns a finding if the group's history has outgrown its usual size, and no setting limits it. */
+/**
+ * Returns a finding if the group's history of revisions has outgrown its usual size, and no setting limits it. That can
+ * happen on nodes that serve etcd's API for the group, because they keep the history until a client compacts it.
+ */
 export function historyFindings(samples: readonly Sample[], group: string): Finding[] {
-  const ports = samples.flatMap(({ status }) => (status?.etcd?.group === group ? status.etcd : []));
+  const etcdStatuses = samples.flatMap(({ status }) => (status?.etcd?.group === group ? status.etcd : []));
   // One node with this setting compacts for the whole cluster.
-  if (ports.some(({ historyLimit }) => historyLimit === "historyRetention")) return [];
-  const unlimited = samples.filter(({ status }) => {
-    const port = status?.etcd;
-    // Release 0.2.0, which reports no compaction, always limits the size.
-    return port?.group === group && port.compactRevision !== undefined && port.historyLimit !== "maxHistoryBytes";
+  if (etcdStatuses.some(({ historyLimit }) => historyLimit === "historyRetention")) return [];
+
+  const unlimitedNodes = samples.filter(({ status }) => {
+    const etcd = status?.etcd;
+    // A node without `compactRevision` runs release 0.2.0, which always limits the size of the history.
+    return etcd?.group === group && etcd.compactRevision !== undefined && etcd.historyLimit !== "maxHistoryBytes";
   });
-  const size = historyBytesOf(unlimited, group) ?? 0;
+  const size = historyBytesOf(unlimitedNodes, group) ?? 0;
   if (size <= DEFAULT_HISTORY_BYTES) return [];
 
   const taken = `group ${group}: the history takes ${bytes(size)} of memory`;
-  const isUnreported = ports.some(({ historyLimit }) => historyLimit === undefined);
+  const isUnreported = etcdStatuses.some(({ historyLimit }) => historyLimit === undefined);
   const caveat = isUnreported ? " (an older release does not report whether it is set)" : "";
   const advice = `unless a client compacts regularly, set historyRetention, for example to 1h${caveat}`;
-  const compacted = Math.max(...ports.map(({ compactRevision = 0 }) => compactRevision));
+  const compacted = Math.max(...etcdStatuses.map(({ compactRevision = 0 }) => compactRevision));
   return compacted === 0
     ? [{ severity: "warning", text: `${taken}, and has never been compacted`, advice }]
     : [{ severity: "note", text: `${taken}, and was last compacted at revision ${count(compacted)}`, advice }];
@@ -259,12 +293,13 @@ export function historyFindings(samples: readonly Sample[], group: string): Find
 
 /** Returns an error for each problem of each node. A node's last error carries the advice. */
 function nodeErrors(health: Health, isOutage: boolean): Finding[] {
-  const isOnlyStopped = isOutage && overviewOf(health).stoppedGroups !== undefined;
+  const isOutageOfStateMachines = isOutage && overviewOf(health).stoppedGroups !== undefined;
   return health.nodes.flatMap((node, i) => {
     const sample = health.samples[i] as Sample;
     const lines = problemLines([node]);
-    // The finding on a stopped state machine does not cover a node that is down as well.
-    const advice = adviceFor(sample, node.problems, isOutage && !(isOnlyStopped && sample.status === null));
+    // The last argument says whether the finding on the outage has the advice for this node too. It usually has. But
+    // the finding on a stopped state machine says nothing about a node that is down.
+    const advice = adviceFor(sample, node.problems, isOutage && !(isOutageOfStateMachines && sample.status === null));
     return lines.map((text, line): Finding => {
       const isLast = line === lines.length - 1;
       return { severity: "error", text, node: node.id, ...(isLast && advice !== null && { advice }) };
@@ -272,17 +307,22 @@ function nodeErrors(health: Health, isOutage: boolean): Finding[] {
   });
 }
 
-function adviceFor({ status }: Sample, problems: readonly string[], isOutage: boolean): string | null {
+/** Returns the remedy for a node's most serious problem, or null if another text has the remedy already. */
+function adviceFor({ status }: Sample, problems: readonly string[], isCoveredByOutage: boolean): string | null {
   const has = (text: string): boolean => problems.some((problem) => problem.includes(text));
-  // That problem includes its remedy.
+  // The text of `filesGone` includes its remedy.
   if (status?.filesGone !== undefined) return null;
   if (has(DISK_IS_FULL)) return "enlarge its disk, remove other files from it, or delete keys";
   if (has("the disk hangs")) return "check its disk";
+
   const stopped = stoppedMachinesOf(status);
+  // `notHealthy` has a line for each stopped group. If it has more lines than there are stopped state machines, some
+  // group has stopped for another reason.
   if (status !== null && notHealthy(status).length > stopped.length) {
     return "read its log, remove the cause, and restart it";
   }
-  if (isOutage) return null;
+  if (isCoveredByOutage) return null;
+
   if (stopped.some((group) => !needsUpgrade(status, group))) {
     return "read its log, fix the state machine, and restart the node";
   }
@@ -291,32 +331,34 @@ function adviceFor({ status }: Sample, problems: readonly string[], isOutage: bo
     return "start it, or check its log and its network; if it is gone for good, replace it (docs/operate/members.md)";
   }
   if (status.isRemoved) return "stop it";
+  // A node without problems of its own gets an error only if it cannot reach some other voter.
   if (problems.length === 0) return "check the network between these nodes";
   return "it should recover by itself; if this lasts, read its log";
 }
 
-function expiriesOf({ id, expiryWarnings = [] }: NodeStatus): Finding[] {
+function certificateWarnings({ id, expiryWarnings = [] }: NodeStatus): Finding[] {
   return expiryWarnings.map((warning) => ({ severity: "warning", text: `node ${id}: ${warning}`, node: id }));
 }
 
-function inodesOf({ id, isOutOfInodes }: NodeStatus): Finding[] {
+function inodeWarnings({ id, isOutOfInodes }: NodeStatus): Finding[] {
   return isOutOfInodes === true ? [{ severity: "warning", text: `node ${id}: ${NO_INODES}`, node: id }] : [];
 }
 
-function spaceOf({ id, diskSpace }: NodeStatus): Finding[] {
+function diskSpaceWarnings({ id, diskSpace }: NodeStatus): Finding[] {
   if (diskSpace !== "freeing") return [];
   const text = `node ${id} is short of disk space, and is freeing its log`;
   return [{ severity: "warning", text, advice: "enlarge its disk, or remove other files from it", node: id }];
 }
 
-function connectionsOf({ id, connections }: NodeStatus): Finding[] {
+function connectionWarnings({ id, connections }: NodeStatus): Finding[] {
   if (connections === undefined || connections.used < NEARLY_FULL * connections.limit) return [];
   const { used, limit, setBy } = connections;
   const text = `node ${id} has ${count(used)} of the ${count(limit)} client connections that ${setBy} allows`;
   return [{ severity: "warning", text, advice: "raise that limit, or find the program that leaks clients", node: id }];
 }
 
-function keptFilesOf({ id, keptFiles, diskSpace }: NodeStatus): Finding[] {
+/** Reports the old files that repairs have set aside, and that the node never deletes by itself. */
+function keptFileFindings({ id, keptFiles, diskSpace }: NodeStatus): Finding[] {
   if (keptFiles === undefined || keptFiles.operatorCount === 0) return [];
   const { operatorBytes, operatorCount, operatorPaths } = keptFiles;
   const more = operatorCount > operatorPaths.length ? `, and ${count(operatorCount - operatorPaths.length)} more` : "";
@@ -340,7 +382,7 @@ function versionNotes(status: NodeStatus): Finding[] {
 }
 
 /** Says how far a change of the nodes' secret has come. */
-function rotationNotes(samples: readonly Sample[]): Finding[] {
+function secretRotationNotes(samples: readonly Sample[]): Finding[] {
   const rotating = samples.filter(({ status }) => status?.previousSecret !== undefined);
   if (rotating.length === 0) return [];
   const next = rotating.every(({ status }) => status?.previousSecret === "removable")

@@ -1,4 +1,8 @@
 // Derives each group's members, and the change that each member has yet to make, from the statuses of the nodes.
+//
+// An operator's change of members sets the cluster's desired members. Each group then takes its own steps towards them.
+// A member list's generation counts those changes. A member's incarnation is the random id of its data directory, or ""
+// if that is unknown, as it is for the members with which the cluster began.
 
 import type { DesiredMembers, Member, MemberList } from "../../consensus/index.js";
 import { allGroups, type GroupStatus, type Sample } from "../protocol/status.js";
@@ -12,9 +16,10 @@ export interface GroupView {
 }
 
 /**
- * Returns each group with the members of which it needs a majority. Those are the committed members, if a leader has
- * told a node which they are. Otherwise they are the members that an election would use, because a restarted Raft node
- * knows of no commit beyond its snapshot.
+ * Returns each group with the members of which it needs a majority:
+ * - If some replica knows a leader and has caught up with it, these are the committed members.
+ * - Otherwise they are the members that an election would use. The committed members may be outdated then, because a
+ *   restarted Raft node knows of no commit beyond its snapshot.
  */
 export function groupViews(samples: readonly Sample[]): GroupView[] {
   const views = furthestViews(samples).map((view) => {
@@ -55,18 +60,25 @@ function hasMembers({ members }: MemberList): boolean {
  */
 function furthestViews(samples: readonly Sample[]): GroupView[] {
   const views = new Map<string, GroupView>();
-  // Older releases report no members. All their nodes vote.
-  const listed = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
-  const founders = [...listed].map((id) => ({ id, incarnation: "", address: "", isVoter: true }));
-  // Among nodes with the same commit index, prefer a leader that has committed an entry of its term (`isSettled`).
+
+  // Older releases report no members. For them, assume that every sampled node and each of its peers is a voter.
+  const nodeIds = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
+  const assumedMembers = [...nodeIds].map((id) => ({ id, incarnation: "", address: "", isVoter: true }));
+
+  // Replicas are ranked by their commit index. The half point only breaks a tie, in favour of a leader that has
+  // committed an entry of its term (`isSettled`).
   const rank = ({ commitIndex, isSettled }: GroupStatus): number => commitIndex + (isSettled ? 0.5 : 0);
+
   for (const [name, status] of samples.flatMap((sample) => Object.entries(allGroups(sample.status)))) {
     const best = views.get(name);
-    const { generation = 0, members = founders } = status.members ?? {};
-    // After a restart, a node does not know its commit index yet, but it knows a generation.
-    const lead = best === undefined ? 1 : generation - best.generation || rank(status) - rank(best.status);
+    const { generation = 0, members = assumedMembers } = status.members ?? {};
+    // This is positive if the replica is ahead of the best one so far. The generation counts before the rank, because a
+    // restarted node knows a generation, but not yet its commit index.
+    const aheadBy = best === undefined ? 1 : generation - best.generation || rank(status) - rank(best.status);
     const view = { name, status, generation, members };
-    if (best === undefined || !hasMembers(best) || (lead > 0 && hasMembers(view))) views.set(name, view);
+    // A view without members never replaces a view with members.
+    const isBetter = best === undefined || !hasMembers(best) || (aheadBy > 0 && hasMembers(view));
+    if (isBetter) views.set(name, view);
   }
   return [...views.values()];
 }
@@ -89,10 +101,11 @@ export function currentDesiredOf(samples: readonly Sample[]): DesiredMembers | n
  */
 export function withoutFormerMembers(samples: readonly Sample[]): readonly Sample[] {
   const replicas = samples.flatMap(({ status }) => Object.values(allGroups(status)));
-  const committed = replicas.flatMap(({ members }) => members ?? []);
-  const present = [...groupViews(samples), currentDesiredOf(samples) ?? { members: [] }];
+  const committedLists = replicas.flatMap(({ members }) => members ?? []);
+  // A node still belongs to the cluster if a group has it now, or if it is among the desired members.
+  const currentLists = [...groupViews(samples), currentDesiredOf(samples) ?? { members: [] }];
   const isFormer = (id: number): boolean =>
-    committed.some((list) => memberOf(list, id)) && !present.some((list) => memberOf(list, id));
+    committedLists.some((list) => memberOf(list, id)) && !currentLists.some((list) => memberOf(list, id));
   return samples.filter(({ id, status }) => status !== null || !isFormer(id));
 }
 
@@ -103,9 +116,13 @@ export function changeOf(
 ): "adding" | "promoting" | "replacing" | "moving" | "removing" | null {
   if (wanted === undefined) return member === undefined ? null : "removing";
   if (member === undefined) return "adding";
-  // An incarnation is the id of a node's data directory. It is "" if unknown, and then shows no replacement.
-  const isUnknown = wanted.incarnation === "" || (member.incarnation === "" && wanted.hasJoined !== true);
-  if (!isUnknown && member.incarnation !== wanted.incarnation) return "replacing";
+
+  // Different incarnations mean a replacement, unless one is unknown (""). But a node that was added later
+  // (`hasJoined`) cannot be one of the cluster's first members, so it replaces a member whose incarnation is unknown.
+  const mayBeSameNode = wanted.incarnation === "" || (member.incarnation === "" && wanted.hasJoined !== true);
+  if (!mayBeSameNode && member.incarnation !== wanted.incarnation) return "replacing";
+
+  // A voter is never demoted. It is removed and added again as a learner, which counts as a replacement.
   if (member.isVoter !== wanted.isVoter) return wanted.isVoter ? "promoting" : "replacing";
   return member.address === "" || member.address === wanted.address ? null : "moving";
 }

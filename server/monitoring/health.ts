@@ -5,7 +5,7 @@
 //
 // The promise: if n voters may fail, then the cluster goes on serving after any n of them have stopped.
 //
-// The nodes notice a cut link within five seconds, and a full disk within two.
+// The result can lag behind events: the nodes notice a cut link within five seconds, and a full disk within two.
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { changeOf, desiredOf, groupViews, memberOf, withoutFormerMembers, type GroupView } from "./group-views.js";
@@ -33,7 +33,10 @@ export interface NodeHealth {
   readonly unreached: readonly number[];
 }
 
-/** Voters of which a group needs a majority: the present ones, or those after a step of an accepted change. */
+/**
+ * A set of voters of which a group needs a majority. During a change of members, a group has several electorates: its
+ * present voters, and its voters after each coming step.
+ */
 interface Electorate {
   readonly group: string;
   readonly voters: readonly number[];
@@ -59,29 +62,37 @@ export function healthOf(asked: readonly Sample[], targets?: Targets): Health {
   const samples = withoutFormerMembers(asked);
   const views = groupViews(samples);
   const desired = desiredOf(samples);
-  const answering = samples.filter(({ id, status }) => status !== null && views.some((view) => votes(view, id)));
+
+  // Find each node's own problems, and the links that are missing between voters.
+  const answeringVoters = samples.filter(({ id, status }) => status !== null && views.some((view) => votes(view, id)));
   const nodes = samples.map((sample): NodeHealth => {
-    const others = answering.includes(sample) ? answering.filter((other) => other !== sample) : [];
-    const unreached = others.flatMap(({ id }) => (reaches(sample, id) ? [] : id));
+    const otherVoters = answeringVoters.includes(sample) ? answeringVoters.filter((other) => other !== sample) : [];
+    const unreached = otherVoters.flatMap(({ id }) => (reaches(sample, id) ? [] : id));
     const problems = sample.status === null ? [whyNoStatus(sample, samples)] : problemsOf(sample.status, targets);
     return { id: sample.id, problems, unreached };
   });
-  const stopped = samples.flatMap(({ status }) => stoppedMachinesOf(status));
+
+  // Find the voters that each group can count on.
+  const stoppedGroups = samples.flatMap(({ status }) => stoppedMachinesOf(status));
   const electorates = views.flatMap((view) => {
-    // A stopped state machine costs only its own group a voter.
-    const others = stopped.filter((name) => name !== view.name);
-    const isReady = (status: NodeStatus): boolean => problemsOf(withoutGroups(status, others), targets).length === 0;
-    const running = samples.filter(
-      ({ status }) => status !== null && view.name in allGroups(status) && isReady(status),
-    );
-    return voterSetsOf(view, desired, running).map((voters) => electorateOf(view.name, voters, running));
+    // If a node's state machine has stopped in another group, the node still counts as ready in this group.
+    const ignoredGroups = stoppedGroups.filter((name) => name !== view.name);
+    const isReady = (status: NodeStatus): boolean =>
+      problemsOf(withoutGroups(status, ignoredGroups), targets).length === 0;
+    const ready = samples.filter(({ status }) => status !== null && view.name in allGroups(status) && isReady(status));
+    return voterSetsOf(view, desired, ready).map((voters) => electorateOf(view.name, voters, ready));
   });
+
+  // The weakest electorate decides how many voters may fail.
   const leaderless = views.flatMap(({ name }) => (isLed(name, samples) ? [] : name));
   const spare = views.length === 0 || leaderless.length > 0 ? 0 : Math.min(...electorates.map(spareVotersOf));
   return { samples, nodes, electorates, leaderless, failuresTolerated: Math.max(spare, 0) };
 }
 
-/** A node with wrong settings never learns the cluster's identity. Only its peers, which refuse it, know the cause. */
+/**
+ * Returns why a node has given no status. A node with wrong settings never learns the cluster's identity, so a client
+ * does not trust it (`UNPROVEN`). Only its peers, which refuse it, know the cause, so this adds a peer's error.
+ */
 function whyNoStatus({ id, error }: Sample & { readonly status: null }, samples: readonly Sample[]): string {
   if (!error.includes(UNPROVEN)) return error;
   for (const other of samples) {
@@ -96,11 +107,13 @@ function problemsOf(status: NodeStatus, targets: Targets | undefined): string[] 
   // other writes.
   const full = status.diskSpace === "full" ? [DISK_IS_FULL] : [];
   if (targets === undefined) return [...new Set([...notReady(status), ...full])];
-  const judged = (name: string, group: GroupStatus): GroupStatus => {
-    const hasTarget = Math.min(group.appliedIndex, group.durableIndex) >= (targets.get(name) ?? Infinity);
-    return { ...group, isCaughtUp: group.isCaughtUp !== false && hasTarget };
+
+  const checkTarget = (name: string, group: GroupStatus): GroupStatus => {
+    // A group has no target until some node has reported a current commit index. No replica counts as caught up then.
+    const hasReachedTarget = Math.min(group.appliedIndex, group.durableIndex) >= (targets.get(name) ?? Infinity);
+    return { ...group, isCaughtUp: group.isCaughtUp !== false && hasReachedTarget };
   };
-  return [...new Set([...notReady(withGroups(status, judged)), ...full])];
+  return [...new Set([...notReady(withGroups(status, checkTarget)), ...full])];
 }
 
 const votes = (view: GroupView, id: number): boolean => memberOf(view, id)?.isVoter === true;
@@ -123,8 +136,9 @@ function isLed(name: string, samples: readonly Sample[]): boolean {
 }
 
 /**
- * Returns the present voters, and those that the group may have at any moment from now. A change goes on by itself,
- * so a promise must hold for its next steps too. A step that waits for a learner that is not ready is not among them.
+ * Returns the group's present set of voters, and each set that it may have from now on. A change of members continues
+ * without the operator, so `failuresTolerated` must hold after its next steps too. A step is left out if it has to wait
+ * for a learner that is not ready.
  */
 function voterSetsOf(view: GroupView, desired: DesiredMembers | null, ready: readonly Sample[]): number[][] {
   const present = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
@@ -137,6 +151,8 @@ function voterSetsOf(view: GroupView, desired: DesiredMembers | null, ready: rea
     const wanted = desired.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
     if (wanted.every((id) => votes(view, id) || ready.some((sample) => sample.id === id))) sets.push(wanted);
   }
+
+  // Remove duplicates: sets with the same ids get the same key in the Map.
   return [...new Map(sets.map((ids) => [String(ids.toSorted((a, b) => a - b)), ids])).values()];
 }
 
@@ -150,19 +166,20 @@ function electorateOf(group: string, voters: readonly number[], ready: readonly 
 export const majorityOf = (voters: readonly number[]): number => (voters.length >> 1) + 1;
 
 /**
- * Whether the voters other than `lost` are sure to elect a leader. One that reaches a majority is not enough, because
- * its neighbours refuse their votes if their logs are longer. So this looks for a k-core: voters that each reach a
- * majority among themselves. The one of them with the longest log wins.
+ * Whether the voters other than `lost` are sure to elect a leader. It is not enough that one voter reaches a majority,
+ * because the others refuse it their votes if their logs are longer. So this looks for a k-core: a set of voters in
+ * which each voter reaches a majority without leaving the set. The voter with the longest log in that set can win.
  */
 export function canElect({ voters, links }: Electorate, lost: readonly number[]): boolean {
-  const left = new Set([...links.keys()].filter((id) => !lost.includes(id)));
-  for (let before = Infinity; left.size < before;) {
-    before = left.size;
+  const core = new Set([...links.keys()].filter((id) => !lost.includes(id)));
+  // Remove the voters that reach too few others, until a pass removes none.
+  for (let sizeBefore = Infinity; core.size < sizeBefore;) {
+    sizeBefore = core.size;
     for (const [id, others] of links) {
-      if (1 + others.filter((other) => left.has(other)).length < majorityOf(voters)) left.delete(id);
+      if (1 + others.filter((other) => core.has(other)).length < majorityOf(voters)) core.delete(id);
     }
   }
-  return left.size > 0;
+  return core.size > 0;
 }
 
 /** Returns how many voters may fail, whichever they are, or -1 if the group is not sure to elect a leader even now. */
@@ -172,6 +189,8 @@ function spareVotersOf(electorate: Electorate): number {
   let sets: number[][] = [[]];
   for (let size = 0; ; size++) {
     if (!sets.every((lost) => canElect(electorate, lost))) return size - 1;
+
+    // Extend each set by one higher id, so that no set occurs twice. With voters 1 to 3, [1] becomes [1, 2] and [1, 3].
     const ids = [...electorate.links.keys()];
     sets = sets.flatMap((lost) => ids.filter((id) => id > (lost.at(-1) ?? -1)).map((id) => [...lost, id]));
   }

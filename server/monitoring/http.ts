@@ -23,7 +23,7 @@ export interface HttpOptions {
   readonly port: number;
   /** The host names that browsers may use for this server, besides IP addresses and localhost. */
   readonly names: readonly string[];
-  /** Whether other machines get only the probes and the metrics. */
+  /** Restricts the dashboard and the status to this machine. Other machines then get only the probes and metrics. */
   readonly isStatusLocal?: boolean;
   readonly status: () => NodeStatus;
   /** Returns the status of every node. */
@@ -71,6 +71,7 @@ export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNE
   // Timeouts and a cap on connections keep slow or numerous clients from exhausting the node's file descriptors.
   server.requestTimeout = 10_000;
   server.headersTimeout = 5000;
+  // The limiter counts a socket until it has authenticated or closed. No HTTP socket authenticates, so all count.
   const limiter = new HandshakeLimiter(Math.min(maxConnections, MAX_CONNECTIONS));
   server.on("connection", (socket) => limiter.enter(socket));
   await listenOn(server, { host, port });
@@ -88,8 +89,8 @@ export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNE
 /** The maximum number of open HTTP connections. At the limit, a new connection evicts the oldest one. */
 const MAX_CONNECTIONS = 64;
 /**
- * The paths for probes and scrapers. They skip the DNS rebinding check, except on loopback, because probes use host
- * names that the node does not know.
+ * The paths for probes and scrapers. Those use host names that the node does not know, so requests for these paths skip
+ * the DNS rebinding check (`isUnknownHost`). Requests that arrive on loopback are checked whatever their path.
  */
 const PROBE_PATHS = ["/healthz", "/livez", "/readyz", "/health", "/metrics"];
 

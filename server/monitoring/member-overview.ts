@@ -37,10 +37,11 @@ export interface MemberOverview {
   /** The present and the desired members, sorted by id. */
   readonly members: readonly MemberStatus[];
   readonly isChanging: boolean;
-  /** Whether every group has a majority of living voters that one of them reaches. */
+  /** Whether every group has a working voter that is connected to enough other working voters to form a majority. */
   readonly hasMajority: boolean;
   /**
-   * @internal Present if stopped state machines are the only reason why `hasMajority` is false. It has their groups.
+   * @internal The groups that lack a majority. It is present only if stopped state machines are the sole reason why
+   * `hasMajority` is false.
    */
   readonly stoppedGroups?: readonly string[];
   /** Whether every group has a leader. */
@@ -64,61 +65,78 @@ export interface MemberProgress {
 
 const NOT_REACHED = "it has not been reached yet";
 
+/** Describes each member, and says whether the groups have their majorities and leaders. */
 export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: Health): MemberOverview {
   const views = groupViews(samples);
   const desired = currentDesiredOf(samples);
-  const all = [...(desired?.members ?? []), ...views.flatMap(({ members }) => members)];
-  const members = [...new Set(all.map(({ id }) => id))]
+
+  // Describe each node that is a desired member, or a member of some group.
+  const listed = [...(desired?.members ?? []), ...views.flatMap(({ members }) => members)];
+  const members = [...new Set(listed.map(({ id }) => id))]
     .sort((a, b) => a - b)
     .map((id): MemberStatus => {
       const sample = samples.find((each) => each.id === id);
       const health = nodes.find((each) => each.id === id);
-      const present = views.map((view) => memberOf(view, id));
+      // This has the node's entry in each group's member list, or undefined if the group lacks the node.
+      const entries = views.map((view) => memberOf(view, id));
       const lags = views.map((view) => lagOf(view, id, sample));
-      const led = Object.entries(sample?.status?.groups ?? {}).filter(
+      const ledGroups = Object.entries(sample?.status?.groups ?? {}).filter(
         ([, { role, failure }]) => role === "leader" && failure === null,
       );
       return {
         id,
-        address: all.find((each) => each.id === id && each.address !== "")?.address ?? sample?.address ?? "",
-        role: present.some((member) => member?.isVoter) ? "voter" : "learner",
-        leads: led.flatMap(([name]) => (name === USERS_GROUP ? [] : name)),
+        address: listed.find((each) => each.id === id && each.address !== "")?.address ?? sample?.address ?? "",
+        role: entries.some((member) => member?.isVoter) ? "voter" : "learner",
+        leads: ledGroups.flatMap(([name]) => (name === USERS_GROUP ? [] : name)),
         problem: problemOf(sample),
         notReady: health?.problems ?? [NOT_REACHED],
         unreached: health?.unreached ?? [],
         lag: lags.includes(null) ? null : (lags as number[]).reduce((sum, lag) => sum + lag, 0),
-        change: present.map((member) => desired && changeOf(member, memberOf(desired, id))).find(Boolean) ?? null,
+        // Report the change of the first group that has one to make. Without desired members, there is no change.
+        change: entries.map((member) => desired && changeOf(member, memberOf(desired, id))).find(Boolean) ?? null,
       };
     });
-  const living = samples.filter((sample) => problemOf(sample) === null);
-  const hasMajority = (view: GroupView, without: readonly number[] = []): boolean => {
-    const ids = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
-    const voters = living.filter(({ id }) => ids.includes(id) && !without.includes(id));
-    return voters.some((one) => 1 + voters.filter(({ id }) => reaches(one, id)).length >= majorityOf(ids));
+
+  // A group has a majority if some working voter, together with the working voters that it reaches, makes one.
+  const working = samples.filter((sample) => problemOf(sample) === null);
+  const hasMajority = (view: GroupView, excludedIds: readonly number[] = []): boolean => {
+    const voterIds = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+    const voters = working.filter(({ id }) => voterIds.includes(id) && !excludedIds.includes(id));
+    return voters.some((voter) => 1 + voters.filter(({ id }) => reaches(voter, id)).length >= majorityOf(voterIds));
   };
-  const lacking = views.filter((view) => !hasMajority(view, nodesStoppedIn(view.name, samples)));
-  const areOnlyStopped = lacking.length > 0 && lacking.every((view) => hasMajority(view));
+
+  // A node does not count in a group whose state machine has stopped there. If counting such nodes would restore every
+  // majority, the stopped state machines are the only cause.
+  const withoutMajority = views.filter((view) => !hasMajority(view, nodesStoppedIn(view.name, samples)));
+  const isDueToStateMachines = withoutMajority.length > 0 && withoutMajority.every((view) => hasMajority(view));
+
   return {
     generation: desired?.generation ?? Math.max(0, ...views.map(({ generation }) => generation)),
     members,
     isChanging: members.some(({ change }) => change !== null),
-    hasMajority: views.length > 0 && lacking.length === 0,
-    ...(areOnlyStopped && { stoppedGroups: lacking.map(({ name }) => name) }),
+    hasMajority: views.length > 0 && withoutMajority.length === 0,
+    ...(isDueToStateMachines && { stoppedGroups: withoutMajority.map(({ name }) => name) }),
     hasLeader: views.length > 0 && leaderless.length === 0,
     failuresTolerated,
     warnings: loneFounderWarnings(samples),
   };
 }
 
-/** Returns how far all groups are with making the nodes `ids` what `target` wants them to be. */
+/**
+ * Returns the progress of a change that concerns the nodes `ids`, and leads to the members `target`. The change has one
+ * step for each of these nodes in each group, and the result is the average of the steps.
+ */
 export function progressOf(samples: readonly Sample[], target: DesiredMembers, ids: readonly number[]): MemberProgress {
   const steps = committedViews(samples).flatMap((view) => ids.map((id) => stepOf(view, id, target, samples)));
   if (steps.length === 0) return { fraction: 0, message: "no node answers" };
-  const open = steps.filter(({ fraction }) => fraction < 1);
-  const [first] = open;
+
+  const unfinished = steps.filter(({ fraction }) => fraction < 1);
+  const [first] = unfinished;
   if (first === undefined) return { fraction: 1, message: "done" };
+
   const fraction = steps.reduce((sum, step) => sum + step.fraction, 0) / steps.length;
-  return { fraction, message: (open.find((step) => step.fraction > 0) ?? first).message };
+  // An unfinished step is above 0 only while a learner catches up. Prefer its message, which says how much is left.
+  return { fraction, message: (unfinished.find((step) => step.fraction > 0) ?? first).message };
 }
 
 function stepOf(view: GroupView, id: number, target: DesiredMembers, samples: readonly Sample[]): MemberProgress {
@@ -134,6 +152,7 @@ function stepOf(view: GroupView, id: number, target: DesiredMembers, samples: re
   return { fraction: 0.9 - (0.8 * lag) / Math.max(commitIndex, 1), message: `node ${id} ${state}` };
 }
 
+/** Returns how many committed entries node `id` lacks, by the leader's record or by its own, whichever is newer. */
 function lagOf({ name, status }: GroupView, id: number, sample: Sample | undefined): number | null {
   const stored = status.followers.find((follower) => follower.id === id)?.matchIndex;
   const own = allGroups(sample?.status ?? null)[name]?.commitIndex;

@@ -29,6 +29,7 @@ type Gauges<S> = Readonly<
   Record<string, readonly [help: string, read: (status: S, node: NodeStatus) => number | null]>
 >;
 
+/** One series of a gauge. A value of null leaves the series out of the scrape. */
 type GaugeSample = [labels: LabelValues<string>, value: number | null];
 
 function idsOf({ members }: GroupStatus, role: "voter" | "learner"): number[] {
@@ -55,6 +56,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "1 until the group has reached the desired members",
     (group) => (group.isChangingMembers ? 1 : 0),
   ],
+  // The status calls the state machine's version `rules`.
   kvraft_state_machine_version: ["active version of the group's state machine", (group) => group.rules ?? null],
   kvraft_term: ["current term, or ballot in Paxos", (group) => group.term],
   kvraft_commit_index: ["index of the last committed entry", (group) => group.commitIndex],
@@ -107,6 +109,8 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "1 while the store nearly fills this node's memory, and its limits do not protect the node",
     (group) => group.store && (isTooSmall(group.store) ? 1 : 0),
   ],
+  // A store is normally limited by what a majority of the nodes can hold. Older releases considered only the leader's
+  // memory, and a store that was already above the majority's limit at the upgrade keeps that rule.
   kvraft_store_keeps_old_limit: [
     "1 while only the leader's memory limits the store, because it was too large for a majority at its upgrade",
     (group) => group.store && (group.store.keepsOldLimit ? 1 : 0),
@@ -235,12 +239,18 @@ export class NodeMetrics {
     if (etcdGroup !== undefined) this.#etcd = new EtcdMetrics(etcdGroup, this.#registry);
     this.#readStatus = readStatus;
     this.#readCluster = readCluster;
+
+    // Register the gauges. Each gets a function that returns its series at a scrape, as pairs of labels and a value.
     const status = (): NodeStatus => this.#status as NodeStatus;
+
+    // One series for each group.
     for (const [name, [help, read]] of Object.entries(GROUP_GAUGES)) {
       this.#gauge(name, help, ["group"], () =>
         Object.entries(status().groups).map(([group, each]) => [{ group }, read(each, status())]),
       );
     }
+
+    // One series for each shard of each group.
     for (const [name, [help, read]] of Object.entries(SHARD_GAUGES)) {
       this.#gauge(name, help, ["group", "shard"], () =>
         Object.entries(status().groups).flatMap(([group, { sharding }]) => {
@@ -257,11 +267,15 @@ export class NodeMetrics {
         ]),
       ),
     );
+
+    // One series for each peer.
     for (const [name, [help, read]] of Object.entries(PEER_GAUGES)) {
       this.#gauge(name, help, ["peer"], () =>
         status().peers.map((peer) => [{ peer: String(peer.id) }, read(peer, status())]),
       );
     }
+
+    // One series for the node, and one for its etcd port if it has one.
     for (const [name, [help, read]] of Object.entries(NODE_GAUGES)) {
       this.#gauge(name, help, [], () => [[{}, read(status(), status())]]);
     }
@@ -271,6 +285,8 @@ export class NodeMetrics {
         return etcd === undefined ? [] : [[{ group: etcd.group }, read(etcd, status())]];
       });
     }
+
+    // The remaining gauges do not come from the node's status.
     this.#gauge("kvraft_failures_tolerated", "voters that may fail, as far as the node can tell", [], () => [
       [{}, this.#failuresTolerated],
     ]);
@@ -289,9 +305,12 @@ export class NodeMetrics {
     return this.#registry.contentType;
   }
 
+  /** Answers one scrape, in Prometheus's text format. */
   async text(): Promise<string> {
+    // Start a poll of the peers, unless one is in flight. The poll clears the field when it has finished.
     this.#polling ??= this.#readCluster?.().finally(() => (this.#polling = undefined));
     if (this.#polling !== undefined) this.#failuresTolerated = healthOf(await this.#polling).failuresTolerated;
+
     this.#status = this.#readStatus();
     if (this.#status.etcd !== undefined) this.#copyCounts(this.#status.etcd);
     this.#etcd?.update(this.#status);
@@ -330,7 +349,8 @@ export class NodeMetrics {
   }
 
   /**
-   * Starts the series of a group at zero, because Prometheus misses the first increase of a series that had no sample.
+   * Returns the callbacks with which a group records its latencies. It also starts the group's series at zero, because
+   * Prometheus misses the first increase of a series that had no sample.
    */
   observerOf(group: string): GroupObserver {
     this.#groups.add(group);
@@ -338,25 +358,27 @@ export class NodeMetrics {
     for (const reason of ELECTION_REASONS) this.#electionReasons.inc({ group, reason }, 0);
     for (const origin of ["own", "leader"]) this.#snapshots.inc({ group, origin }, 0);
     for (const reason of ERROR_REASONS) this.#errors.inc({ group, reason }, 0);
-    const into = (histogram: Histogram, kind?: string): ((ms: number) => void) => {
+
+    // Returns a function that records a duration, given in milliseconds, in this group's series of `histogram`.
+    const recorderFor = (histogram: Histogram, kind?: string): ((ms: number) => void) => {
       const labels = kind === undefined ? { group } : { group, kind };
       histogram.zero(labels);
-      const own = histogram.labels(labels);
-      return (ms) => own.observe(ms / 1000);
+      const series = histogram.labels(labels);
+      return (ms) => series.observe(ms / 1000);
     };
-    const answered = { read: into(this.#request, "read"), write: into(this.#request, "write") };
-    const synced = into(this.#sync);
+    const answered = { read: recorderFor(this.#request, "read"), write: recorderFor(this.#request, "write") };
+    const synced = recorderFor(this.#sync);
     const etcd = group === this.#etcd?.group ? this.#etcd : undefined;
     return {
       synced: (ms) => {
         synced(ms);
         etcd?.syncSeconds.observe(ms / 1000);
       },
-      stored: into(this.#append),
-      committed: into(this.#commit),
-      applied: into(this.#apply),
+      stored: recorderFor(this.#append),
+      committed: recorderFor(this.#commit),
+      applied: recorderFor(this.#apply),
       answered: (kind, ms) => answered[kind](ms),
-      snapshotTaken: into(this.#snapshot),
+      snapshotTaken: recorderFor(this.#snapshot),
     };
   }
 

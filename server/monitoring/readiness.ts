@@ -20,7 +20,9 @@ const POLL_INTERVAL_MS = 50;
 export interface StopVerdict {
   /** Whether every group keeps a caught-up majority without the node. */
   readonly canStop: boolean;
-  /** One line for each group that would lack a caught-up majority, followed by the problems of the other nodes. */
+  /**
+   * One line for each group that would sentenceEnd a caught-up majority, followed by the problems of the other nodes.
+   */
   readonly reasons: readonly string[];
 }
 
@@ -34,33 +36,40 @@ export async function checkReadiness(
   timeoutMs = CATCH_UP_TIMEOUT_MS,
 ): Promise<Health> {
   let targets = new Map<string, number>();
-  const look = async (): Promise<Health> => {
+  const checkOnce = async (): Promise<Health> => {
     const samples = await sample();
+    // Each group keeps its first target, because the old entries come last and so override the new ones.
     targets = new Map([...commitIndexes(samples), ...targets]);
     return healthOf(samples, targets);
   };
-  let health = await look();
+
+  let health = await checkOnce();
   if (timeoutMs > 0 && mayImprove(health)) {
     // A node with a slow disk may first have to finish the sync in progress.
     const slowMs = 2 * Math.max(...health.samples.map(({ status }) => slowMsOf(status)));
     await clock.sleep(POLL_INTERVAL_MS);
     await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: timeoutMs + slowMs - POLL_INTERVAL_MS }, async () => {
-      health = await look();
+      health = await checkOnce();
       return !mayImprove(health);
     });
   }
   return health;
 }
 
+/** Whether some node answers, but has a problem or lacks a link. A node that does not answer is not waited for. */
 function mayImprove({ nodes, samples }: Health): boolean {
+  // `nodes` and `samples` have the same order.
   return nodes.some(({ problems, unreached }, i) => samples[i]?.status && problems.length + unreached.length > 0);
 }
 
-/** Returns the commit index of each group that has a leader. A new leader counts once it has committed an entry. */
+/**
+ * Returns each group's highest commit index among the replicas whose index is current. Those are a leader that has
+ * committed an entry of its term (`isSettled`), and any replica that has caught up.
+ */
 function commitIndexes(samples: readonly Sample[]): Map<string, number> {
   const indexes = new Map<string, number>();
   for (const [name, group] of samples.flatMap(({ status }) => Object.entries(allGroups(status)))) {
-    // If the leader is not among the polled nodes, use the commit index of a follower that reports it has caught up.
+    // Followers count too, because the leader may not be among the polled nodes.
     if (!group.isSettled && group.isCaughtUp !== true) continue;
     indexes.set(name, Math.max(indexes.get(name) ?? 0, group.commitIndex));
   }
@@ -75,20 +84,27 @@ export function stopVerdict(health: Health, id: number): StopVerdict {
   // Take the member list from the nodes' statuses too, because the caller may have named only some of the nodes.
   const members = new Set([...health.samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
   if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
-  const lacking = [...obstaclesTo(health, id)];
-  // The internal system group, if the nodes do not list it among their `groups`, is named only if it is the sole
-  // problem.
-  const listed = lacking.filter(([name]) => statuses.some(({ groups }) => name in groups));
+
+  const obstacles = [...obstaclesTo(health, id)];
+  // Nodes without authentication hide their internal system group from `groups`. Users do not see that group, so its
+  // obstacle is reported only if no visible group has one.
+  const visible = obstacles.filter(([name]) => statuses.some(({ groups }) => name in groups));
   const reasons =
-    statuses.length === 0 ? ["no node answers"] : (listed.length > 0 ? listed : lacking).map(([, reason]) => reason);
+    statuses.length === 0
+      ? ["no node answers"]
+      : (visible.length > 0 ? visible : obstacles).map(([, reason]) => reason);
   if (reasons.length === 0) return { canStop: true, reasons };
 
+  // Add the problems of the other nodes, which explain the obstacles.
   const views = groupViews(health.samples);
   const others = [...members].flatMap((other) => {
-    // A restarted node's peers can include a former member.
+    // A member that was not sampled is a problem too. A former member, which a restarted node may still have among its
+    // peers, is left out: `flatMap` drops the empty array.
     const isMember = views.some((view) => memberOf(view, other));
-    const missing = isMember ? { id: other, problems: ["it is not in the list of nodes given"], unreached: [] } : [];
-    return other === id ? [] : (health.nodes.find((node) => node.id === other) ?? missing);
+    const ifUnsampled = isMember
+      ? { id: other, problems: ["it is not in the list of nodes given"], unreached: [] }
+      : [];
+    return other === id ? [] : (health.nodes.find((node) => node.id === other) ?? ifUnsampled);
   });
   return { canStop: false, reasons: [...reasons, ...problemLines(others)] };
 }
@@ -99,10 +115,12 @@ function obstaclesTo({ electorates, leaderless }: Health, id: number): Map<strin
   for (const electorate of electorates) {
     const { group, links, voters } = electorate;
     if (obstacles.has(group) || canElect(electorate, [id])) continue;
+
     const kept = links.size - (links.has(id) ? 1 : 0);
     const needed = majorityOf(voters);
-    const lack = kept < needed ? `, and would keep ${kept}` : " that all reach each other";
-    obstacles.set(group, `group ${group} needs ${needed} caught-up nodes${lack}`);
+    // Either too few ready voters would remain, or enough would remain, but with links missing between them.
+    const sentenceEnd = kept < needed ? `, and would keep ${kept}` : " that all reach each other";
+    obstacles.set(group, `group ${group} needs ${needed} caught-up nodes${sentenceEnd}`);
   }
   for (const group of leaderless) if (!obstacles.has(group)) obstacles.set(group, `group ${group} has no leader`);
   return obstacles;

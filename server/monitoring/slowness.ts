@@ -24,7 +24,7 @@ export interface SlownessOptions {
   readonly electionTimeoutMs: number;
   readonly logger: Logger;
   readonly storages: () => readonly Pick<StorageStats, "syncs" | "lastSyncMs">[];
-  /** Returns the time of the last ping to each connected peer, by id. */
+  /** Returns the round-trip time of the last ping to each connected peer, in milliseconds, by id. */
   readonly pings: () => ReadonlyMap<number, number>;
 }
 
@@ -32,9 +32,10 @@ export class SlownessWatch {
   /** The latest check has found these disks and links slow. */
   found: readonly Slowness[] = [];
   readonly #options: SlownessOptions;
+  /** The number of syncs that each storage had made at the last check. */
   readonly #syncCounts: number[] = [];
-  readonly #syncs: number[] = [];
-  readonly #pings = new Map<number, number[]>();
+  readonly #syncDurationsMs: number[] = [];
+  readonly #roundTripsMs = new Map<number, number[]>();
   #idleChecks = 0;
 
   constructor(options: SlownessOptions) {
@@ -45,7 +46,7 @@ export class SlownessWatch {
   check(): void {
     const found = [...this.#slowDisk(), ...this.#slowLinks()];
     for (const slowness of found) {
-      if (this.#isKnown(slowness.peer)) continue;
+      if (this.#wasSlow(slowness.peer)) continue;
       const { text, advice } = describeSlowness(slowness);
       this.#options.logger.warn({ ...slowness }, `${text}; ${advice}`);
     }
@@ -56,21 +57,21 @@ export class SlownessWatch {
     this.#idleChecks++;
     for (const [i, { syncs, lastSyncMs }] of this.#options.storages().entries()) {
       if (syncs > (this.#syncCounts[i] ?? 0)) {
-        if (lastSyncMs < SLOW_SYNC_MS && this.#idleChecks > IDLE_CHECKS) this.#syncs.length = 0;
+        if (lastSyncMs < SLOW_SYNC_MS && this.#idleChecks > IDLE_CHECKS) this.#syncDurationsMs.length = 0;
         this.#idleChecks = 0;
-        addSample(this.#syncs, lastSyncMs, SYNC_SAMPLES);
+        addSample(this.#syncDurationsMs, lastSyncMs, SYNC_SAMPLES);
       }
       this.#syncCounts[i] = syncs;
     }
-    return this.#judge(null, this.#syncs, SLOW_SYNCS, SLOW_SYNC_MS);
+    return this.#judge(null, this.#syncDurationsMs, SLOW_SYNCS, SLOW_SYNC_MS);
   }
 
   #slowLinks(): Slowness[] {
     const pings = this.#options.pings();
     const limitMs = Math.max(SLOW_LINK_MS, this.#options.electionTimeoutMs / ROUND_TRIPS_PER_TIMEOUT);
-    for (const peer of this.#pings.keys()) if (!pings.has(peer)) this.#pings.delete(peer);
+    for (const peer of this.#roundTripsMs.keys()) if (!pings.has(peer)) this.#roundTripsMs.delete(peer);
     return [...pings].flatMap(([peer, ms]) => {
-      const samples = getOrMake(this.#pings, peer, (): number[] => []);
+      const samples = getOrMake(this.#roundTripsMs, peer, (): number[] => []);
       addSample(samples, ms, PING_SAMPLES);
       return this.#judge(peer, samples, PING_SAMPLES, limitMs);
     });
@@ -81,11 +82,12 @@ export class SlownessWatch {
    * slow down to 80 % of the limit. This hysteresis keeps a time near the limit from filling the log.
    */
   #judge(peer: number | null, samples: readonly number[], needed: number, limitMs: number): Slowness[] {
+    // `needed` samples have reached the limit exactly if the `needed`-th slowest sample has.
     const ms = Math.round(samples.toSorted((a, b) => b - a)[needed - 1] ?? 0);
-    return ms >= (this.#isKnown(peer) ? 0.8 * limitMs : limitMs) ? [{ peer, ms }] : [];
+    return ms >= (this.#wasSlow(peer) ? 0.8 * limitMs : limitMs) ? [{ peer, ms }] : [];
   }
 
-  #isKnown(peer: number | null): boolean {
+  #wasSlow(peer: number | null): boolean {
     return this.found.some((slowness) => slowness.peer === peer);
   }
 }
@@ -107,7 +109,10 @@ export function describeSlowness({ peer, ms }: Slowness): { readonly text: strin
   };
 }
 
-/** Returns the figure of a node's slow link to `peer`, or of its slow disk for null. It is 0 if that is not slow. */
+/**
+ * Returns the milliseconds of a round trip on a node's link to `peer`, or of a sync on its disk if `peer` is null.
+ * Returns 0 unless the node reports that link or disk as slow.
+ */
 export function slowMsOf(status: NodeStatus | null, peer: number | null = null): number {
   return status?.slow?.find((slowness) => slowness.peer === peer)?.ms ?? 0;
 }

@@ -59,8 +59,8 @@ export function isCommand(value: unknown): boolean {
 /** Adapts the callback of one group to the `StateMachine` interface. */
 export class CallbackMachine implements StateMachine<Command, unknown> {
   /**
-   * Declaring this spares the user's `snapshot` a trial call, which would detect whether it returns one array or
-   * chunks.
+   * A stable snapshot is a point-in-time view that the server may read gradually, and this class offers none. False is
+   * the default, but without the field the server would call `snapshot` once on trial, to detect its return type.
    */
   readonly hasStableSnapshots = false;
   readonly #group: number;
@@ -74,7 +74,7 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
     this.#apply = typeof user === "function" ? user : (bytes) => user.apply(bytes);
   }
 
-  /** @internal */
+  /** @internal The program's own object, so that a node can warn if the same object is started twice. */
   get [Internal.wrapped](): object | null {
     return this.#user;
   }
@@ -85,8 +85,10 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
   }
 
   /**
-   * A result may be an object that a later item of its batch changes, so it needs a copy. But the sizes of results
-   * decide how many of an entry's commands are applied (sessions.ts), so all replicas must begin to copy at one index.
+   * Turns on the copying of results. A result may be an object that a later item of the same batch changes, so it needs
+   * a copy. But copying can change the size of a result, and a replica stops applying an entry's commands once their
+   * results are too large (service/server/sessions.ts). So all replicas must begin to copy at the same log index: when
+   * the cluster version rises.
    */
   [Internal.onClusterVersion](clusterVersion: number): void {
     this.#copiesResults = supports(clusterVersion, "copiedBatchResults");
@@ -125,9 +127,12 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
     this.#guarded("in restore()", () => (this.#user as PaxosStateMachine).restore(state as Uint8Array));
   }
 
+  /** Passes one item to the callback, and checks that the result can be encoded. `where` is for error messages. */
   #call(item: Uint8Array, where: string, mustCopy: boolean): unknown {
     const result = this.#guarded(where, () => this.#apply(item));
+    // Every number can be encoded, and needs no copy.
     if (typeof result === "number") return result;
+
     try {
       const encoded = encode(result, "the result");
       return mustCopy && typeof result === "object" ? decode(encoded) : result;
@@ -162,11 +167,13 @@ type OldEntry =
   | readonly [batch: 1, session: number, token: number, seq: number, items: readonly Uint8Array[]]
   | readonly [end: 2, session: number, token: number];
 
+// The positions of the fields in these tuples. The labels above exist only in the type, so code cannot index by them.
 const OldOpenEntryAt = { token: 1 } as const;
 const OldBatchEntryAt = { session: 1, token: 2, seq: 3, items: 4 } as const;
 const OldEndEntryAt = { session: 1, token: 2 } as const;
 
-type OldRow = readonly [id: number, token: number, last: number, ...answers: Uint8Array[]];
+/** A client session in a snapshot of version 0.1, with its last sequence number and its cached results. */
+type OldRow = readonly [id: number, token: number, lastSeq: number, ...answers: Uint8Array[]];
 
 const OLD_MAX_SESSIONS = 10_000;
 /**
@@ -202,7 +209,8 @@ export const oldFormat: OldFormat<Command> = {
       throw new InvariantError(`the snapshot is damaged or of another version: format ${String(format)}`);
     }
     return {
-      sessions: sessions.map(([id, token, last, ...answers]): SessionRow => [id, tokenOf(token), last, 0, ...answers]),
+      // The 0 is the time of the session's last use, which version 0.1 did not store.
+      sessions: sessions.map(([id, token, seq, ...answers]): SessionRow => [id, tokenOf(token), seq, 0, ...answers]),
       parts: [state],
     };
   },

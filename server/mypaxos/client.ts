@@ -95,13 +95,16 @@ export class PaxosClient implements AsyncDisposable {
     configured(() => checkSettingNames("PaxosClient", options, OPTIONS));
     const { sendBufferSize, flushIntervalMs, logger, runtime, limits, ...settings } = options;
     const sending = configured(() => resolveSettings(sendSettings, { sendBufferSize, flushIntervalMs }));
+
     this.#runtime = runtime ?? realRuntime();
     this.#logger = logger ?? silentLogger;
     this.#limits = limits;
     this.#maxBytes = resolveLimits(limits).maxClientFrameBytes - REQUEST_OVERHEAD_BYTES;
     this.#flushIntervalMs = sending.flushIntervalMs;
     this.#bufferSize = sending.sendBufferSize;
-    const { nodes, ...cluster } = resolveCluster({ ...settings, nodes: settings.nodes ?? [ANY_NODE] });
+
+    // `resolveCluster` demands at least one node. The client never connects to the placeholder.
+    const { nodes, ...cluster } = resolveCluster({ ...settings, nodes: settings.nodes ?? [PLACEHOLDER_NODE] });
     const keyring = clientKeyring(cluster, settings, this.#runtime.clock, this.#logger);
     this.#cluster = { clusterId: cluster.clusterId, keyring };
     if (settings.nodes !== undefined) for (const node of nodes) this.#addNode(node.host, node.port, node.id);
@@ -109,6 +112,7 @@ export class PaxosClient implements AsyncDisposable {
 
   /** Sets the number of items at which a group's buffer is sent; 1 disables batching. Default 8. */
   setSendBufferSize(size: number): void {
+    // Each entry of `sendSettings` is a function that validates the setting, and returns its value.
     this.#bufferSize = sendSettings.sendBufferSize(size, "sendBufferSize");
     for (const sender of this.#senders.values()) sender.bufferSize = size;
   }
@@ -118,6 +122,7 @@ export class PaxosClient implements AsyncDisposable {
     if (this.#closing !== undefined) throw closedBefore();
     this.#addNode(host, port, undefined);
     const key = keyOf(host, port);
+    // Move the node to the front. A key that occurs twice keeps its first position in a Map.
     this.#nodes = new Map([[key, this.#nodes.get(key) as TcpEnd], ...this.#nodes]);
     this.#onNodesChanged();
   }
@@ -201,6 +206,10 @@ export class PaxosClient implements AsyncDisposable {
     });
   }
 
+  /**
+   * Returns the group's RPC endpoint on each known node. An unanswered call is normally retried. But if most nodes
+   * refuse this client, for example for a wrong secret, these endpoints throw the refusal instead.
+   */
   #endsOf(group: number): ClientEnd[] {
     return Array.from(this.#nodes.values(), (node) => {
       return withFailFast(groupEnd(node, groupName(group)), () => refusalOf(this.#nodes.values()));
@@ -243,9 +252,9 @@ export class PaxosClient implements AsyncDisposable {
 
   async #close(options: CallOptions): Promise<void> {
     const senders = [...this.#senders.values()];
-    const limits = { timeoutMs: DEFAULT_CLOSE_MS, ...options };
+    const deadline = { timeoutMs: DEFAULT_CLOSE_MS, ...options };
     try {
-      await withDeadline(this.#runtime.clock, "close", limits, this.flush());
+      await withDeadline(this.#runtime.clock, "close", deadline, this.flush());
       await Promise.allSettled(senders.map((sender) => sender.close({ timeoutMs: END_SESSION_TIMEOUT_MS })));
     } catch {
       for (const sender of senders) sender.abort(closedDuring);
@@ -255,7 +264,7 @@ export class PaxosClient implements AsyncDisposable {
 }
 
 /** A placeholder that lets the cluster settings pass validation before any node is known. */
-const ANY_NODE: NodeAddress = { id: 1, host: "127.0.0.1", port: 1 };
+const PLACEHOLDER_NODE: NodeAddress = { id: 1, host: "127.0.0.1", port: 1 };
 
 const keyOf = (host: string, port: number): string => `${host}:${port}`;
 

@@ -53,15 +53,19 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   constructor(config: string | PaxosConfig, options: PaxosNodeOptions = {}) {
     super();
     checkIsOptions("PaxosNode", options);
-    // The node validates the other names when it starts, but would let the configuration override these.
+
+    // Reject a setting that belongs in `config` but was passed in `options`, because `config` would silently override
+    // it. The same value in both is harmless. All other options are validated when the node starts.
     for (const name of Object.keys(paxosSettings)) {
       const value: unknown = Reflect.get(options, name);
-      if (value === undefined || value === Reflect.get(Object(config), name)) continue;
+      const isHarmless = value === undefined || value === Reflect.get(Object(config), name);
+      if (isHarmless) continue;
       throw new ConfigError(
         name,
         `${name} is not an option of PaxosNode; put it in the configuration, the first argument`,
       );
     }
+
     const { groups = {}, ...rest } = options;
     this.#settings = resolvePaxosConfig(config);
     this.#options = rest;
@@ -69,7 +73,10 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
     for (const [id, callback] of Object.entries(groups)) this.setGroupId(Number(id), callback);
   }
 
-  /** Registers the callback of a group. Call it before `start`. @throws InvalidArgumentError */
+  /**
+   * Adds the group `id` to this node, and registers its callback. Call it once for each group, before `start`.
+   * @throws InvalidArgumentError
+   */
   setGroupId(id: number, callback: PaxosCallback | PaxosStateMachine): this {
     checkGroupId(id);
     checkCallback(id, callback);
@@ -96,18 +103,21 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   }
 
   async #start(): Promise<KvNode> {
-    const named = <T>(toValue: (machine: CallbackMachine) => T): Record<string, T> =>
+    const byGroupName = <T>(toValue: (machine: CallbackMachine) => T): Record<string, T> =>
       Object.fromEntries(Array.from(this.#machines, ([id, machine]) => [groupName(id), toValue(machine)]));
+    // `isOpen` lets clients in other processes call the group. `old` reads the data that version 0.1 wrote.
     const settings = { isOpen: true, isCommand, isQuery: () => false, old: oldFormat };
     const node = makeNode({
       engine: "paxos",
       ...this.#options,
       ...this.#settings,
+      // `groups` names the key/value groups, and this node has none. Each of `stateMachines` makes a group of its own.
       groups: [],
-      stateMachines: named((machine) => machine),
+      stateMachines: byGroupName((machine) => machine),
       // A `maxRaftState` of -1 turns snapshots off.
-      groupSettings: named(({ hasSnapshots }) => (hasSnapshots ? settings : { ...settings, maxRaftState: -1 })),
+      groupSettings: byGroupName(({ hasSnapshots }) => (hasSnapshots ? settings : { ...settings, maxRaftState: -1 })),
     });
+
     node.on("error", (error, group) => this.emit("failure", error, groupIdOf(group)));
     node.on("leader", ({ group, ...rest }) => this.emit("leader", { group: groupIdOf(group), ...rest }));
     this.#node = await node.start();
