@@ -1,12 +1,17 @@
 // Manages all files of one node: it opens node.json and each group's storage, guards their disk space (../space/), and
 // replaces damaged files if `replaceLostData` is set.
 //
+// node.json (`Identity`) holds the node's incarnation, which is the random id of its data directory. The other nodes
+// know it by that id, and it votes only after they have admitted it (../identity/admission.ts). A node that has lost
+// data must take a new incarnation, because it may have forgotten votes and acknowledged entries.
+//
 // A node that finds damage replaces itself in three steps:
 //
 // 1. It takes a new incarnation in memory, and starts the affected groups empty, on a storage that leaves their files
-//    alone. It does not answer nodes that are founding a cluster, so it cannot help them begin an empty cluster.
-// 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced (joining.ts). Until
-//    then, nothing on disk has changed, so a temporary fault that hits most nodes' disks does no harm.
+//    alone. It does not answer empty nodes that want to begin a new cluster, so it cannot give them a majority.
+// 2. Once a majority with data has answered, it stores the incarnation and asks to be replaced
+//    (../membership/joining.ts). Until then, nothing on disk has changed, so a temporary fault that hits most nodes'
+//    disks does no harm.
 // 3. When a member list names that incarnation, `Identity` moves the files aside, and the groups get new logs and catch
 //    up. The node records its admission last, so a crash repeats this step.
 //
@@ -59,16 +64,26 @@ export interface NodeFilesOptions {
 
 /** Each group keeps this many bytes of committed entries in memory, and streams a larger snapshot through its file. */
 const LOG_MEMORY_BYTES = 32 << 20;
-const MAX_CHECK_MS = 500;
-const SAMPLE_MS = 2000;
-const OUTDATED =
+const FILE_CHECK_TIMEOUT_MS = 500;
+const FREE_SPACE_INTERVAL_MS = 2000;
+const OUTDATED_WARNING =
   "this data directory is outdated, because the cluster has since replaced it by another; this node asks for a fresh copy, " +
   "and keeps the files; check that its volume is mounted before it starts";
-const OUTLOOK = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
+const DAMAGE_ADVICE = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
 
+/**
+ * At its start, a node calls `openIdentity`, then `open` for the groups' storages, and then `adopt` for each group that
+ * it has started. While it runs, background tasks call `maintain`, `sampleFreeSpace` and `shrink`.
+ *
+ * There is one disk, in three layers: `reserve.disk` wraps `watch.disk`, which wraps the plain `options.disk`. The logs
+ * and node.json are written through the outermost layer.
+ */
 export class NodeFiles {
+  /** Notices files that are deleted, moved or replaced under the running node. */
   readonly watch: FileWatch;
+  /** A ballast file. It shrinks to make room for a write that finds the disk full. */
   readonly reserve: Reserve;
+  /** Refuses writes for which there is no room. Its `keeper` fills the reserve, and frees space when that fails. */
   readonly space: SpaceGate;
   /** The last sample of the free space, or undefined if there is none or the disk has no fixed size. */
   freeBytes: number | undefined;
@@ -86,11 +101,15 @@ export class NodeFiles {
     const dir = joinPath(config.dataDir, `node-${config.myid}`);
     this.#options = options;
     this.#memoryRelease = new MemoryRelease(runtime);
+
     this.watch = new FileWatch(disk, runtime.clock);
     this.watch.onRelock = (path) => this.#warn(`the lock of ${path} was deleted, and is taken again; never delete it`);
     this.watch.onLockWait = (message) => this.#warn(message);
+
     this.reserve = new Reserve(dir, this.watch.disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
+    // Repairs set old files aside, and `keeper.kept` tracks those, by directory. This entry is for the node's own
+    // directory, and `adopt` adds one for each group.
     this.space.keeper.kept.push(new KeptFiles({ dir, disk: this.watch.disk, clock: runtime.clock, logger }));
   }
 
@@ -98,7 +117,7 @@ export class NodeFiles {
     return this.#identity as Identity;
   }
 
-  /** Call it first. @throws what `Identity.open` throws. */
+  /** Opens node.json. Call it before any other method. @throws what `Identity.open` throws. */
   async openIdentity(): Promise<Identity> {
     const { config, disk, runtime } = this.#options;
     if (config.enableDataPersistence) await this.reserve.load();
@@ -121,35 +140,48 @@ export class NodeFiles {
     }
   }
 
-  /** Makes the node keep space for a group's snapshots, and free the space of the data that the group deletes. */
+  /**
+   * Registers a group that has started, and returns it. The node then keeps space for the group's snapshots, and frees
+   * the space of the data that the group deletes. With `takesEarlySnapshots`, a key/value group may take a snapshot
+   * before its log has reached `maxRaftState` (../space/snapshot-rules.ts).
+   */
   adopt(group: Group, takesSnapshots: boolean, takesEarlySnapshots: boolean): Group {
     const { logger, runtime } = this.#options;
     const { clock } = runtime;
     const storage = this.#storages.get(group.name);
     const warn = (message: string): void => this.#warn(message);
-    const files = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, warn);
+
+    // The keeper reserves space for the group's next snapshot. A node without persistence has no `storage`.
+    const groupSpace = storage && new GroupSpace(group, storage.durable, takesSnapshots, clock, logger, warn);
     this.#groups.push(group);
     const { keeper } = this.space;
-    if (files !== undefined) keeper.groups.push(files);
+    if (groupSpace !== undefined) keeper.groups.push(groupSpace);
+
+    // A key/value group gets a planner, which takes the snapshots that free the space of deleted data.
     if (group.kv !== null) {
       const report = reportTo({ logger, group: group.name }, "an optional snapshot has failed");
-      const parts = { group, kv: group.kv, files, keeper, runtime, report, signal: this.#closed.signal };
+      const parts = { group, kv: group.kv, files: groupSpace, keeper, runtime, report, signal: this.#closed.signal };
       const planner = new SnapshotPlanner({ ...parts, takesSnapshots, takesEarlySnapshots });
       if (takesEarlySnapshots) group.onWrite = planner.onWrite;
       this.#planners.push(planner);
     }
+
+    // Track the files that repairs set aside in the group's directory.
     if (storage === undefined) return group;
     const replica = { group, storage: storage.durable };
     keeper.kept.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
     return group;
   }
 
-  /** How far the only group of an embedded store has loaded its data, or null if it is not loading. */
+  /**
+   * How far the first group has loaded its data after the start, or null if it is not loading. This serves the
+   * embedded store of `openStore`, which has only that group.
+   */
   get loading(): Loading | null {
     return this.space.keeper.groups[0]?.replay.loading ?? null;
   }
 
-  /** Whether the snapshot that follows a long replay is still to be written. */
+  /** Whether a group has replayed a long log at the start, and has yet to write the snapshot that replaces that log. */
   get owesSnapshot(): boolean {
     return this.#planners.some(({ owesSnapshot }) => owesSnapshot);
   }
@@ -166,7 +198,12 @@ export class NodeFiles {
   async missingFile(): Promise<string | undefined> {
     const { config, runtime } = this.#options;
     if (!config.enableDataPersistence) return undefined;
-    const finding = withDeadline(runtime.clock, "check", { timeoutMs: MAX_CHECK_MS }, this.watch.findMissing());
+    const finding = withDeadline(
+      runtime.clock,
+      "check",
+      { timeoutMs: FILE_CHECK_TIMEOUT_MS },
+      this.watch.findMissing(),
+    );
     return (await finding.catch(() => null)) ?? undefined;
   }
 
@@ -184,7 +221,7 @@ export class NodeFiles {
     const finding = withDeadline(
       this.#options.runtime.clock,
       "check",
-      { timeoutMs: MAX_CHECK_MS },
+      { timeoutMs: FILE_CHECK_TIMEOUT_MS },
       this.watch.findChanged(),
     );
     return (await finding.catch(() => [])).length > 0;
@@ -195,7 +232,10 @@ export class NodeFiles {
     return this.watch.realPath(groupDirectory(dataDir, myid, group));
   }
 
-  /** Leaves files that are small and quick to load. It never rejects, because the log has all data anyway. */
+  /**
+   * Compacts the log, so that the files are small and quick to load. Only the embedded store of `openStore` does this,
+   * and it has a single group. It never rejects, because the log has all data anyway.
+   */
   async prepareToClose(limits: CallOptions): Promise<void> {
     const { logger } = this.#options;
     if (await this.missingFile()) return;
@@ -212,6 +252,7 @@ export class NodeFiles {
 
   /** The time after which this disk counts as hung, not merely as slow. */
   get hangTimeoutMs(): number {
+    // Allow for the slowest of the groups' last syncs, but add no time for the size of a write (0 bytes).
     return diskHangTimeoutMs(0, Math.max(0, ...this.stats().map(({ lastSyncMs }) => lastSyncMs)));
   }
 
@@ -221,34 +262,37 @@ export class NodeFiles {
   }
 
   /**
-   * Call `closeExcept` even if this fails. @throws what `openStorage` throws; ConfigError if `replaceLostData` is a
-   * mistake.
+   * Opens the storage of each group, after `openIdentity`. With `replaceLostData`, this does step 1 of the replacement
+   * for data that is outdated, lost or damaged. Call `closeExcept` afterwards, even if this fails.
+   * @throws what `openStorage` throws; ConfigError if `replaceLostData` is a mistake.
    */
   async open(groups: readonly string[]): Promise<void> {
     const { config, logger, runtime } = this.#options;
     const { identity } = this;
     if (!config.enableDataPersistence) return;
     await this.space.keeper.open();
+
     const isSuperseded = config.replaceLostData && (await isOutdated(identity, config.address, this.#options.peers()));
     if (isSuperseded) await identity.noteOutdated(runtime);
-    // This is the error for a needless `replaceLostData`. It is thrown only if opening the groups finds no damage
-    // either.
-    const nothingLost = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
+    // `replaceLost` returns an error, without throwing it, if `replaceLostData` seems needless because no log is
+    // missing. The error is thrown below, unless opening the groups finds damage.
+    const nothingLostError = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
     if (isSuperseded) {
-      logger.warn({ dir: identity.directory }, OUTDATED);
+      logger.warn({ dir: identity.directory }, OUTDATED_WARNING);
     } else if (identity.isDamaged) {
-      logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);
+      logger.error({ dir: identity.directory }, `${identity.damage}; ${DAMAGE_ADVICE}`);
     }
+
     // Wait for all groups even if one fails, so that those that did open can be closed.
-    const results = await Promise.allSettled(groups.map((group) => this.#open(group)));
+    const results = await Promise.allSettled(groups.map((group) => this.#openGroup(group)));
     for (const result of results) if (result.status === "rejected") throw result.reason as Error;
-    if (nothingLost !== null && !identity.isDamaged) throw nothingLost;
+    if (nothingLostError !== null && !identity.isDamaged) throw nothingLostError;
   }
 
-  async #open(group: string): Promise<void> {
+  async #openGroup(group: string): Promise<void> {
     const { config, logger, runtime } = this.#options;
     const { identity } = this;
-    const options = this.#optionsOf(group);
+    const options = this.#storageOptionsOf(group);
     if (!identity.damagedGroups.includes(group)) {
       try {
         this.#storages.set(group, await GroupStorage.open(options));
@@ -258,14 +302,16 @@ export class NodeFiles {
         const { file, offset, reason } = error as CorruptLogError;
         const what =
           error.code === "DATA_LOST" ? `${file} is missing` : `${file} is damaged at byte ${offset}: ${reason}`;
-        logger.error({ group, file }, `${what}; ${OUTLOOK}`);
+        logger.error({ group, file }, `${what}; ${DAMAGE_ADVICE}`);
         await identity.noteDamage(group, runtime);
       }
     }
+
+    // The group is damaged. It starts empty, on a storage that leaves its files alone.
     this.#storages.set(group, await GroupStorage.defer(options));
   }
 
-  #optionsOf(group: string): GroupStorageOptions {
+  #storageOptionsOf(group: string): GroupStorageOptions {
     const { config, isStore, logger, logMemoryBytes = LOG_MEMORY_BYTES, observerOf, runtime } = this.#options;
     const { identity } = this;
     const { disk } = this.reserve;
@@ -273,6 +319,8 @@ export class NodeFiles {
     return {
       group,
       dir: groupDirectory(config.dataDir, config.myid, group),
+      // node.json records the log's newest segment (`witness`), and where the log ended at a clean stop
+      // (`noteClosedEnd`). With these records, the next start detects a log that has lost its end.
       witness: () => identity.witnessOf(group),
       noteClosedEnd: async (end) => {
         // A start that fails because another group is damaged leaves node.json as it was.
@@ -298,6 +346,7 @@ export class NodeFiles {
       await Promise.all(Array.from(this.#storages.values(), (storage) => storage.beginAnew(signal)));
       logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
     }
+
     while (!signal.aborted) {
       await this.scrubIdentity();
       if (config.verifyInterval === 0) return;
@@ -310,7 +359,7 @@ export class NodeFiles {
    * show that its disk is full. An operator may delete kept files at any time.
    */
   sampleFreeSpace(signal: AbortSignal): Promise<unknown> {
-    return poll(this.#options.runtime.clock, { intervalMs: SAMPLE_MS, signal }, async () => {
+    return poll(this.#options.runtime.clock, { intervalMs: FREE_SPACE_INTERVAL_MS, signal }, async () => {
       const bytes = await this.reserve.disk.freeBytes?.(this.identity.directory).catch(() => undefined);
       this.freeBytes = Number.isFinite(bytes) ? bytes : undefined;
       if (isRealDisk(this.#options.disk)) await this.#checkInodes();
@@ -330,7 +379,9 @@ export class NodeFiles {
     const { logger } = this.#options;
     const { identity } = this;
     const report = reportTo({ logger }, "a scrub or repair of node.json has failed; retrying");
+    // `scrub` does the check and the repair, and resolves to whether the file was damaged.
     if (!identity.isPersistent || identity.isDamaged || !(await identity.scrub().catch(report))) return 0;
+
     logger.error({ dir: identity.directory }, "node.json was damaged and is replaced; check the disk");
     return 1;
   }

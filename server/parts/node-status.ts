@@ -37,11 +37,17 @@ export type StatusParts = Pick<
   | "etcd"
 >;
 
-/** Returns the node's membership state, after checking whether the groups have promoted a node that was added. */
-function currentState({ id, identity, groups, system }: StatusParts): MemberState {
-  if (addedAt(identity.state) === null) return identity.state;
-  // With Paxos, a promotion that is stored but not chosen gives no vote yet. The status has the voters that are in
-  // effect.
+/**
+ * Updates the node's membership state (../identity/member-state.ts), and returns it. A node that was added to a running
+ * cluster is "catching-up" until every group has given it its intended role, and then a "member".
+ */
+function refreshMemberState({ id, identity, groups, system }: StatusParts): MemberState {
+  const wasNeverAdded = addedAt(identity.state) === null;
+  if (wasNeverAdded) return identity.state;
+
+  // `raft` is a group's consensus engine, which may also be Paxos. With Paxos, a promotion that is stored but not
+  // chosen gives no vote yet. So the latest member list counts only if this node is among the voters in effect
+  // (`status().members`). Otherwise the committed list counts.
   const lists = Array.from(groups.values(), ({ raft }) => {
     const { latest, committed } = raft.members();
     return raft.status().members.includes(id) ? latest : committed;
@@ -51,6 +57,7 @@ function currentState({ id, identity, groups, system }: StatusParts): MemberStat
   return identity.state;
 }
 
+/** Returns the node's status. As a side effect, it brings the membership state up to date. */
 export function nodeStatus(parts: StatusParts): NodeStatus {
   const { clusterId, enableDataPersistence, maxClusterVersion = CLUSTER_VERSION } = parts.config;
   const transport = parts.transport;
@@ -63,9 +70,15 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     isChangingMembers: parts.system.isChanging(group),
   });
   const clusterVersion = Math.min(...Array.from(parts.listed.values(), ({ service }) => service.versions.cluster));
-  const unlisted = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
-  const isUsed = unlisted !== undefined && (supports(clusterVersion, "memberChanges") || unlisted.failure !== null);
-  const state = currentState(parts);
+
+  // `USERS_GROUP` is the system group, which holds the users and the desired members. `listed` has the groups that a
+  // program sees, and lacks the system group if there is no authentication. The status then reports that group
+  // separately, once the cluster version puts it to use, or if it has failed.
+  const hiddenSystem = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
+  const reportsSystem =
+    hiddenSystem !== undefined && (supports(clusterVersion, "memberChanges") || hiddenSystem.failure !== null);
+
+  const state = refreshMemberState(parts);
   const changeWaitsFor = parts.system.announcements.obstacle();
   const keptFiles = keptFilesStatus(parts.files.space.keeper.kept);
   const loopback = loopbackWarning(parts);
@@ -82,6 +95,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     advertised: addressText(transport.advertised),
     ...(loopback && { loopbackWarning: loopback }),
     http: parts.http === undefined ? null : addressText(parts.http.address),
+    // A node with `etcdPort` reports either that port's status, or that the port is not open yet.
     ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
     ...(expiryWarnings.length > 0 && { expiryWarnings }),
     ...(previousSecret && { previousSecret }),
@@ -107,7 +121,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     isAdmitted: takesPart(state) && state.name !== "catching-up",
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
-    ...(isUsed && { system: statusOf(unlisted) }),
+    ...(reportsSystem && { system: statusOf(hiddenSystem) }),
     desired: parts.system.desired(),
     ...(changeWaitsFor !== undefined && { changeWaitsFor }),
     isRemoved: state.name === "removed",
@@ -121,6 +135,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
 /** Returns the status of every node, sorted by id. The peers are queried over the existing connections. */
 export async function clusterStatus(parts: StatusParts): Promise<Sample[]> {
   const { host, port } = parts.config.address;
+  // Port 0 lets the operating system choose a port, so only the listener knows the real address.
   const address = port === 0 ? addressText(parts.transport.address) : addressText({ host, port });
   const own: Sample = { id: parts.id, address, status: nodeStatus(parts), error: null };
   return [own, ...(await parts.peers.statuses())].sort((a, b) => a.id - b.id);

@@ -37,10 +37,10 @@ export class OwnClients {
   readonly #routes = new Map<string, StoreRoutes>();
   #isClosing = false;
   /**
-   * A flag that makes the clients' RPCs fail once the node has closed. It is set after pending calls have had time to
-   * finish.
+   * All endpoints share this object (see `untilClosed`). Once `isClosed` is set, their RPCs fail with an error that
+   * quotes `name`. It is set after pending calls have had time to finish.
    */
-  readonly #owner = { name: "the node", isClosed: false };
+  readonly #nodeState = { name: "the node", isClosed: false };
 
   constructor(options: OwnClientsOptions) {
     this.#options = options;
@@ -51,29 +51,37 @@ export class OwnClients {
       if (group.kv === null) {
         throw new InvalidArgumentError(`group "${group.name}" is not a key/value group; use rsm("${group.name}")`);
       }
+
+      // The router serves a sharded store. If a shard group is restored from a backup, the clerk must give up its locks
+      // and leases there, and `isLost` selects their keys. That happens only later, when `facade` exists.
       const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => facade.plain.onRestored(isLost));
-      const own = { name: KV_SERVICE, servers: this.#ends(group), makeRouter };
-      const facade: ClerkFacade = new ClerkFacade({ ...this.#common(group), ...own });
+      const clerkOptions = { name: KV_SERVICE, servers: this.#serversUnlessClosing(group), makeRouter };
+      const facade: ClerkFacade = new ClerkFacade({ ...this.#commonOptions(group), ...clerkOptions });
       return facade.clerk;
     });
   }
 
   /** Returns the routes to the sharded store whose map a group holds. */
   routesOf(group: Group): StoreRoutes {
-    if (this.#owner.isClosed) throw new ClosedError();
+    if (this.#nodeState.isClosed) throw new ClosedError();
     return getOrMake(this.#routes, group.name, () => {
-      const { maxBytes, onWaiting } = this.#common(group);
+      const { maxBytes, onWaiting } = this.#commonOptions(group);
       // A call that is pending when the node begins to close may still need the map.
-      const servers = (): ChangingServers => this.#follow(group);
+      const servers = (): ChangingServers => this.#servers(group);
       return new StoreRoutes({ link: this.#options.link, servers, maxBytes: maxBytes as number, onWaiting });
     });
   }
 
   /** Returns the client of a key/value group that the independent callers of etcd's API share. */
   pooledOf(group: Group): PooledClient {
-    return getOrMake(this.#pooled, group.name, () => new PooledClient(this.#ends(group), this.#common(group)));
+    return getOrMake(
+      this.#pooled,
+      group.name,
+      () => new PooledClient(this.#serversUnlessClosing(group), this.#commonOptions(group)),
+    );
   }
 
+  /** Returns the client of a group with a custom state machine. Only such a group has the service `own`. */
   clientOf(group: Group): GroupClient<unknown, unknown, unknown> {
     return getOrMake(this.#groupClients, group.name, () => {
       if (group.own === null) {
@@ -84,8 +92,8 @@ export class OwnClients {
         minRules: (command: unknown) => group.stateMachine?.minRules?.(command),
         localRules: () => group.service.versions.rules,
       };
-      const own = { name: GROUP_SERVICE, servers: this.#ends(group), gate };
-      return new GroupClient(group, { ...this.#common(group), ...own });
+      const clientOptions = { name: GROUP_SERVICE, servers: this.#serversUnlessClosing(group), gate };
+      return new GroupClient(group, { ...this.#commonOptions(group), ...clientOptions });
     });
   }
 
@@ -97,23 +105,26 @@ export class OwnClients {
     this.#isClosing = true;
     const clients = [...this.#clerks.values(), ...this.#groupClients.values(), ...this.#pooled.values()];
     await Promise.all(clients.map((client) => closeWithin(client, timeoutMs)));
-    this.#owner.isClosed = true;
+    this.#nodeState.isClosed = true;
     await Promise.all(Array.from(this.#routes.values(), (routes) => routes.close()));
   }
 
   /** Returns the options that all these clients share. They have the same request size limit as remote clients. */
-  #common({ name }: Group): Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting"> {
+  #commonOptions({ name }: Group): Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting"> {
     const { runtime, maxBytes, onWaiting } = this.#options;
     return { runtime, maxBytes, onWaiting: (waiting) => onWaiting(name, waiting) };
   }
 
-  #ends(group: Group): ChangingServers {
+  #serversUnlessClosing(group: Group): ChangingServers {
     if (this.#isClosing) throw new ClosedError();
-    return this.#follow(group);
+    return this.#servers(group);
   }
 
-  /** Returns the endpoints of this node and its peers, as a list that follows the members. */
-  #follow(group: Group): ChangingServers {
+  /**
+   * Returns the group's endpoints on this node and its peers. The array also has their `ids`, and `onChange`, with
+   * which a client subscribes to get a new such array whenever the members change.
+   */
+  #servers(group: Group): ChangingServers {
     const { peers } = this.#options;
     const ends = peers.endsOf(group.name);
     // Calls in flight keep their list, in which a node may have moved or left since.
@@ -121,18 +132,20 @@ export class OwnClients {
       call: (method, args, hint) => ends.get(id)?.call(method, args, hint) ?? Promise.resolve(null),
       about: () => ends.get(id)?.about?.() ?? { name: `node ${id}`, trouble: "it is no longer a member" },
     });
-    const list = (): ChangingServers => {
+
+    const currentServers = (): ChangingServers => {
       const others = peers.ids.map((id) => withFailFast(endOf(id), () => peers.refusal()));
-      const servers = [group.localEnd, ...others].map((end) => untilClosed(end, this.#owner));
+      const servers = [group.localEnd, ...others].map((end) => untilClosed(end, this.#nodeState));
       const ids = [peers.myid, ...peers.ids];
       const onChange: ChangingServers["onChange"] = (listener) => {
-        peers.onChange(() => listener(list()));
-        // The members may have changed since this list was made, because the clerk of a shard map subscribes only at
-        // its first call.
-        if (String(ids.slice(1)) !== String(peers.ids)) listener(list());
+        peers.onChange(() => listener(currentServers()));
+        // A client may subscribe long after it got this array: the clerk of a shard map waits until its first call. If
+        // the peers have changed meanwhile, it gets the new array at once. `String` compares the arrays by content.
+        const havePeersChanged = String(ids.slice(1)) !== String(peers.ids);
+        if (havePeersChanged) listener(currentServers());
       };
       return Object.assign(servers, { ids, onChange });
     };
-    return list();
+    return currentServers();
   }
 }

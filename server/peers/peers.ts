@@ -1,9 +1,17 @@
 // A node's address book, and its way to call the other nodes. `Peers` follows the member lists in the logs of all
 // groups, keeps a connection to each member (connections.ts), and gives each group its RPC endpoints.
 //
-// A member's address comes from its member list, or else from the configuration, or else from a hint: an address that
-// the member has announced, or that a peer has reported. Two terms recur: a node's standing is its report on itself and
-// on the members (../protocol/standing.ts), and a stranger is a node of another cluster.
+// `addressOf` takes a member's address from the first of these sources that has one:
+//
+// 1. The member list in the log. If the member was found elsewhere, `redirect` overrides that address.
+// 2. The configuration. The list with which a cluster begins has no addresses.
+// 3. A hint: an address that the member has announced when it connected, or that a peer has reported.
+//
+// Three terms recur. An end is an RPC endpoint. A node's standing is its report on itself and on the members
+// (../protocol/standing.ts). A stranger is a node of another cluster.
+//
+// The class has three parts, in this order: the address book, the RPC endpoints and admin calls, and the state of the
+// connections.
 
 import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
@@ -53,32 +61,40 @@ export class Peers {
     ListenOptions,
     "forwarding" | "instanceId" | "clusterIdentity" | "anyNodeId" | "onPeer" | "onPeerGone" | "onStranger"
   >;
-  /** The nodes of other clusters that have called this one, by key. */
+
+  /** The nodes of other clusters that have called this one. Here and below, a key is `keyOf`: "id=host:port". */
   readonly #strangers = new Map<string, NodeAddress>();
+  /** The other members, each with its connection. */
   #peers: readonly Peer[] = [];
-  /** The addresses in the lists. */
-  #logged: readonly NodeAddress[] = [];
+  /** The addresses exactly as the member lists in the logs have them. */
+  #listedAddresses: readonly NodeAddress[] = [];
+  /** The generation of the newest member list. It rises with each change of members. */
   #generation = 0;
+  /** The groups' logs. There are none while the node is starting, until `follow` is called. */
   #logs: readonly MemberSource[] = [];
   /**
    * The addresses that callers have announced or peers have reported. A node that lags knows its leader only by these.
    */
   readonly #hints = new Map<number, NodeAddress>();
-  /** The address at which each member has been found, by the key of its logged address, which no longer leads to it. */
-  readonly #moved = new Map<string, NodeAddress>();
+  /** Maps the key of an outdated address in a member list to the address at which that member was found. */
+  readonly #redirects = new Map<string, NodeAddress>();
   /** Counts the changes of addresses, so that an end knows when to look its address up again. */
-  #updates = 0;
-  readonly #listeners = new Set<() => void>();
+  #addressVersion = 0;
+
+  readonly #idListeners = new Set<() => void>();
   readonly #membershipListeners = new Set<() => void>();
   readonly #connections: PeerConnections;
+
   /**
    * The address that each peer has last announced. It is kept apart from `#hints`, where an outdated member list may
    * overwrite it, because a peer announces it only once per connection.
    */
-  readonly #callers = new Map<number, NodeAddress>();
+  readonly #announcedAddresses = new Map<number, NodeAddress>();
+
   readonly #config: ResolvedNode;
   readonly #identity: Identity;
   readonly #clock: Clock;
+  /** The random id of this process. It changes with every restart. */
   readonly #bootId: string;
 
   /** Connects at once, and reconnects whenever a connection is lost. */
@@ -94,6 +110,9 @@ export class Peers {
     this.#bootId = randomToken(options.runtime);
     const instanceId = (): string | null => identity.announcedInstance;
     const clusterIdentity = (): string | null => identity.clusterIdentity;
+
+    // Incoming connections. If a peer's connections show that it has crashed, each group is told to suspect that peer,
+    // in case it was the leader.
     const crashes = new CrashHints(this.#clock, (id, closedAt) => {
       for (const log of this.#logs) log[Internal.suspectLeader]?.(id, closedAt);
     });
@@ -111,14 +130,18 @@ export class Peers {
         for (const { id, end } of this.#peers) if (String(id) === nodeId) crashes.onDisconnected(id, end);
       },
     };
+
+    // Outgoing connections.
     const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId, clusterIdentity };
-    // `membership` changes with a new connection, which brings a member's boot id (the id of its process), and with
-    // node.json, which has the cluster's identity.
+    // This runs whenever a connection or node.json has changed.
     const onChange = (): void => {
-      this.#announce();
+      // `membership` may differ now: a new connection brings a member's boot id, and node.json has the cluster's
+      // identity.
+      this.#notifyMembershipListeners();
       for (const { id, end } of this.#peers) {
         crashes.check(id, end);
-        // A new leader sends its first entries at once, and a TLS handshake would delay them by tens of milliseconds.
+        // Open the second connection, for entries and snapshots, in advance. A new leader sends its first entries at
+        // once, and a TLS handshake would delay them by tens of milliseconds.
         end.openBulk();
       }
     };
@@ -132,20 +155,22 @@ export class Peers {
       isUntimed: isSlowAdminCall,
       onChange,
     });
-    this.#update();
+
+    this.#refreshMembers();
+    // After a restore from a backup, node.json has the addresses of the cluster's first members.
     for (const node of identity.restoredNodes) this.hint(node);
   }
 
   /** Follows the members of these logs from now on. */
   follow(logs: readonly MemberSource[]): void {
     this.#logs = logs;
-    for (const log of logs) log.onMembers(() => this.#update());
-    this.#update();
+    for (const log of logs) log.onMembers(() => this.#refreshMembers());
+    this.#refreshMembers();
   }
 
   /** Calls `listener` after the ids of the members have changed. */
   onChange(listener: () => void): void {
-    this.#listeners.add(listener);
+    this.#idListeners.add(listener);
   }
 
   /** Calls `listener` whenever `membership` may have changed. Returns the function that unsubscribes it. */
@@ -172,10 +197,12 @@ export class Peers {
     this.#connections.skipBackoff(id);
   }
 
+  /** Remembers the address that a peer has announced in its handshake. Beyond `MAX_HINTS`, the oldest is forgotten. */
   #noteCaller(id: number, address: string): void {
     const node = nodeAt(id, address);
-    if (node !== undefined && node.port !== 0) this.#callers.set(id, node);
-    if (this.#callers.size > MAX_HINTS) this.#callers.delete(this.#callers.keys().next().value as number);
+    if (node !== undefined && node.port !== 0) this.#announcedAddresses.set(id, node);
+    if (this.#announcedAddresses.size > MAX_HINTS)
+      this.#announcedAddresses.delete(this.#announcedAddresses.keys().next().value as number);
     this.hint({ id, address });
   }
 
@@ -191,16 +218,18 @@ export class Peers {
     return nodes;
   }
 
-  #announce(): void {
+  #notifyMembershipListeners(): void {
     for (const listener of this.#membershipListeners) listener();
   }
 
-  /** Calls `member` at `node` from now on, for as long as the lists have its present address. */
+  /** Calls `member` at `node` from now on, instead of at its listed address, until no list has that address. */
   redirect(member: Member, node: NodeAddress): void {
-    const logged = nodeAt(member.id, member.address);
-    if (logged === undefined || keyOf(this.#moved.get(keyOf(logged)) ?? logged) === keyOf(node)) return;
-    this.#moved.set(keyOf(logged), node);
-    this.#update();
+    const listed = nodeAt(member.id, member.address);
+    // Do nothing if the member has no listed address, or if its calls already go to `node`.
+    if (listed === undefined || keyOf(this.#redirects.get(keyOf(listed)) ?? listed) === keyOf(node)) return;
+
+    this.#redirects.set(keyOf(listed), node);
+    this.#refreshMembers();
   }
 
   /** Remembers where a node can be reached. The address counts only if neither a list nor the configuration has one. */
@@ -210,39 +239,48 @@ export class Peers {
     if (node === undefined || node.port === 0 || (known !== undefined && keyOf(known) === keyOf(node))) return;
     this.#hints.set(id, node);
     if (this.#hints.size > MAX_HINTS) this.#hints.delete(this.#hints.keys().next().value as number);
-    this.#update();
+    this.#refreshMembers();
   }
 
-  #update(): void {
+  /** Derives the members and their addresses anew, connects to them, and notifies the listeners. */
+  #refreshMembers(): void {
     const { myid, nodes: configured } = this.#config;
     // The committed members stay reachable during a change, because one of them may still lead.
     const lists = this.#logs.map((log) => log.members()).flatMap(({ committed, latest }) => [committed, latest]);
     lists.sort((a, b) => a.generation - b.generation);
-    const logged = lists.flatMap(({ members }) => members.flatMap(({ id, address }) => nodeAt(id, address) ?? []));
-    for (const key of this.#logged.map(keyOf)) if (!logged.some((node) => keyOf(node) === key)) this.#moved.delete(key);
-    this.#logged = logged;
-    this.#updates++;
-    const named = lists.flatMap(({ members }) => members.flatMap((member) => this.addressOf(member) ?? []));
-    const all = named.length > 0 ? named : configured;
-    const before = String(this.ids);
+
+    // Forget the redirect of each address that has left the lists.
+    const listed = lists.flatMap(({ members }) => members.flatMap(({ id, address }) => nodeAt(id, address) ?? []));
+    for (const key of this.#listedAddresses.map(keyOf)) {
+      const isStillListed = listed.some((node) => keyOf(node) === key);
+      if (!isStillListed) this.#redirects.delete(key);
+    }
+    this.#listedAddresses = listed;
+    this.#addressVersion++;
+
+    // Find the address at which to call each member. If the lists differ, the newest comes last, and wins in the Map.
+    const resolved = lists.flatMap(({ members }) => members.flatMap((member) => this.addressOf(member) ?? []));
+    const all = resolved.length > 0 ? resolved : configured;
+    const idsBefore = String(this.ids);
     this.#generation = lists.at(-1)?.generation ?? 0;
     this.nodes = [...new Map(all.map((node) => [node.id, node])).values()].sort((a, b) => a.id - b.id);
+
     this.#connections.keep(all.filter(({ id }) => id !== myid));
     this.#peers = this.nodes.flatMap((node) => {
       const connection = node.id === myid ? undefined : this.#connections.to(node);
       return connection === undefined ? [] : [{ ...node, end: connection.end }];
     });
-    if (String(this.ids) !== before) for (const listener of this.#listeners) listener();
-    this.#announce();
+
+    if (String(this.ids) !== idsBefore) for (const listener of this.#idListeners) listener();
+    this.#notifyMembershipListeners();
   }
 
   /**
-   * Returns a member's address. A bootstrapped list has none, so it comes from the configuration, or else from the
-   * member.
+   * Returns the address at which to call a member, or undefined if none of the sources at the top of this file has one.
    */
   addressOf({ id, address }: Pick<Member, "id" | "address">): NodeAddress | undefined {
-    const logged = nodeAt(id, address);
-    if (logged !== undefined) return this.#moved.get(keyOf(logged)) ?? logged;
+    const listed = nodeAt(id, address);
+    if (listed !== undefined) return this.#redirects.get(keyOf(listed)) ?? listed;
     return this.#config.nodes.find((node) => node.id === id) ?? this.#hints.get(id);
   }
 
@@ -262,17 +300,17 @@ export class Peers {
   contacts(): NodeAddress[] {
     const all = [
       ...this.nodes,
-      ...this.#logged,
+      ...this.#listedAddresses,
       ...this.#config.nodes,
       ...this.#hints.values(),
-      ...this.#callers.values(),
+      ...this.#announcedAddresses.values(),
     ];
     return [...new Map(all.map((node) => [keyOf(node), node])).values()].filter(({ id }) => id !== this.#config.myid);
   }
 
   /**
-   * Fills in the addresses and incarnations that `list` lacks and this node knows. `own` is this node's address. Pass
-   * it if the configured port is 0.
+   * Fills in the addresses and incarnations (ids of data directories) that `list` lacks and this node knows. `own` is
+   * this node's address. Pass it if the configured port is 0.
    */
   complete(list: MemberList, own: Omit<NodeAddress, "id"> = this.#config.address): MemberList {
     const identity = this.#identity;
@@ -303,23 +341,29 @@ export class Peers {
     };
   }
 
+  // RPC endpoints and admin calls.
+
   /** Returns an RPC endpoint for the group on `member`. Calls resolve with null while its address is unknown. */
   endOf(member: Pick<Member, "id" | "address">, group: string): ClientEnd {
     return this.#endAt(member.id, () => this.addressOf(member), group);
   }
 
-  /** Returns an RPC endpoint for the group at the address that node `id` has last announced, whatever the lists say. */
+  /**
+   * Returns an RPC endpoint for the group at the newest hint for node `id`, whatever the lists say. That is usually the
+   * address that the node announced when it last connected.
+   */
   callerEndOf(id: number, group: string): ClientEnd {
     const end = (): ClientEnd => this.#endAt(id, () => this.#hints.get(id), group);
     return { call: (method, args, hint) => end().call(method, args, hint) };
   }
 
+  /** Returns an end that caches its connection, until that closes or some address changes. */
   #endAt(id: number, addressOf: () => NodeAddress | undefined, group: string): ClientEnd {
     let route: { readonly connection: PeerConnection; readonly end: ClientEnd } | undefined;
-    let updates = this.#updates;
+    let seenVersion = this.#addressVersion;
     const current = (): ClientEnd | undefined => {
-      if (route === undefined || route.connection.isClosed || updates !== this.#updates) {
-        updates = this.#updates;
+      if (route === undefined || route.connection.isClosed || seenVersion !== this.#addressVersion) {
+        seenVersion = this.#addressVersion;
         const address = addressOf();
         const connection = address && this.#connections.to(address);
         route = connection && { connection, end: groupEnd(connection.end, group) };
@@ -385,6 +429,8 @@ export class Peers {
 
   /** Asks a node of another cluster for its standing. Resolves to null if it does not answer. */
   async standingOfStranger(node: NodeAddress, signal?: AbortSignal): Promise<Standing | null> {
+    // A stranger refuses a handshake that names this cluster's identity, so both kinds of connection omit it. If this
+    // cluster was restored from a backup, `probe` also hides that restore's instance id, and this node's address.
     const isRestored = this.#identity.instanceId !== null;
     const end = isRestored ? this.#connections.probe(node) : this.#connections.anonymous(node);
     const deadline = { timeoutMs: ADMIN_TIMEOUT_MS, ...(signal && { signal }) };
@@ -403,15 +449,18 @@ export class Peers {
     const end = this.#connections.to(node)?.end;
     if (end === undefined) return null;
     const deadline = { timeoutMs };
-    // A connection that was opened for this call, or by a node that is still starting, may need longer than a call
-    // waits for it.
+
+    // A connection that has just been opened may need longer than a call waits for it, so wait for it first. It may be
+    // that new if this node is still starting (it has no logs yet), or if `node` is no member.
     const { status, error } = end.state();
-    const isNew = this.#logs.length === 0 || !this.#peers.some((peer) => peer.end === end);
-    if (status === "connecting" && error === null && isNew) {
+    const mayBeJustOpened = this.#logs.length === 0 || !this.#peers.some((peer) => peer.end === end);
+    if (status === "connecting" && error === null && mayBeJustOpened) {
       await end.ready(deadline);
     }
     return withDeadline(this.#clock, method, deadline, groupEnd(end, NODE_GROUP).call<R>(method, args));
   }
+
+  // The state of the connections.
 
   /** Returns an error if most peers refuse this node; see `refusalOf`. */
   refusal(): RefusedError | null {
@@ -440,7 +489,7 @@ export class Peers {
     return times[Math.ceil(times.length / 2) - 1] ?? 0;
   }
 
-  /** Returns the time of the last ping to each connected peer, by id. */
+  /** Returns the round-trip time of the last ping to each connected peer, in milliseconds, by id. */
   pings(): Map<number, number> {
     return new Map(this.#peers.flatMap(({ id, end }) => (end.isResponsive ? [[id, end.state().lastPingMs ?? 0]] : [])));
   }

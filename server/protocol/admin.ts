@@ -13,12 +13,21 @@ export const NODE_SERVICE = "Node";
 export const PEER_SERVICE = "Peer";
 
 /**
- * Whether an RPC, forwarded or not, is an admin call that may be slow: it works on a large state, or waits behind one
- * that does. Such a call has no RPC timeout: it fails early only by its caller's `timeoutMs`, or if the connection is
- * lost. A status is never slow, and is polled.
+ * Whether an RPC is an admin call that may be slow: it works on a large state, or waits behind a call that does. Such a
+ * call has no RPC timeout: it fails early only by its caller's `timeoutMs`, or if the connection is lost. `Status` is
+ * never slow, and is polled.
+ *
+ * `method` has the form "group/Service.Method", as in "node/Node.Status". A forwarded call has "@<node id>/" before
+ * that.
  */
 export const isSlowAdminCall = (method: string): boolean =>
   method.includes(`/${NODE_SERVICE}.`) && !method.endsWith(".Status");
+
+/** The target of a change of members: the desired members, as the system group stores them. */
+export interface Target extends DesiredMembers {
+  /** The ids that were removed most recently, which tell a repeated removal from a mistyped id. */
+  readonly removed: readonly number[];
+}
 
 /** The desired members after a request, and whether the request changed them. */
 export interface MemberReply {
@@ -54,15 +63,21 @@ export type AdminReply =
       readonly leader: number | null;
     };
 
-/** The data that a client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none. */
+/**
+ * The data that a client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none.
+ *
+ * The nodes derive a signing key pair from their own shared secret. Each user's secret contains the public key, with
+ * which the user's client authenticates the nodes. If the nodes' secret changes, the cluster keeps the old signing
+ * keys, so that the secrets issued before still work (../users/rotation.ts).
+ */
 export interface UsersOverview {
-  /** The nodes' public key for new secrets. */
+  /** The nodes' current public key, which goes into each new secret of a user. */
   readonly nodesKey: Uint8Array;
-  /** The node's wall-clock time, from which the overlap counts: the time for which a user's old secret stays valid. */
+  /** The node's wall-clock time. If a user gets a new secret, the old one stays valid for a period from this time. */
   readonly timeMs: number;
-  /** The users whose secret may recognize nodes by an earlier secret of the nodes. */
+  /** The users who should get a new secret, because theirs may contain an old public key of the nodes. */
   readonly toReissue: readonly string[];
-  /** The sealed signing keys of the nodes' earlier secrets. */
+  /** The old signing keys, encrypted under the nodes' secret. */
   readonly retiredKeys: readonly Uint8Array[];
 }
 
@@ -76,7 +91,23 @@ export interface MeetReply {
   readonly isRefused: boolean;
 }
 
-/** Creates the service with which nodes introduce themselves. Only peers may call it. */
+/** A node's persistent record of one peer. */
+export interface KnownPeer {
+  /** The incarnation of the peer's data directory. */
+  readonly incarnation: string;
+  /**
+   * Whether the recording node was new itself, and not yet allowed to vote, when it met the peer. If a majority were
+   * new when they met, they may begin a cluster without the absent nodes; see identity/admission.ts.
+   */
+  readonly metFresh: boolean;
+}
+
+/**
+ * Creates the service with which nodes introduce themselves. Only peers may call it. The caller of `Meet` sends:
+ * - its own `id` and `incarnation`;
+ * - `replace`, which makes this node overwrite the incarnation that it has recorded for the caller;
+ * - optionally `meant`, the incarnation that it expects this node to have.
+ */
 export function makePeerService(
   meet: (id: number, incarnation: string, replace: boolean, meant?: string) => Promise<MeetReply>,
 ): Service {
@@ -95,24 +126,11 @@ export function makePeerService(
 }
 
 /**
- * The limit for a write that a node makes while a remote caller waits. The node's first write takes two commits, and
- * each may wait for two syncs of a slow disk. Background work writes to the node's own groups without a timeout.
+ * The limit for a write that a node makes while a remote caller waits. The node's first write takes two commits,
+ * because it has to open a client session first. Each commit may wait for two syncs of a slow disk. Background work
+ * writes to the node's own groups without a timeout.
  */
 export const WRITE_DEADLINE = { timeoutMs: 18_000 };
-
-/** A node's persistent record of one peer. */
-export interface KnownPeer {
-  /** The incarnation of the peer's data directory. */
-  readonly incarnation: string;
-  /** Whether the recording node was itself not yet admitted when it met the peer; see identity/admission.ts. */
-  readonly metFresh: boolean;
-}
-
-/** The desired members, as the system group stores them. */
-export interface Target extends DesiredMembers {
-  /** The ids that were removed most recently, which tell a repeated removal from a mistyped id. */
-  readonly removed: readonly number[];
-}
 
 /** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
 export interface UserRecord extends User {
@@ -120,7 +138,7 @@ export interface UserRecord extends User {
   readonly read: readonly string[];
   readonly write: readonly string[];
   /**
-   * @internal The nodes' public key in the user's secret.
+   * @internal The public key with which this user's client authenticates the nodes; see `UsersOverview`.
    * It is unknown if the secret was issued below cluster version 3.
    */
   readonly nodesKey?: Uint8Array;

@@ -1,5 +1,8 @@
 // The RPC with which a client learns the members of a cluster from any node. The client keeps a long poll open, so that
 // it learns of a change at once, and can still find the cluster after all its machines have been replaced.
+//
+// A change of members waits until the clients know the new addresses, so the node also tracks which list each client
+// has (`PollObserver`). If the cluster is part of a sharded store, the change waits for the shard map too (`MapAck`).
 
 import { crc32, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -11,10 +14,13 @@ import { ParkedPolls } from "./parked-polls.js";
 export const MEMBERS_SERVICE = "Members";
 export const MEMBERS_POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
 
-/** The service with which nodes and a shard map's leader say who knows the members; see membership/announcements.ts. */
+/**
+ * The service through which a group's leader learns that clients and the shard map have the addresses of new members;
+ * see membership/announcements.ts.
+ */
 export const ANNOUNCEMENTS_SERVICE = "Announcements";
 
-/** Tells a shard group's cluster which of its members the shard map has. */
+/** The shard map's acknowledgement to a shard group's cluster. It says which of the members' addresses the map has. */
 export interface MapAck {
   /** The id of the sharded store. */
   readonly store: string;
@@ -44,8 +50,12 @@ export interface Membership {
    * The replying node's current view of its cluster, which may be newer than at the handshake. Release 0.2.0 omits it.
    */
   readonly cluster?: {
+    /** The cluster's random id, or null if the node knows none. */
     readonly identity: string | null;
-    /** It is `ANY_INSTANCE` while the node is empty. */
+    /**
+     * The id of the cluster's last restore from a backup, or null if there was none (instance.ts). A new node that no
+     * cluster has admitted yet sends the wildcard `ANY_INSTANCE`.
+     */
     readonly instanceId: InstanceId;
     readonly hasLeader: boolean;
   };
@@ -69,10 +79,12 @@ export interface MembershipSource {
 /** Tracks which list of members each client has. A client is identified by the remote address of its connection. */
 export interface PollObserver {
   /**
-   * `proven` is the current list if the poll shows that the client has it. Returns the list that the client is known to
-   * have. `extraMs` is how much longer than usual the node may hold this poll.
+   * Called when a poll arrives. Returns the list that the client is known to have, or undefined if that is unknown.
+   * @param proven The current members, if the client has sent their digest and so has proved that it has them.
+   * @param extraMs How much longer than `POLL_MS` the node may hold this poll.
    */
   onPoll(address: string, proven: readonly Member[] | undefined, extraMs?: number): readonly Member[] | undefined;
+  /** Called with the members that the node sends in reply to a poll. */
   onReply(address: string, members: readonly Member[]): void;
 }
 
@@ -112,21 +124,31 @@ export function makeMembersService(source: MembershipSource, node?: PolledNode):
   const Poll = (args: unknown, caller?: Caller): Membership | Promise<Membership> => {
     const current = List();
     const { address = "" } = caller ?? {};
-    const [sent, isUntimed] = Array.isArray(args) ? (args as unknown[]) : [];
-    const digest = digestOf(current);
+    const [sentDigest, isUntimed] = Array.isArray(args) ? (args as unknown[]) : [];
+    const currentDigest = digestOf(current);
     const holdMs = holdMsFor(clients?.() ?? 0, isUntimed === true);
-    const acknowledged = observer?.onPoll(address, sent === digest ? current.members : undefined, holdMs - POLL_MS);
+
+    // Find out which list the client has. A matching digest proves to the observer that it has the current members.
+    const clientMembers = observer?.onPoll(
+      address,
+      sentDigest === currentDigest ? current.members : undefined,
+      holdMs - POLL_MS,
+    );
     // A client of release 0.2.0 sends no digest. Assume that it has this node's last reply, or else has just asked for
     // the list.
-    const known = sent ?? digestOf({ ...current, members: acknowledged ?? current.members });
+    const clientDigest = sentDigest ?? digestOf({ ...current, members: clientMembers ?? current.members });
+
     const reply = (): Membership => {
       const list = List();
       observer?.onReply(address, list.members);
       return list;
     };
-    if (digest !== known || signal.aborted || caller?.canLongPoll?.() === false) return reply();
+    const mustReplyNow = currentDigest !== clientDigest || signal.aborted || caller?.canLongPoll?.() === false;
+    if (mustReplyNow) return reply();
+
+    // Park the poll until the list changes, or `holdMs` has passed.
     caller?.onParked?.();
-    return new Promise((resolve) => parked.add(digest, holdMs, () => resolve(reply())));
+    return new Promise((resolve) => parked.add(currentDigest, holdMs, () => resolve(reply())));
   };
   return makeService(MEMBERS_SERVICE, { List, Poll });
 }

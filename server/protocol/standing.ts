@@ -2,7 +2,8 @@
 // and the functions with which the asking node concludes whether it is a member itself. A node that waits to be added
 // has no log to read, and a removed node never gets the entry that removes it, so both have to ask.
 //
-// A member list names each node by its id and its incarnation. The list's generation counts the changes of members.
+// A member list names each node by its id and its incarnation, which is the random id of its data directory. The list's
+// generation counts the changes of members.
 
 import type { Member, MemberList } from "../../consensus/index.js";
 
@@ -18,18 +19,20 @@ export interface Capacity {
   readonly freeDiskBytes: number;
 }
 
+/** In these fields, "the node" is the one that replies, and "the caller" is the one that has asked. */
 export interface Standing {
   /** The incarnation of the node's data directory, or "" if it has none. */
   readonly incarnation: string;
+  /** The id of the cluster's last restore from a backup, or null if there was none (instance.ts). */
   readonly instanceId: string | null;
   /**
-   * The identity of the node's cluster, or of the one that it waits to join. Release 0.2.0 omits this and the next
+   * The random id of the node's cluster, or of the one that it waits to join. Release 0.2.0 omits this and the next
    * three fields.
    */
   readonly clusterIdentity?: string | null;
   /** The address that the node's own configuration gives it. */
   readonly address?: string;
-  /** If the caller's id is a committed member: the address at which the node calls that member. */
+  /** The address that the node uses for the caller's id, or null if no committed member has that id. */
   readonly callsAt?: string | null;
   /** Whether the node leads a group. */
   readonly isLeading?: boolean;
@@ -44,7 +47,7 @@ export interface Standing {
   /** Whether the node became a member by being added, and not by bootstrapping. */
   readonly hasJoined: boolean;
   readonly clusterVersion: number;
-  /** The caller's incarnation as the node has recorded it when they first met, or null if it has not. */
+  /** The incarnation under which the node knows the caller, from their first meeting, or null if they have not met. */
   readonly known: string | null;
   /** The committed and the latest members of each of its groups. */
   readonly lists: readonly MemberList[];
@@ -78,8 +81,10 @@ export function namesExactly(list: MemberList | null, self: Self): boolean {
 
 /** Whether a node that was added has its place in every group: as a voter, unless it is meant to stay a learner. */
 export function hasItsPlace(self: Self, lists: readonly MemberList[], desired: MemberList | null): boolean {
-  const own = (list: MemberList | null): Member | undefined => list?.members.find((member) => isExactly(member, self));
-  return lists.every((list) => own(list)?.isVoter === true || own(desired)?.isVoter === false);
+  const selfIn = (list: MemberList | null): Member | undefined =>
+    list?.members.find((member) => isExactly(member, self));
+  // The second test does not depend on `list`: a node that is desired as a learner has no promotion to wait for.
+  return lists.every((list) => selfIn(list)?.isVoter === true || selfIn(desired)?.isVoter === false);
 }
 
 function isExactly({ id, incarnation }: Member, self: Self): boolean {
@@ -92,9 +97,11 @@ export function mayBe({ id, incarnation }: Member, self: Self): boolean {
 }
 
 /**
- * Whether a peer's lists prove that a member was removed. The peer may lag, and the steps of one change share a
- * generation. So all its groups must be past generation `addedAt`, which added the member, and have reached `seen`, the
- * newest that the member knows.
+ * Whether a peer's lists prove that the node `self` was removed. It is not enough that they lack the node, because the
+ * peer may lag. So each of its lists must also be recent:
+ * - Its generation is above `addedAt`, the generation that added the node. An equal one is not enough, because all
+ *   steps of a change share a generation, and the list may be from before the step that added the node.
+ * - Its generation is at least `seen`, the newest generation that the node itself knows.
  */
 export function provesRemoval({ lists, desired }: Standing, self: Self, addedAt: number, seen: number): boolean {
   const isRecent = lists.length > 0 && lists.every(({ generation }) => generation > addedAt && generation >= seen);

@@ -53,13 +53,13 @@ export interface GroupStatus {
   readonly preferencePausedMs?: number;
   /** The cluster version at `appliedIndex`. */
   readonly clusterVersion?: number;
-  /** The version of the state machine at `appliedIndex`. */
+  /** The version of the state machine at `appliedIndex`. A version is called "rules": those for applying commands. */
   readonly rules?: number;
   /** The newest version of a custom state machine that this node can apply. */
   readonly newestRules?: number;
   /**
    * The members that this node knows to be committed. After a restart, they can be outdated until there is a leader. In
-   * the list with which a cluster began, addresses and incarnations are "".
+   * the list with which a cluster began, the addresses and incarnations (ids of data directories) are "".
    */
   readonly members?: MemberList;
   /**
@@ -117,7 +117,10 @@ export interface GroupStatus {
   readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
 }
 
-/** Why a client does not use a node that answers, but has no cluster identity. */
+/**
+ * The `error` in a client's `Sample` of a node that answers, but whose handshake has no cluster identity (the random id
+ * of a cluster). The client does not use such a node.
+ */
 export const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
 
 /** The state of a node's outbound connection to one peer. */
@@ -166,6 +169,7 @@ export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): b
   return Object.values(groups).some(({ sharding }) => sharding?.hasMap === true && sharding.store === store);
 }
 
+/** The reason that the health checks give for a node with a full disk. */
 export const DISK_IS_FULL = "the disk is full";
 
 /**
@@ -205,8 +209,9 @@ export interface NodeStatus {
   /** @internal Present during the moment of the start in which `etcdPort` is set, but not open yet. */
   readonly isOpeningEtcd?: true;
   /**
-   * Present while the node has a `previousSecret`. It is "needed" until the cluster has stored the keys that users'
-   * secrets rest on. If the cluster holds a shard map, every shard group must have those keys and the new secret too.
+   * Present while the node has a `previousSecret`, during a change of the nodes' secret. Existing users authenticate
+   * the nodes by signing keys that derive from the previous secret. So it is "needed" until the cluster has stored
+   * those keys. If the cluster holds a shard map, every shard group must have those keys and the new secret too.
    */
   readonly previousSecret?: "needed" | "removable" | undefined;
   /** Present while the user "default" may read or write every key, although there are named users. */
@@ -257,8 +262,8 @@ export interface NodeStatus {
   readonly isClosing: boolean;
   readonly groups: Readonly<Record<string, GroupStatus>>;
   /**
-   * The group that holds the desired members, from cluster version 2. With a secret or TLS, it is `groups.users`
-   * instead.
+   * The internal system group, which holds the desired members from cluster version 2 on. With a secret or TLS, the
+   * same group also holds the users. It is then listed as `groups.users`, and this field is absent.
    */
   readonly system?: GroupStatus;
   /** The members that the cluster should have, or null if they have never been changed. */
@@ -331,6 +336,7 @@ export function notReady(status: NodeStatus): string[] {
   const reasons: string[] = [];
   if (status.isRemoved) return ["the node was removed from the cluster"];
   if (status.filesGone !== undefined) return [status.filesGone];
+
   if (status.isClosing) reasons.push("the node is closing");
   if (status.isDamaged) {
     reasons.push("the node has damaged files, and waits for a majority to replace it");
@@ -338,10 +344,13 @@ export function notReady(status: NodeStatus): string[] {
     reasons.push("the node is waiting for its peers to admit it");
   }
   reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
-  // A program does not know of an unlisted system group, so that group is named only if it is the sole problem.
-  const hidden = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
-  if (reasons.length === 0 && hidden !== null) return [hidden];
-  // No write of an idle node has failed yet, but it may be unable to store its next vote.
+
+  // A system group that is not in `groups` is hidden from users, so its problem is reported only if there is no other.
+  const systemProblem = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
+  if (reasons.length === 0 && systemProblem !== null) return [systemProblem];
+
+  // An idle node may have no free space although none of its writes has failed. It is not ready either, because it may
+  // be unable to store its next vote.
   return reasons.length === 0 && status.freeDiskBytes === 0 ? [DISK_IS_FULL] : reasons;
 }
 
@@ -379,7 +388,28 @@ export type Sample =
   | { readonly id: number; readonly address: string; readonly status: NodeStatus; readonly error: null }
   | { readonly id: number; readonly address: string; readonly status: null; readonly error: string };
 
-/** A node's membership state, as `status()` names it. */
+/**
+ * A node's membership state, as `status()` names it.
+ *
+ * The nodes with which a cluster begins go from `founding` to `founder`:
+ * - `founding`: the node has a new data directory, and asks its peers whether it has lost an earlier one.
+ * - `founder`: the peers have confirmed that it has lost nothing, so it may vote.
+ *
+ * A node that is added later goes from `waiting` through `catching-up` to `member`:
+ * - `waiting`: the node waits for an operator to add it.
+ * - `catching-up`: it was added, but does not have its intended role in every group yet.
+ * - `member`: it has that role in every group.
+ *
+ * A node that has lost its data, and was started with `replaceLostData`, asks to be accepted again:
+ * - `replacing`: its fellow founders may accept it, even without a change of members.
+ * - `rejoining`: it has no fellow founders, and must be added anew.
+ *
+ * The other states are final:
+ * - `data-lost`: a peer has refused the node, because it knows the node with another data directory.
+ * - `outsider`: a peer has refused the node, because its cluster has no node with this id.
+ * - `removed`: the node has served, and the cluster has removed it.
+ * - `displaced`: the node has served, but the cluster now knows its id with another data directory.
+ */
 export type MemberStateName =
   | "founding"
   | "waiting"
@@ -394,7 +424,7 @@ export type MemberStateName =
   | "displaced";
 
 /**
- * The warning that comes before any other advice while the files of running nodes have been deleted, and no majority is
- * known to have the data.
+ * The warning of the status and backup commands if files were deleted under running nodes (`filesGone`), and no
+ * majority is known to have the data on disk. It comes before any other advice, because a restart could lose the data.
  */
 export const LAST_COPY = "memory may be the last copy of the data, because files are gone: keep every node running";

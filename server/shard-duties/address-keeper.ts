@@ -1,6 +1,10 @@
 // A background task of the node that leads a shard map (node-mover.ts starts it). The map lists each shard group with
 // its addresses and its cluster's identity. This task updates both, and then sends the group an acknowledgement, which
 // the group awaits before it promotes a new member to a voter (../membership/announcements.ts).
+//
+// A cluster's identity is its random id. The keeper has a `GroupConnection` to each group. The connection's `group` is
+// the map's entry, and its `discovery` has what the group's nodes report: their identity (`home.identity`) and their
+// members (`listed`). Both are null until a node has reported them.
 
 import { ignoreExpected, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
@@ -42,7 +46,7 @@ export class AddressKeeper {
   /** Runs one task at a time for each group, so that a dead group delays no other. */
   readonly #inBackground: SingleFlight<GroupConnection>;
   /** The `summaryOf` each group at its last acknowledgement. */
-  readonly #confirmed = new WeakMap<GroupConnection, string>();
+  readonly #acknowledged = new WeakMap<GroupConnection, string>();
   /** Whether something has changed since the current update began, so that the next one follows without a pause. */
   #isStale = false;
   #wake: (() => void) | undefined;
@@ -77,24 +81,31 @@ export class AddressKeeper {
   async #update(limits: CallOptions): Promise<void> {
     const controller = this.#options.routes.controller();
     const state = await controller.state(limits);
-    this.#follow(state);
+    this.#syncConnections(state);
+
+    // A group is acknowledged only once the map has its identity.
     const connections = [...this.#connections.values()];
     for (const connection of connections) {
       const isIdentified = connection.group.clusterIdentity !== undefined;
       this.#inBackground(connection, () =>
-        isIdentified ? this.#confirm(connection, state) : this.#identify(connection, state, limits),
+        isIdentified ? this.#acknowledge(connection, state) : this.#recordIdentity(connection, state, limits),
       );
     }
-    const moved = await Promise.all(connections.map((connection) => this.#moved(connection, limits)));
-    await this.#store(state, moved.flat(), limits);
+
+    const moved = await Promise.all(connections.map((connection) => this.#findNewAddresses(connection, limits)));
+    await this.#storeAddresses(state, moved.flat(), limits);
   }
 
-  async #identify(connection: GroupConnection, state: ShardMapState, limits: CallOptions): Promise<void> {
+  /** Stores in the map the identity of a group that has joined without one. */
+  async #recordIdentity(connection: GroupConnection, state: ShardMapState, limits: CallOptions): Promise<void> {
     const { keepsIdentities, logger, routes } = this.#options;
     const { group, discovery } = connection;
     if (discovery.home.identity === null || !keepsIdentities()) return;
+
+    // The result is undefined while the group's cluster version still allows a release that has no identities.
     const clusterIdentity = await connection.lastingIdentity(READ_TIMEOUT_MS);
     if (clusterIdentity === undefined) return;
+
     const identified = { ...group, clusterIdentity };
     if (!(await identifyJoined(routes.controller(), state, identified, limits))) return;
     logger.info({ shardGroup: group.name, clusterIdentity }, `the shard map has the identity of group ${group.name}`);
@@ -102,29 +113,35 @@ export class AddressKeeper {
   }
 
   /**
-   * Sends a group the acknowledgement that its promotions wait for, once per list of addresses and generation of
-   * members.
+   * Sends a group the acknowledgement that its promotions wait for, with the RPC `Receipt`. It is sent again only after
+   * the group's addresses or members have changed.
    */
-  async #confirm(connection: GroupConnection, state: ShardMapState): Promise<void> {
+  async #acknowledge(connection: GroupConnection, state: ShardMapState): Promise<void> {
     const summary = summaryOf(connection);
-    if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
+    if (connection.discovery.listed === null || this.#acknowledged.get(connection) === summary) return;
+
     const { servers } = connection.group;
     const isLogged = await connection.sendReceipt(state, servers, WRITE_DEADLINE.timeoutMs).catch(ignoreExpected);
     if (isLogged) {
-      this.#confirmed.set(connection, summary);
+      this.#acknowledged.set(connection, summary);
     } else if (isReachable(connection)) {
+      // Sleep before the retry. The condition never holds, so only the time or closing the connection ends the wait.
       await connection.discovery.until(() => false, RETRY_MS);
     }
+
     // The members may have changed during the call. The return of a group that is down wakes the keeper by itself.
     if (isReachable(connection)) this.#onChange();
   }
 
-  /** Returns the group with its new addresses, or nothing if the map has them. */
-  async #moved(connection: GroupConnection, limits: CallOptions): Promise<ShardGroup[]> {
+  /** Returns an array with the group at its new addresses, or an empty array if there is nothing to store. */
+  async #findNewAddresses(connection: GroupConnection, limits: CallOptions): Promise<ShardGroup[]> {
     const group = { ...connection.group, servers: connection.currentServers() };
     if (String(group.servers) === String(connection.group.servers)) return [];
     if (group.clusterIdentity !== undefined) return [group];
-    // An address may lead to another cluster by now, so the members count only if they are this group.
+
+    // Without an identity, the connection may have reached another cluster that has taken over an address. So run the
+    // check for joining groups, as a dry run. It fails for a cluster that is enrolled in another store or under another
+    // name, and `member` is null for a cluster that is enrolled in none.
     const controller = this.#options.routes.controller();
     const report = await controller
       .admit(group, { ...limits, timeoutMs: READ_TIMEOUT_MS, dryRun: true })
@@ -132,15 +149,20 @@ export class AddressKeeper {
     return report?.member ? [group] : [];
   }
 
-  async #store(state: ShardMapState, moved: readonly ShardGroup[], limits: CallOptions): Promise<void> {
+  async #storeAddresses(state: ShardMapState, moved: readonly ShardGroup[], limits: CallOptions): Promise<void> {
     const { logger, routes } = this.#options;
     const controller = routes.controller();
     const { config } = state;
+
+    // A group that is leaving is no longer in the configuration, but still has shards. Its addresses are stored with
+    // those shards.
     for (const group of moved) {
       if (config.groups.some(({ name }) => name === group.name)) continue;
       await controller.readdress(state, group, limits);
       this.#isStale = true;
     }
+
+    // The addresses of all other groups go into a new configuration.
     const groups = readdressed(config.groups, moved);
     const changed = groups.filter(({ servers }, i) => String(servers) !== String(config.groups[i]?.servers));
     if (changed.length === 0) return;
@@ -164,7 +186,7 @@ export class AddressKeeper {
   }
 
   /** Opens a connection to each group of the map, and closes those to groups that have left or changed. */
-  #follow(state: ShardMapState): void {
+  #syncConnections(state: ShardMapState): void {
     const groups = [...groupsOf(state).values()];
     const wanted = new Set(groups.map((group) => JSON.stringify(group)));
     for (const [name, connection] of this.#connections) {
@@ -177,14 +199,17 @@ export class AddressKeeper {
         void connection.close();
       }
     }
+
     for (const group of groups) {
       if (this.#connections.has(group.name)) continue;
       const connection = this.#options.routes.open(group);
       this.#connections.set(group.name, connection);
       const summary = (): string => `${isReachable(connection)} ${summaryOf(connection)}`;
-      let known = summary();
+      let lastSummary = summary();
       connection.discovery.onChange(() => {
-        if (known !== (known = summary())) this.#onChange();
+        // The left side is read first, so this compares the old summary with the new one, and keeps the new one.
+        const hasChanged = lastSummary !== (lastSummary = summary());
+        if (hasChanged) this.#onChange();
       });
     }
   }
@@ -212,21 +237,22 @@ function summaryOf(connection: GroupConnection): string {
 }
 
 /**
- * Returns the groups of a configuration with the addresses in `moved`. No two may share an address, and a group that is
- * down still lists the machines that it has given up. It loses such an address to the group that now uses it, unless
- * that is its last one.
+ * Returns the groups of a configuration with the addresses in `moved`. Two shard groups may not share an address,
+ * unless they are different key/value groups there. But a group that is down still lists the machines that it has given
+ * up. It loses such an address to the group that now uses it, unless it would be left with none.
  */
 function readdressed(groups: readonly ShardGroup[], moved: readonly ShardGroup[]): ShardGroup[] {
   const result = new Map(groups.map((group) => [group.name, group]));
-  for (const { name, servers: wanted, group = DEFAULT_GROUP } of moved) {
+  for (const { name, servers: wanted, group: kvGroupName = DEFAULT_GROUP } of moved) {
     const old = result.get(name);
     if (old === undefined) continue;
+
     let servers = wanted;
     for (const other of result.values()) {
-      if (other === old || (other.group ?? DEFAULT_GROUP) !== group) continue;
-      const left = other.servers.filter((address) => !servers.includes(address));
-      if (left.length > 0) {
-        result.set(other.name, { ...other, servers: left });
+      if (other === old || (other.group ?? DEFAULT_GROUP) !== kvGroupName) continue;
+      const keptByOther = other.servers.filter((address) => !servers.includes(address));
+      if (keptByOther.length > 0) {
+        result.set(other.name, { ...other, servers: keptByOther });
       } else {
         servers = servers.filter((address) => !other.servers.includes(address));
       }

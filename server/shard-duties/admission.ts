@@ -34,7 +34,8 @@ export interface AdmissionContext {
   /** Returns the users of the map's cluster. It is null if the store has no authentication. */
   readonly users: (() => Promise<UserTable>) | null;
   /**
-   * The encrypted keys with which the nodes authenticate to users that were added under an earlier secret of the nodes.
+   * The nodes' old signing keys, encrypted. A user's client authenticates the nodes by the key from the time when the
+   * user was added, so a cluster that gets the users needs these keys too (retired-keys.ts).
    */
   readonly retiredKeys: readonly Uint8Array[];
   /** Whether the map records the identity of each group's cluster, which is a random id. */
@@ -64,7 +65,10 @@ const POLL_MS = 100;
 /** One request copies users for about this long, which keeps it within the RPC timeout. */
 const COPY_MS = 2000;
 
-/** Checks a group. Unless `dryRun` is set, it then enrolls the group and gives its cluster the store's users. */
+/**
+ * Checks the group that the operator has `given`. Unless `dryRun` is set, it then enrolls the group and gives its
+ * cluster the store's users. The caller repeats the request until the result `isComplete`.
+ */
 export async function admitGroup(context: AdmissionContext, given: ShardGroup, dryRun: boolean): Promise<Admission> {
   const { routes, signal } = context;
   const limits = { signal, timeoutMs: STEP_MS };
@@ -73,32 +77,45 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
   const connection = routes.open(given);
   const client = context.connectTo(given);
   try {
+    // 1. Check the group, without changing anything.
     await checkNodes(client, given, context.clock);
+    // Wait until the connection has chosen its cluster, because the addresses may lead to several.
     await connection.discovery.untilHome();
-    // All further steps must reach the cluster that has passed the checks.
+    // All further steps must reach that same cluster, so pin the group to its identity. A cluster whose version is too
+    // old has none.
     const clusterIdentity = await connection.lastingIdentity(STEP_MS);
-    const met = clusterIdentity === undefined ? given : { ...given, clusterIdentity };
-    const report = await controller.admit(met, { ...limits, dryRun: true });
+    const pinned = clusterIdentity === undefined ? given : { ...given, clusterIdentity };
+    const report = await controller.admit(pinned, { ...limits, dryRun: true });
     checkShards(state, given, report);
     const users = await readUsers(context, client, state.store.id);
     // `member` is null if the group is not enrolled in a store yet.
     if (report.member === null) checkUsers(given, users);
+
+    // The caller gets the group with the addresses that the map should store, which may be more than the given ones.
     const group = { ...given, servers: connection.currentServers() };
     if (dryRun) return { group, isComplete: true, ...(clusterIdentity !== undefined && { clusterIdentity }) };
+
+    // 2. Enroll the group, and give it the keys that the users need.
     const writing = { signal, timeoutMs: WRITE_MS };
-    await controller.admit(met, writing);
+    await controller.admit(pinned, writing);
     if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, WRITE_MS);
+
+    // 3. Record the cluster's identity in the map, if the map keeps identities. That fails if the map has changed.
     const isIdentified =
-      !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, writing));
-    // Tell the group which of its addresses the map has, so that its changes of members wait for the map even before it
-    // has a shard. The map's leader sends all further such acknowledgements.
+      !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...pinned, ...group }, writing));
+
+    // 4. Tell the group which of its addresses the map has, so that its changes of members wait for the map even before
+    // it has a shard. This needs an identity. Once the map has the group, the map's leader sends these receipts.
     const isFollowed =
       !context.keepsIdentities ||
       clusterIdentity === undefined ||
       groupsOf(state).has(given.name) ||
       (await connection.sendReceipt(state, group.servers, WRITE_MS));
+
+    // 5. Copy the users. `copyUsers` returns true if they differed, and then the next request must compare them again.
     return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified && isFollowed };
   } catch (error) {
+    // `refusalBy` adds the group and a remedy to a refusal. A message that begins with "group " has them already.
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);
     if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) throw error;
     const advice = "start a majority of its nodes, and give addresses that the nodes of this cluster can reach";
@@ -114,32 +131,36 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
   await client.ready({ timeoutMs: STEP_MS });
   const tooOld = (advice: string): Error =>
     new VersionError(`${placeOf(given)} has cluster version 1, and shards need ${SINCE.shards}; ${advice}`);
+
   let hasLeader = false;
   const isReady = await poll(clock, { intervalMs: POLL_MS, timeoutMs: STEP_MS }, async () => {
     const statuses = (await client.statusOfAll(STEP_MS / 4)).flatMap(({ status }) => status ?? []);
-    const groups = statuses.flatMap((status) =>
+    // Collect the group's replicas. `hasOwn` keeps a name like "constructor" from matching an inherited property.
+    const replicas = statuses.flatMap((status) =>
       Object.hasOwn(status.groups, name) ? (status.groups[name] ?? []) : [],
     );
-    if (statuses.length > 0 && !groups.some(({ kind }) => kind === "kv")) {
-      const known = Object.entries(statuses[0]?.groups ?? {}).flatMap(([each, { kind }]) =>
+    if (statuses.length > 0 && !replicas.some(({ kind }) => kind === "kv")) {
+      const kvGroupNames = Object.entries(statuses[0]?.groups ?? {}).flatMap(([each, { kind }]) =>
         kind === "kv" ? each : [],
       );
       const what = `the cluster at ${given.servers.join(",")} has no key/value group ${JSON.stringify(name)}`;
-      throw new InvalidArgumentError(`${what}; it has ${known.join(", ") || "none"}`);
+      throw new InvalidArgumentError(`${what}; it has ${kvGroupNames.join(", ") || "none"}`);
     }
-    if (groups.some(({ clusterVersion = 1 }) => supports(clusterVersion, "shards"))) return true;
+
+    if (replicas.some(({ clusterVersion = 1 }) => supports(clusterVersion, "shards"))) return true;
     const old = statuses.find(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "shards"));
     if (old !== undefined) throw tooOld(`upgrade node ${old.id} and all others, and remove their maxClusterVersion`);
-    hasLeader = groups.some(({ role }) => role === "leader");
+    hasLeader = replicas.some(({ role }) => role === "leader");
     return false;
   });
+
   if (isReady) return;
   if (!hasLeader) throw new UnavailableError("it has no leader");
   throw tooOld("start all its nodes, so that it can raise its version");
 }
 
 /**
- * If the map knows the group's name, refuses the given addresses unless they lead to the group with that name's shards.
+ * Refuses a cluster that lacks a shard which the map assigns to the given name. The name then belongs to another group.
  */
 function checkShards(state: ShardMapState, given: ShardGroup, report: GroupReport): void {
   const missing = missingShard(state, given.name, report);
@@ -173,13 +194,17 @@ function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
  * Makes a cluster's users and removed names equal to the store's, as far as time allows. Returns whether they differed.
  */
 export async function copyUsers(client: KvClient, { own, theirs }: Users, clock: Clock): Promise<boolean> {
-  const surplus = new Map(theirs.users.map((user) => [user.name, user]));
-  const changed = own.users.filter((user) => !isSameUser(user, surplus.get(user.name)));
-  for (const { name } of own.users) surplus.delete(name);
-  const commands = [...Array.from(surplus.keys(), removeUser), ...changed.map(setUser)];
-  // This covers the users that were added and removed while the cluster was away, or before it joined.
-  const aligning = theirs.remembersRemoved ? alignRemoved(own.removed, theirs.removed) : null;
-  if (aligning !== null) commands.push(aligning);
+  const theirsByName = new Map(theirs.users.map((user) => [user.name, user]));
+  const changed = own.users.filter((user) => !isSameUser(user, theirsByName.get(user.name)));
+  // After this loop, the map has only the users that the store lacks. Those are removed.
+  for (const { name } of own.users) theirsByName.delete(name);
+  const commands = [...Array.from(theirsByName.keys(), removeUser), ...changed.map(setUser)];
+
+  // A cluster also keeps tombstones: the names of its removed users. The commands above miss the tombstone of a user
+  // who was added and removed while the cluster was away, or before it joined.
+  const syncTombstones = theirs.remembersRemoved ? alignRemoved(own.removed, theirs.removed) : null;
+  if (syncTombstones !== null) commands.push(syncTombstones);
+
   const deadline = clock.now() + COPY_MS;
   for (const command of commands) if (clock.now() < deadline) await client.users.apply(command, WRITE_MS);
   return commands.length > 0;

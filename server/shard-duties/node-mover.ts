@@ -26,10 +26,12 @@ export interface NodeMoverOptions {
 const RESTART_MS = 5000;
 
 /**
- * Runs the background mover while this node leads a group that holds a shard map. In any other group it sets no timer.
+ * A node's supervisor of the shard mover. It runs the mover and its three companion tasks while this node leads a group
+ * that holds a shard map. In any other group it sets no timer.
  */
 export class NodeMover {
   readonly #options: NodeMoverOptions;
+  /** Stops the tasks. It is undefined while they are not running. */
   #running: AbortController | undefined;
   #timer: TimerHandle | undefined;
 
@@ -37,10 +39,11 @@ export class NodeMover {
     this.#options = options;
   }
 
+  /** Begins to watch the group's leadership and its shards. */
   start(): void {
     const { group, signal, clock } = this.#options;
     // Both events can arrive while a log entry is being applied, so the mover starts from a timer.
-    const check = (): void => this.#checkIn(0);
+    const check = (): void => this.#startOrStopAfter(0);
     group.raft.onStateChange(check);
     group.onShards(check);
     signal.addEventListener("abort", () => {
@@ -56,13 +59,15 @@ export class NodeMover {
   }
 
   /** After `ms`, starts or stops the mover, whichever is due by then. */
-  #checkIn(ms: number): void {
+  #startOrStopAfter(ms: number): void {
     const { clock, signal } = this.#options;
+    // Nothing is due if the mover is wanted and running, or unwanted and stopped.
     if (signal.aborted || this.#isWanted === (this.#running !== undefined)) return;
+
     this.#timer ??= clock.setTimeout(() => {
       this.#timer = undefined;
       if (this.#isWanted) {
-        this.#running ??= this.#start();
+        this.#running ??= this.#launchTasks();
         return;
       }
       this.#running?.abort();
@@ -70,25 +75,30 @@ export class NodeMover {
     }, ms);
   }
 
-  #start(): AbortController {
+  #launchTasks(): AbortController {
     const { group, routes, accounts, clock, logger } = this.#options;
     const stop = new AbortController();
     const { signal } = stop;
     const fields = { group: group.name };
     logger.info(fields, "the shard mover has started");
     signal.addEventListener("abort", () => logger.info(fields, "the shard mover has stopped"));
-    const keeper = new AddressKeeper({
+
+    const addressKeeper = new AddressKeeper({
       routes: routes(),
       keepsIdentities: () => keepsIdentities(group),
       clock,
       logger,
     });
+
+    // The mover reports each step of a move.
     const onEvent = (event: MoveEvent): void => {
       logger[event.step === "blocked" || event.step === "cancelled" ? "warn" : "info"](
         { ...fields, ...event },
         describeStep(event),
       );
     };
+
+    // This keeper freezes abandoned groups. It needs no `run`, and starts its work when `onState` passes it the map.
     const abandonKeeper = routes().abandonKeeper({
       signal,
       onAbandoned: ({ group: { name, servers }, epoch }) =>
@@ -104,18 +114,20 @@ export class NodeMover {
       onError: reportTo({ ...fields, logger }, "following an abandoned group has failed"),
     });
     const onState = (state: ShardMapState): void => {
-      keeper.notice(state);
+      addressKeeper.notice(state);
       abandonKeeper.notice(state);
     };
+
+    // Run the mover and the other two keepers. If one fails, all stop, and start again later.
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
     const moving = routes().controller()[Internal.runMover]({ signal, onEvent, onState });
-    Promise.all([moving, keeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {
+    Promise.all([moving, addressKeeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {
       if (signal.aborted) return;
       // A damaged map must not stop the node, which may also serve shards.
       reportTo({ ...fields, logger }, "the shard mover has failed, and will start again")(err);
       stop.abort();
       if (this.#running === stop) this.#running = undefined;
-      this.#checkIn(RESTART_MS);
+      this.#startOrStopAfter(RESTART_MS);
     });
     return stop;
   }

@@ -23,7 +23,8 @@ export interface UserKeeperOptions {
   /** Returns the users of the map's cluster, with a linearizable read. */
   readonly users: () => Promise<UserTable>;
   /**
-   * Returns the encrypted signing keys of the nodes' earlier secrets. Older users recognize the nodes by those keys.
+   * Returns the nodes' old signing keys, encrypted. A user's client authenticates the nodes by the key from the time
+   * when the user was added, so every cluster with these users needs the keys too (retired-keys.ts).
    */
   readonly retiredKeys: () => readonly Uint8Array[];
   /** Returns the indexes of this node's log of the users, which show whether a change is in flight. */
@@ -63,7 +64,7 @@ export class UserKeeper {
 
   /** Runs until `signal` is aborted, and then closes its connections. */
   async run(signal: AbortSignal): Promise<void> {
-    onAbort(signal, () => this.#follow([]));
+    onAbort(signal, () => this.#keepClientsOnlyFor([]));
     await poll(this.#options.clock, { intervalMs: POLL_MS, signal }, () => this.#update(signal).catch(ignoreExpected));
   }
 
@@ -71,7 +72,7 @@ export class UserKeeper {
     const state = await this.#options.routes.controller().state({ signal, timeoutMs: CALL_TIMEOUT_MS });
     if (signal.aborted) return;
     const groups = [...groupsOf(state).values()];
-    this.#follow(groups);
+    this.#keepClientsOnlyFor(groups);
     await Promise.all(groups.map((group) => this.#reconcile(group, state.store.id).catch(ignoreExpected)));
   }
 
@@ -81,23 +82,30 @@ export class UserKeeper {
     const theirs = await followed.client.users.read(CALL_TIMEOUT_MS);
     const { status } = theirs;
     if (holdsMapOf(status, store) || !servesOnly(store, group, status)) return;
+
     const own = await users();
-    const seen = JSON.stringify([own, theirs.users, theirs.removed]);
-    // An operator's change reaches the clusters one after another, so a difference counts only if it lasts.
+    const bothTables = JSON.stringify([own, theirs.users, theirs.removed]);
+
+    // An operator's change reaches the clusters one after another, so a difference counts only if it lasts. While no
+    // cluster has recently been writing users, it is enough that the previous comparison saw the same tables. Otherwise
+    // they must stay the same for `MAX_CHANGE_MS`.
     const now = clock.now();
     if (isWriting(usersLog()) || isWriting(allGroups(status)[USERS_GROUP])) this.#writingAtMs = now;
-    if (followed.lastSeen?.text !== seen) followed.lastSeen = { text: seen, sinceMs: now };
+    if (followed.lastSeen?.text !== bothTables) followed.lastSeen = { text: bothTables, sinceMs: now };
     const isQuiet = now - this.#writingAtMs > 2 * POLL_MS;
     const isLasting = now - followed.lastSeen.sinceMs > (isQuiet ? 0 : MAX_CHANGE_MS);
     if (isLasting && (await copyUsers(followed.client, { own, theirs }, clock))) {
       logger.info({ audit: true, shardGroup: group.name }, `group ${group.name} has got the users of the store`);
     }
+
+    // Copy the old signing keys that the group lacks. Only users need them, so skip that if the store has no users.
     const known = theirs.overview?.retiredKeys ?? [];
     const missing = retiredKeys().filter((record) => !known.some((each) => Buffer.compare(each, record) === 0));
     if (own.users.length > 0) await followed.client.users.addRetiredKeys(missing, CALL_TIMEOUT_MS);
   }
 
-  #follow(groups: readonly ShardGroup[]): void {
+  /** Opens a client for each of these groups that has none, and closes all other clients. */
+  #keepClientsOnlyFor(groups: readonly ShardGroup[]): void {
     const wanted = new Map(groups.map((group) => [JSON.stringify(group), group]));
     for (const [key, { client }] of this.#followed) {
       if (wanted.has(key)) continue;

@@ -1,11 +1,17 @@
 // Runs `shards.leave` with `abandon`, which gives up a shard group that is lost for good. The other groups get its
 // shards, either empty or refilled from a backup.
 //
-// It checks that the group is down, reads the backup, and chooses the floor: a revision above any that the lost group
-// can have given out. It then stores its flags in the shard map, as the intent record. Finally
-// shards/abandon/abandoner.ts fences the shards: it raises their epochs (their counters of moves) to the floor, so that
-// the lost group's copies are outdated. It then installs them elsewhere. The fence cannot be undone, so an interrupted
-// command must be repeated.
+// The command's flags say what those shards begin with: `--from` names a backup, `--without-backup` leaves them empty,
+// and `--above` is a number that their new revisions must exceed. The command takes these steps:
+//
+// 1. It checks that the group is down, and reads the backup.
+// 2. It plans each shard's fate (shards/abandon/plan.ts), and chooses the floor: a revision above any that the lost
+//    group can have given out.
+// 3. It stores its flags in the shard map, as the intent record, and then a configuration without the group.
+// 4. shards/abandon/abandoner.ts fences the shards: it raises their epochs (their counters of moves) to the floor, so
+//    that the lost group's copies are outdated. It then installs the shards in other groups.
+//
+// The fence cannot be undone, so an interrupted command must be repeated.
 //
 // For example, a lost group owns shards 3 and 7. The command fences both, refills shard 3 from the backup, and dies.
 // Shard 7 now belongs to no group. A repeat that forgets the backup is refused, because the intent record shows that
@@ -43,14 +49,16 @@ export interface AbandonRequest {
   readonly onProgress: ((progress: ShardProgress) => void) | undefined;
 }
 
+/** The timeout for a cluster's status, and for the groups' reports on their shards. */
 const REPORT_MS = 5000;
 /** The check that the group is lost is repeated if reading the backup has taken longer than this. */
 const RECHECK_MS = 10_000;
 
+/** One run of the command. */
 export class Abandoning {
   /**
-   * True from the fence until all shards have been reassigned. If the call fails in between, the operator must repeat
-   * it. The flag is then reset, although the fence itself stays.
+   * True from the fence until all shards have been reassigned. If the call fails in between, the flag stays set, and
+   * the caller tells the operator to repeat the command (`withRepeatAdvice`).
    */
   isFenced = false;
   readonly #access: ShardsAccess<unknown>;
@@ -67,55 +75,67 @@ export class Abandoning {
     this.#call = call;
   }
 
-  /** `state` must have the group. */
+  /** Abandons the group, which must still be in `state`. */
   async run(state: ShardMapState): Promise<ShardPlan> {
     const { name, from } = this.#request;
     const { runtime } = this.#access;
     const group = groupsOf(state).get(name) as ShardGroup;
-    // A group that returns after the fence cannot take its shards back. So in that case, skip the check that the group
-    // is down, and finish reassigning its shards.
-    const check = async (): Promise<string[]> =>
+
+    // This throws unless the group is down, and returns the addresses of those of its nodes that still run. The check
+    // is skipped if an earlier command has fenced the group: even if the group returns, it cannot take its shards back.
+    const checkIsDown = async (): Promise<string[]> =>
       isHalfAbandoned(state, name) ? [] : checkLost(this.#access, state, group, this.#call);
-    let running = await check();
+    let runningNodes = await checkIsDown();
+
     const spool = this.#makeSpool();
     try {
       const checkedAtMs = runtime.clock.now();
-      const saved = from === undefined ? undefined : await this.#read(from, state, spool);
-      if (runtime.clock.now() - checkedAtMs > RECHECK_MS) running = await check();
+      const saved = from === undefined ? undefined : await this.#readBackup(from, state, spool);
+      if (runtime.clock.now() - checkedAtMs > RECHECK_MS) runningNodes = await checkIsDown();
+
       const { revision, ...plan } = await this.#giveAway(group, saved);
       this.isFenced = false;
+
+      // This throws if `--from` or `--above` came too late for a shard that an earlier command gave away.
       checkApplied(name, this.#intent, this.#flagsOf(saved));
       const lost = [...this.#lost.values()].sort((a, b) => a.shard - b.shard);
-      const abandoned: AbandonReport = { lost, revision, running, backup: saved?.header ?? null };
+      const abandoned: AbandonReport = { lost, revision, running: runningNodes, backup: saved?.header ?? null };
       return { ...plan, abandoned };
     } finally {
       await spool.close();
     }
   }
 
-  /** For a group that has left and has no shards: checks that the command which took them had the same flags. */
+  /**
+   * Handles a command for a group that has already left and has no shards. It throws if `--from` or `--above` asks for
+   * something that the earlier command did not do, because such a flag can no longer take effect.
+   */
   async checkRepeat(state: ShardMapState): Promise<void> {
     const { name, from } = this.#request;
-    await this.#recall(state);
+    await this.#loadIntent(state);
     // Neither an ordinary leave nor release 0.3.0 writes a record, so nothing says that a flag was missed.
     if (this.#intent === undefined) return;
+
     const isRefilled = Object.values(this.#intent.refills).every(({ backupAtMs }) => backupAtMs !== undefined);
     // Accept an unreadable backup if all shards were already refilled from one: the operator may have deleted it.
-    const ignoreIfSpent = (error: unknown): undefined => {
+    const ignoreIfUnneeded = (error: unknown): undefined => {
       if (isRefilled && (error instanceof BackupFileError || error instanceof InvalidArgumentError)) return undefined;
       throw error;
     };
     const spool = this.#makeSpool();
     try {
-      const saved = from === undefined ? undefined : await this.#read(from, state, spool).catch(ignoreIfSpent);
+      const saved = from === undefined ? undefined : await this.#readBackup(from, state, spool).catch(ignoreIfUnneeded);
       checkApplied(name, this.#intent, this.#flagsOf(saved));
     } finally {
       await spool.close();
     }
   }
 
-  /** Reads the intent record. Returns the number of the last configuration with the group. */
-  async #recall({ config }: ShardMapState): Promise<number> {
+  /**
+   * Loads the group's intent record into `#intent`. Groups can reuse a name, so a record is identified by the number of
+   * the last configuration that has the group. Returns that number, which the next record needs too.
+   */
+  async #loadIntent({ config }: ShardMapState): Promise<number> {
     const { routes } = this.#access;
     const { name } = this.#request;
     const lastConfig = await lastConfigWith(routes.controller(), name, config, this.#call);
@@ -132,10 +152,14 @@ export class Abandoning {
     return this.#request.above ?? this.#intent?.above;
   }
 
+  /** Returns the intent record for this plan. It carries over what an earlier command has recorded in `#intent`. */
   #nextIntent(lastConfig: number, { fates }: AbandonPlan, floor: number, saved: SavedCopies | undefined): Intent {
-    const earlier = this.#request.withoutBackup ? undefined : this.#intent;
-    const backupAtMs = saved?.header.createdAtMs ?? earlier?.backupAtMs;
-    const savedShards = [...(saved?.contents.keys() ?? earlier?.savedShards ?? [])];
+    // The record names this command's backup, or else an earlier command's, unless `--without-backup` drops that.
+    const inherited = this.#request.withoutBackup ? undefined : this.#intent;
+    const backupAtMs = saved?.header.createdAtMs ?? inherited?.backupAtMs;
+    const savedShards = [...(saved?.contents.keys() ?? inherited?.savedShards ?? [])];
+
+    // Keep the entries of the shards that are already given away, and rewrite those of the shards in this plan.
     const refills = { ...this.#intent?.refills };
     for (const { kind, placement } of fates) {
       if (kind === "refill") {
@@ -153,7 +177,7 @@ export class Abandoning {
     return new Spool({ directory: tmpdir(), disk: nodeDisk, runtime: this.#access.runtime, retryAdvice });
   }
 
-  async #read(from: BackupBytes | string, state: ShardMapState, spool: Spool): Promise<SavedCopies> {
+  async #readBackup(from: BackupBytes | string, state: ShardMapState, spool: Spool): Promise<SavedCopies> {
     const shards = placementsAt(state, this.#request.name).map(({ shard }) => shard);
     const read = async (): Promise<SavedCopies> => {
       const { clusterId, clusterIdentity } = await this.#access.status(REPORT_MS);
@@ -173,28 +197,38 @@ export class Abandoning {
       const { keys = null, bytes = null } = saved?.contents.get(shard) ?? {};
       return { shard, to, keys, bytes };
     };
-    let first: ShardPlan | undefined;
+
+    // The result has the newest configuration, but the moves of the first plan. Later plans lack the finished moves.
+    let result: ShardPlan | undefined;
     let samples: GroupSample[] | undefined;
     try {
       for (;;) {
+        // Make a plan from the current map.
         const state = await controller.state(this.#call);
-        const lastConfig = await this.#recall(state);
+        const lastConfig = await this.#loadIntent(state);
         // The reports must be newer than the placements that they are compared with.
         samples = await this.#sampleOthers(state, samples);
+        // Index the reports by group name. A group that did not reply has no entry.
         const reports: Reports = new Map(samples.flatMap(({ group: g, report }) => (report ? [[g.name, report]] : [])));
         const plan = planAbandon(state, name, reports, saved?.contents ?? new Map());
         if (saved === undefined && !withoutBackup) checkNeedsNoBackup(name, this.#intent, plan.fates);
         const floor = this.#floorOf(state, reports, saved);
+
+        // Store the intent before any other change. The write fails if the configuration has changed: then plan again.
         this.#intent = this.#nextIntent(lastConfig, plan, floor, saved);
-        if (!dryRun && !(await intents.write(name, this.#intent, state, this.#call))) continue;
+        const isPlanStale = !dryRun && !(await intents.write(name, this.#intent, state, this.#call));
+        if (isPlanStale) continue;
+
         const refills = plan.fates.filter((fate) => fate.kind === "refill");
-        first = { config: plan.config, moves: first?.moves ?? movesWithData(state, plan, samples) };
+        result = { config: plan.config, moves: result?.moves ?? movesWithData(state, plan, samples) };
         if (dryRun) {
           for (const fate of refills) this.#lost.set(fate.placement.shard, lostShard(fate));
         } else if (plan.config !== state.config) {
+          // The abandoner needs the plan's configuration to be in the map. Store it, and plan again on the new map.
           await controller.propose(plan.config, this.#call);
           continue;
         } else {
+          // Fence the group, and install its shards elsewhere. The callbacks report the progress.
           let done = 0;
           const total = plan.fates.filter((fate) => "to" in fate).length;
           const onFenced = (): void => {
@@ -205,10 +239,13 @@ export class Abandoning {
             if (fate.kind === "refill") this.#lost.set(fate.placement.shard, lostShard(fate));
             onProgress?.({ done: ++done, total, moving: [], problems: [] });
           };
-          if (!(await abandoner.run({ state, group, plan, floor, saved: saved?.read, onFenced, onPlaced }))) continue;
+          const isDone = await abandoner.run({ state, group, plan, floor, saved: saved?.read, onFenced, onPlaced });
+          // If the map has changed under the abandoner, the remaining shards need a new plan.
+          if (!isDone) continue;
         }
+
         checkDecided(name, plan, dryRun);
-        return { ...first, revision: floor };
+        return { ...result, revision: floor };
       }
     } finally {
       await abandoner.close();
@@ -220,8 +257,11 @@ export class Abandoning {
     const silent = earlier.filter(({ report }) => report === null);
     const skipped = [this.#request.name, ...silent.map(({ group }) => group.name)];
     const groups = [...groupsOf(state).values()].filter(({ name }) => !skipped.includes(name));
+
+    // `reports` asks every group of the map that it is given, so give it a copy that has only the groups to ask.
     const asked = { ...state, config: { ...state.config, groups }, placements: [] };
     const limits = { ...this.#call, timeoutMs: REPORT_MS };
+    // This clock stands still while the process is paused, so that a pause here does not make a group seem silent.
     const controller = this.#access.routes.controller(pausesOf(this.#access.clock).runningClock);
     return [...silent, ...(await controller.reports(asked, limits))];
   }
@@ -240,14 +280,19 @@ export class Abandoning {
       ...[...state.placements, ...(state.abandoned ?? [])].map(({ epoch }) => epoch),
       ...copies.map(({ epoch, revision }) => Math.max(epoch, revision)),
     ];
-    // Leave room for epochs that may be in use without being recorded. A cancelled move takes up to two epochs above
-    // the known ones, and an earlier run of this command takes one.
-    const known = numbers.reduce((highest, each) => Math.max(highest, each), above ?? 0) + 2;
+    // Add 2 for epochs that may be in use without being recorded. A cancelled move takes up to two epochs above the
+    // recorded ones, and an earlier run of this command takes one.
+    const highestKnown = numbers.reduce((highest, each) => Math.max(highest, each), above ?? 0) + 2;
+
     const nowMs = timeOfDay(runtime);
-    const floor = revisionOfClock(nowMs, known);
-    if (floor > known || above !== undefined) return Math.max(floor, known + 1);
+    const clockRevision = revisionOfClock(nowMs, highestKnown);
+    // A clock that is behind the known numbers is no bound for the lost group's revisions. Then only the operator's
+    // `above` gives one. `highestKnown` includes it, so the next number is safe.
+    const hasSafeBound = clockRevision > highestKnown || above !== undefined;
+    if (hasSafeBound) return Math.max(clockRevision, highestKnown + 1);
+
     const what = `the store's revisions are ahead of this machine's clock (${new Date(nowMs).toISOString()}), so tokens could go back`;
-    const advice = `set the clock, or set above (--above) to a number above every revision of the lost group, which may exceed ${known}`;
+    const advice = `set the clock, or set above (--above) to a number above every revision of the lost group, which may exceed ${highestKnown}`;
     throw new InvalidArgumentError(`${what}; ${advice}`, "above");
   }
 }
@@ -263,7 +308,10 @@ function movesWithData(
 ): PlannedMove[] {
   return planOf(state, config, samples).moves.flatMap((move) => {
     const fate = fates.find(({ placement }) => placement.shard === move.shard);
+    // "refill" means that the shard's data is lost, so its move is left out. "complete" means that the shard was moving
+    // away from the lost group, and its target has all of it. Any other move is reported as planned.
     if (fate?.kind !== "complete") return fate?.kind === "refill" ? [] : move;
+
     const { report } = samples.find(({ group }) => group.name === fate.placement.to?.name) ?? {};
     const { keys = null, bytes = null } = report?.shards.find(({ shard }) => shard === move.shard) ?? {};
     return { ...move, keys, bytes };
@@ -288,7 +336,10 @@ async function* fileBytes(file: string, signal: AbortSignal | undefined): AsyncG
   }
 }
 
-/** Adds the advice to repeat the command to an error that has interrupted the call after the group was given up. */
+/**
+ * Adds the advice to repeat the command to an error that has interrupted the call after the fence. BUSY gets no such
+ * advice, because it means that a later command has taken over, and is finishing the work.
+ */
 export function withRepeatAdvice(error: unknown, name: string): unknown {
   if (!(error instanceof KvraftError) || error.code === "BUSY") return error;
   error.message += `. Group ${name} is given up, and some of its shards may have no owner until you repeat the command`;
