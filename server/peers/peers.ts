@@ -201,8 +201,9 @@ export class Peers {
   #noteCaller(id: number, address: string): void {
     const node = nodeAt(id, address);
     if (node !== undefined && node.port !== 0) this.#announcedAddresses.set(id, node);
-    if (this.#announcedAddresses.size > MAX_HINTS)
+    if (this.#announcedAddresses.size > MAX_HINTS) {
       this.#announcedAddresses.delete(this.#announcedAddresses.keys().next().value as number);
+    }
     this.hint({ id, address });
   }
 
