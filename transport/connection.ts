@@ -1,6 +1,6 @@
 // One of the connections that a caller keeps to a server (end.ts has several per server). It matches replies to
 // requests by id, times calls out, and reconnects. Each attempt to connect is a `Dial` (dial.ts). A call that gets no
-// reply resolves with null, as in labrpc, and is never resent here.
+// reply resolves with null, as in labrpc, and is never resent here. The caller can exempt methods from the timeout.
 
 import { Backoff, EncodeError, forkRandom, pausesOf, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
 import { RemoteError, type RemoteErrorCode } from "../labrpc/internal.js";
@@ -15,16 +15,18 @@ import { NamedDial } from "./dns/named-dial.js";
 /** "idle": not connected, and no call needs a connection. "waiting": backing off after a failed attempt. */
 export type ConnectionStatus = "idle" | "connecting" | "ready" | "waiting" | "closed";
 
-const UNRESOLVED = /ENOTFOUND|EAI_AGAIN/;
+/** Matches the error codes of a DNS lookup that has failed. */
+const DNS_FAILURE = /ENOTFOUND|EAI_AGAIN/;
 
 /** A request in flight. */
 export class SentRequest {
-  /** The length-prefixed name "Service.Method". */
+  /** The name "Service.Method", after its length as a 16-bit integer. */
   readonly route: Uint8Array;
   readonly payload: Uint8Array;
   readonly #resolve: (reply: unknown) => void;
   readonly #reject: (error: Error) => void;
   readonly #onSettled: (() => void) | null;
+  /** The time at which the call times out. It is 0 until the request is written to a connection. */
   deadlineMs = 0;
 
   constructor(
@@ -45,6 +47,7 @@ export class SentRequest {
     return HEAD_BYTES + this.route.length + this.payload.length;
   }
 
+  /** The name in `route`, without the two bytes of its length. */
   get method(): string {
     return Buffer.from(this.route).toString("utf8", Uint16Array.BYTES_PER_ELEMENT);
   }
@@ -70,18 +73,22 @@ export interface ConnectionOwner {
 export class Connection implements DialOwner {
   status: ConnectionStatus = "idle";
   readonly #target: DialTarget;
+  /**
+   * The runtime's clock, wrapped by the pause detector. Its time and timers are unchanged. But from a timer that fires
+   * late, the detector learns that this process was paused: its event loop was blocked, or it was frozen.
+   */
   readonly #clock: Clock;
   readonly #owner: ConnectionOwner;
   readonly #backoff: Backoff;
   /** Whether to connect before the first call and reconnect without waiting for a call. */
   readonly #isEager: boolean;
   #dial: Dial | NamedDial | null = null;
-  /** The credentials that this attempt has not tried yet. */
-  #untried: readonly Credential[] = [];
+  /** The credentials to try next if the server refuses the current one, as it may while a secret is being changed. */
+  #fallbackCredentials: readonly Credential[] = [];
   #dialledAtMs = 0;
-  /** Whether this attempt replaces one that a pause of this process has interrupted. */
-  #isRedial = false;
-  #unfollowKeyring: (() => void) | undefined;
+  /** Whether this attempt repeats one that failed while this process was paused. */
+  #isRetryAfterPause = false;
+  #unsubscribeFromKeyring: (() => void) | undefined;
   #channel: Channel | null = null;
   #readyAtMs = 0;
   #usedAtMs = 0;
@@ -95,8 +102,8 @@ export class Connection implements DialOwner {
   #nextId = 0;
   #rpcTimer: TimerHandle | undefined;
   #maxRequestBytes: number;
-  /** The last failure that was logged, so that it is not logged again. */
-  #reported = "";
+  /** The last failure that was logged, so that it is not logged again. It is "" if there is none. */
+  #lastLoggedFailure = "";
 
   constructor(target: DialTarget, isEager: boolean, owner: ConnectionOwner) {
     this.#target = target;
@@ -135,7 +142,10 @@ export class Connection implements DialOwner {
     return this.#unsent.length + this.#calls.size;
   }
 
-  /** Whether a client has sent no call for `idleMs`, and waits only for a background poll, if anything. */
+  /**
+   * Whether a client has sent no call for `idleMs`, and has no call in flight but those of `backgroundMethod`, a long
+   * poll. The channel then pings less often.
+   */
   get isUnused(): boolean {
     const { role, limits, backgroundMethod } = this.#target;
     if (role !== "client" || this.#clock.now() - this.#usedAtMs < limits.idleMs) return false;
@@ -161,6 +171,7 @@ export class Connection implements DialOwner {
       call.reject(this.#tooLarge(call));
       return;
     }
+
     this.open();
     const { maxInFlight, maxQueuedBytes, connectWaitMs } = this.#target.limits;
     if (this.inFlight >= maxInFlight || this.queuedBytes + call.bytes > maxQueuedBytes) {
@@ -200,17 +211,24 @@ export class Connection implements DialOwner {
 
   // ---- the connection -----------------------------------------------------------------------------------------------
 
-  #connect([credential, ...untried] = this.#target.keyring.credentials()): void {
+  /**
+   * Begins an attempt with the first of the given credentials, and keeps the others as fallbacks. Without an argument,
+   * it starts over with all the credentials of the keyring.
+   */
+  #connect([credential, ...fallbacks] = this.#target.keyring.credentials()): void {
     this.status = "connecting";
-    this.#untried = untried;
+    this.#fallbackCredentials = fallbacks;
     this.#dialledAtMs = this.#clock.now();
+
+    // `names` is the DNS cache. If there is one, the host name is resolved through it first.
     const { names } = this.#target;
     this.#dial =
       names === undefined
         ? new Dial(this.#target, credential as Credential, this)
         : new NamedDial(names, this.#target, credential as Credential, this);
+
     // If a credential is withdrawn, close the connection, because the server may be an impostor that has used it.
-    this.#unfollowKeyring = this.#target.keyring.onChange((isWithdrawn) => {
+    this.#unsubscribeFromKeyring = this.#target.keyring.onChange((isWithdrawn) => {
       if (isWithdrawn) {
         this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
       } else {
@@ -222,11 +240,12 @@ export class Connection implements DialOwner {
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
     this.status = "ready";
     this.#channel = channel;
-    this.#isRedial = false;
+    this.#isRetryAfterPause = false;
     channel.countIn(this.#target.memory);
     this.#readyAtMs = this.#usedAtMs = this.#clock.now();
     this.#maxRequestBytes = Math.min(welcome.maxFrameBytes, this.#target.limits.maxFrameBytes);
-    this.#reported = "";
+    this.#lastLoggedFailure = "";
+
     const unsent = this.#takeUnsent();
     for (const call of unsent) {
       if (call.bytes > this.#maxRequestBytes) {
@@ -242,23 +261,29 @@ export class Connection implements DialOwner {
     const wasReady = this.#channel !== null;
     this.#dial = null;
     this.#channel = null;
-    this.#unfollowKeyring?.();
-    const isRefused = this.status === "connecting" && error instanceof RefusedError && error.reason === "auth";
-    if (isRefused && this.#untried.length > 0) return this.#connect(this.#untried);
-    // Only one attempt in a row is replaced, so that a process that keeps pausing still learns of a failure.
-    this.#isRedial = !this.#isRedial && this.#wasInterrupted(error);
-    if (this.#isRedial) return this.#connect();
+    this.#unsubscribeFromKeyring?.();
+
+    // If the server has refused the credential, try the next one at once.
+    const isAuthRefused = this.status === "connecting" && error instanceof RefusedError && error.reason === "auth";
+    if (isAuthRefused && this.#fallbackCredentials.length > 0) return this.#connect(this.#fallbackCredentials);
+
+    // If the attempt has failed during a pause of this process, repeat it at once. Never do so twice in a row, so that
+    // a process that keeps pausing still learns of a failure.
+    this.#isRetryAfterPause = !this.#isRetryAfterPause && this.#wasInterrupted(error);
+    if (this.#isRetryAfterPause) return this.#connect();
+
     if (this.status !== "closed") {
       // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect
       // storm.
       const hasLasted = wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs;
       if (hasLasted) this.#backoff.reset();
-      // A node redials its peer at once, because ECONNREFUSED tells it that the peer has died. Clients keep their
-      // backoff, because thousands of them may reconnect together.
+
+      // A node redials its peer at once: if the peer has died, the node learns that early, from ECONNREFUSED. Clients
+      // keep their backoff, because thousands of them may reconnect together.
       const delayMs = hasLasted && this.#isEager && this.#target.role === "peer" ? 0 : this.#backoff.next();
       this.status = "waiting";
       this.#backoffTimer = this.#clock.setTimeout(() => this.#afterBackoff(), delayMs);
-      this.#report(error, wasReady);
+      this.#logFailure(error, wasReady);
       this.#owner.onLost(error);
     }
     this.#abandonCalls();
@@ -284,14 +309,17 @@ export class Connection implements DialOwner {
   }
 
   /** Logs a connection failure, but not the same error again for each further attempt. */
-  #report(error: Error, wasReady: boolean): void {
+  #logFailure(error: Error, wasReady: boolean): void {
     // A host name often appears in DNS only once its machine has started. Until then resolvers alternate between the
-    // two errors of `UNRESOLVED`, so those count as one kind.
+    // two errors of `DNS_FAILURE`, so those count as one kind.
     const code = (error.cause as NodeJS.ErrnoException | undefined)?.code ?? "";
-    const isUnresolved = UNRESOLVED.test(code);
-    const kind = isUnresolved ? "unresolved" : error.message.replace(UNRESOLVED, "");
-    if (!wasReady && this.#reported === kind) return;
-    this.#reported = kind;
+    const isUnresolved = DNS_FAILURE.test(code);
+    // An error with another cause may still quote one of the two codes, as in "the DNS lookup fails (EAI_AGAIN), and so
+    // does its last known address". The code is left out of the comparison there too.
+    const kind = isUnresolved ? "unresolved" : error.message.replace(DNS_FAILURE, "");
+    if (!wasReady && this.#lastLoggedFailure === kind) return;
+    this.#lastLoggedFailure = kind;
+
     const { host, port, logger } = this.#target;
     if (isUnresolved) {
       logger.info({ host, port, code }, `the name ${host} does not resolve yet; retrying the DNS lookup`);
@@ -347,6 +375,8 @@ export class Connection implements DialOwner {
         this.#rpcTimer = this.#clock.setTimeout(this.#onRpcTimeout, call.deadlineMs - nowMs);
         return;
       }
+
+      // These methods are exempt from the timeout. Their calls stay in flight past their deadline.
       if (call.method === this.#target.backgroundMethod || this.#target.isUntimed?.(call.method)) continue;
       this.#calls.delete(id);
       call.resolve(null);

@@ -1,5 +1,12 @@
 // The caller's side of the handshake (handshake.ts), over TCP or TLS. connection.ts makes a new `Dial` for each attempt
 // to connect, and session.ts is the server's side.
+//
+// The caller checks three ids of the server's cluster. `clusterId` is its configured name. The identity is a random id
+// from its first start, which tells apart clusters of the same name. The instance id tells a cluster that was restored
+// from a backup from the original (instance.ts).
+//
+// A failed attempt may show a vacancy: no process serves the address, because the port has refused the connection, or a
+// proxy in front of it has hung up. A node takes that as a hint that its peer has crashed (vacancy.ts).
 
 import { pausesOf, type Socket } from "../runtime/index.js";
 import { chainOf, type Chain } from "./auth/authorities.js";
@@ -87,17 +94,19 @@ export class Dial implements ChannelOwner {
   readonly #owner: DialOwner;
   readonly #socket: Socket;
   #channel: Channel | null = null;
+  /** The server's certificate chain. It is empty without TLS. */
   #chain: Chain = [];
   #helloBytes: Uint8Array = new Uint8Array(0);
   /** The handshake bytes that both sides sign or HMAC, or null until the server's challenge arrives. */
   #transcript: Uint8Array | null = null;
   #called: CalledNode = { nodeId: "", instanceId: null, clusterIdentity: null };
   #isReady = false;
-  #isOver = false;
+  #isClosed = false;
   #hasServerHungUp = false;
+  /** The vacancy that the socket's error has shown, if any. */
   #socketVacancy: Vacancy | undefined;
   #hasTimedOut = false;
-  readonly #timer;
+  readonly #handshakeTimer;
 
   /** `address` is an IP address of the target's host name, if the caller has resolved it. */
   constructor(target: DialTarget, credential: Credential, owner: DialOwner, address?: string) {
@@ -106,10 +115,11 @@ export class Dial implements ChannelOwner {
     this.#owner = owner;
     const { host, port, limits, runtime, sockets } = target;
     const { tls } = target.keyring;
-    this.#timer = pausesOf(runtime.clock).clock.setTimeout(() => {
+    this.#handshakeTimer = pausesOf(runtime.clock).clock.setTimeout(() => {
       this.#hasTimedOut = true;
       this.close(new DisconnectedError(`no connection within ${limits.handshakeMs} ms`));
     }, limits.handshakeMs);
+
     if (tls === undefined) {
       this.#socket = address ? sockets.connect({ host, port }, [address]) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
@@ -124,7 +134,9 @@ export class Dial implements ChannelOwner {
       socket.once("secureConnect", () => this.#onConnect());
       this.#socket = socket;
     }
-    // TLS reports a hang-up during its handshake from a listener of its own, as ECONNRESET.
+
+    // "end" means that the server has hung up. During a TLS handshake, Node's own listener reports that as an
+    // ECONNRESET error, which the "error" listener below handles.
     this.#socket.once("end", () => (this.#hasServerHungUp = true));
     this.#socket.once("error", (cause: NodeJS.ErrnoException) => {
       this.#socketVacancy = vacancyOfSocketError(cause);
@@ -149,11 +161,13 @@ export class Dial implements ChannelOwner {
   }
 
   onClose(error: Error): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#timer);
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#handshakeTimer);
+
     const vacancy = this.#vacancyOf(error);
-    const explained = this.#explain(error, vacancy);
+    const explained = this.#withLikelyCause(error, vacancy);
+    // Attach the vacancy to the error, so that the node can use it as a hint that this peer has crashed.
     noteVacancy(explained, vacancy);
     this.#owner.onLost(explained);
   }
@@ -164,25 +178,31 @@ export class Dial implements ChannelOwner {
   }
 
   /** Adds the likely cause to the error of a connection that ended before the server's challenge. */
-  #explain(error: Error, vacancy: Vacancy | undefined): Error {
-    // After a handshake with this server, a proxy whose node is down is far more likely than a mistake about TLS. But
-    // such a proxy cannot complete TLS, while a node that rejects an expired certificate does.
+  #withLikelyCause(error: Error, vacancy: Vacancy | undefined): Error {
+    // If an earlier handshake with this server has succeeded, the TLS settings are probably right, so give no hint
+    // about them: a hang-up more likely comes from a proxy whose node is down. The exception is a connection that has
+    // completed TLS. Only the node itself can complete it, and the node may now reject a certificate that has expired.
     const hasCompletedTls = this.#target.keyring.tls !== undefined && this.#channel !== null;
     if (this.#target.past?.hasHandshaken === true && !hasCompletedTls) {
       if (vacancy !== "hung up") return error;
       const message = "cannot connect: the other side hung up before the server identified itself";
       return new DisconnectedError(message, { cause: error });
     }
-    const isRejected = this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
-    // A server that rejects a client hangs up. One that stays silent is only busy.
-    if (!isRejected || this.#hasTimedOut) return error;
+
+    const hasEndedBeforeChallenge =
+      this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
+    // A timeout gets no hint, because a server that rejects a client hangs up. A silent server is only busy.
+    if (!hasEndedBeforeChallenge || this.#hasTimedOut) return error;
+
     const what = `${error.message} before the server identified itself`;
     if (this.#target.keyring.tls !== undefined) {
       // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node
       // server that rejects it just hangs up.
       return new DisconnectedError(`${what}; does its ca accept our certificate?`, { cause: error });
     }
-    // A TLS server hangs up on a plain hello. So does a proxy whose node is down, so this is a hint and not a refusal.
+
+    // This side uses no TLS, and a server that does hangs up on a plain hello. A proxy whose node is down hangs up too,
+    // so the error only suggests TLS, and is no `RefusedError`.
     if (!this.#hasServerHungUp) return error;
     return new DisconnectedError(`${what}; if it uses TLS, set the tls options on this side too`, { cause: error });
   }
@@ -199,7 +219,8 @@ export class Dial implements ChannelOwner {
   #onConnect(): void {
     this.#chain = chainOf(this.#socket);
     this.checkAuthority();
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
+
     const { runtime, clusterId, role, name, expectNodeId, engine, limits, coalesce } = this.#target;
     const credential = this.#credential;
     this.#channel = new Channel(this.#socket, this, runtime, limits.maxFrameBytes, coalesce);
@@ -228,7 +249,8 @@ export class Dial implements ChannelOwner {
 
   onFrame(kind: number, id: number, body: Buffer): void {
     if (this.#isReady) {
-      // This side may have joined or chosen another cluster since the handshake.
+      // At the handshake, this side may not have known its cluster's instance id and identity yet. An empty node learns
+      // them when it joins, and a new client when it chooses a cluster. So compare them again for each frame.
       const refusal = this.#instanceRefusal() ?? this.#identityRefusal();
       if (refusal === null) {
         this.#owner.onFrame(kind, id, body);
@@ -237,6 +259,7 @@ export class Dial implements ChannelOwner {
       }
       return;
     }
+
     const channel = this.#channel as Channel;
     if (kind === FrameKind.refused) {
       channel.destroy(decodeRefusal(body, "the called node"));
@@ -269,13 +292,18 @@ export class Dial implements ChannelOwner {
     if (expectNodeId !== "" && challenge.nodeId !== expectNodeId) {
       throw new RefusedError("node", `the called node is "${challenge.nodeId}", not "${expectNodeId}"`);
     }
-    // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one.
-    const hasSecret = credential.proving !== "none";
-    if ((challenge.proving === "secret") !== hasSecret) throw new RefusedError("auth", secretMismatch(!hasSecret));
+
+    // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one. The argument
+    // of `secretMismatch` says whether the server is the side that has the secret.
+    const callerHasSecret = credential.proving !== "none";
+    if ((challenge.proving === "secret") !== callerHasSecret)
+      throw new RefusedError("auth", secretMismatch(!callerHasSecret));
+
     const { nodeId, instanceId = null, clusterIdentity = null } = challenge;
     this.#called = { nodeId, instanceId, clusterIdentity };
     const refusal = this.#instanceRefusal();
     if (refusal !== null) throw refusal;
+
     this.#transcript = transcript(this.#helloBytes, body);
     channel.send(FrameKind.proof, 0, null, credential.prove("caller", this.#transcript));
   }
@@ -289,7 +317,8 @@ export class Dial implements ChannelOwner {
     const { role, clusterIdentity, host, port } = this.#target;
     const called = this.#called.clusterIdentity;
     const own = clusterIdentity();
-    // A cluster that was restored from a backup without an identity has a new one, which a client must not refuse here.
+    // A restore normally keeps the cluster's identity. But if the backup holds none, the restored cluster gets a new
+    // identity, and only its name links it to the original (`isNamedRestore`). A client must not refuse it here.
     if (called === own || (role === "client" && isNamedRestore(this.#called.instanceId))) return null;
     return identityRefusal(called, own, addressText({ host, port }));
   }
@@ -303,10 +332,14 @@ export class Dial implements ChannelOwner {
     }
     const refusal = this.#identityRefusal();
     if (refusal !== null) throw refusal;
+
     this.#isReady = true;
     if (this.#target.past !== undefined) this.#target.past.hasHandshaken = true;
-    pausesOf(runtime.clock).clock.clearTimeout(this.#timer);
+    pausesOf(runtime.clock).clock.clearTimeout(this.#handshakeTimer);
+
+    // Infinity turns backpressure off: a caller keeps reading replies, however much it has queued for sending.
     channel.acceptFrames(limits.maxFrameBytes, Infinity);
+    // Start the keep-alive. It pings at least three times within the server's idle timeout.
     channel.watch(limits.idleMs, Math.min(limits.pingMs, welcome.idleMs / 3));
     this.#owner.onReady(channel, welcome, this.#called);
   }

@@ -97,6 +97,10 @@ export interface TcpEnd extends ClientEnd {
    */
   ready(options?: CallOptions): Promise<void>;
   state(): EndState;
+  /**
+   * Describes the server for error messages. `name` is its address, with its node id if one is expected. `trouble` says
+   * why there is no connection, and is null while connected or if no reason is known yet.
+   */
   about(): { readonly name: string; readonly trouble: string | null };
   /** Closes the connections. Pending and later calls resolve with null. */
   close(): Promise<void>;
@@ -109,15 +113,16 @@ export interface NodeEnd extends TcpEnd {
   readonly isResponsive: boolean;
   /**
    * The boot id, a random id of this run of the server's process, from the last handshake of the main connection. It is
-   * "" before that, and for a node that cannot forward.
+   * "" before that, and if the server sends none, which means that it cannot forward requests to other nodes.
    */
   readonly bootId: string;
   /**
-   * The server's instance id (instance.ts) in the last handshake of the main connection. It is undefined before that,
-   * and for an empty node.
+   * The server's instance id from the last handshake of the main connection. It tells a cluster that was restored from
+   * a backup from the original, whose id is null. It is undefined before the first handshake, and if the server has no
+   * data and has yet to join a cluster.
    */
   readonly instanceId: InstanceId | undefined;
-  /** The identity of the server's cluster in that handshake, or null if it showed none. */
+  /** The random id of the server's cluster, from the same handshake, or null if the server has sent none. */
   readonly clusterIdentity: string | null;
   /** @internal What DNS says of the server's host name. It is undefined if the transport does not resolve the host. */
   readonly dns?: Pick<WatchedName, "addresses" | "trouble" | "usableForMs"> | undefined;
@@ -125,7 +130,11 @@ export interface NodeEnd extends TcpEnd {
    * Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it.
    */
   connectFor(caller: ClaimedCaller, useReserve?: boolean): Connection;
-  /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
+  /**
+   * Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. A client
+   * does this if the node behind the address is of no use to it. The reported error always names one such case: that
+   * the node does not reach the leader.
+   */
   reconnect(): void;
   /**
    * @internal Ends the reconnect backoff early, because the server is known to be up. Unless the new connection finds a
@@ -141,8 +150,8 @@ export interface NodeEnd extends TcpEnd {
 interface Route {
   readonly bytes: Uint8Array;
   /**
-   * The number of this method's requests in flight on the bulk connection. While it is above 0, new ones go there too,
-   * to stay in order. It starts at 1 for a method that always uses that connection.
+   * While this count is above 0, the method's requests use the bulk connection. Each request in flight there adds 1, so
+   * that later ones follow it and stay in order. An `isBulk` method has an extra 1 that is never subtracted.
    */
   bulk: number;
   readonly onBulkSettled: () => void;
@@ -160,6 +169,7 @@ const NO_TIMEOUT_MS = 2 ** 31 - 1;
 const MAX_ROUTES = 1000;
 /** With more requests than this in flight on the main connection, urgent calls take a dedicated one. */
 const BACKLOG_REQUESTS = 16;
+/** The listener of all connections but the main one. Only the main connection decides the state of an end. */
 const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
 
 /**
@@ -202,14 +212,17 @@ class MultiConnectionEnd implements NodeEnd {
     this.#target = target;
     this.dns = target.names?.watch(target.host);
     this.#isBulk = isBulk ?? (() => false);
+
+    // If `isBulk` is given, no call on the bulk connection times out, not even one that is there only for its size.
     const bulkTarget =
       isBulk === undefined ? target : { ...target, limits: { ...target.limits, rpcTimeoutMs: NO_TIMEOUT_MS } };
-    this.#bulk = new Connection(bulkTarget, false, NO_OWNER);
-    this.#main = new Connection(target, true, this);
-    this.#urgent = new Connection(target, false, NO_OWNER);
+    this.#bulk = new Connection(bulkTarget, /* isEager */ false, NO_OWNER);
+    this.#main = new Connection(target, /* isEager */ true, this);
+    this.#urgent = new Connection(target, /* isEager */ false, NO_OWNER);
+
     const { limits, runtime } = target;
     const pollLimits = { ...limits, maxInFlight: limits.maxLongPolls, connectWaitMs: limits.handshakeMs };
-    const polls = new Connection({ ...target, limits: pollLimits }, false, NO_OWNER);
+    const polls = new Connection({ ...target, limits: pollLimits }, /* isEager */ false, NO_OWNER);
     this.#longPolls = new LongPolls(runtime.clock, limits, this.#main, polls);
     this.#connections = [this.#main, this.#bulk, this.#urgent, polls];
   }
@@ -253,6 +266,7 @@ class MultiConnectionEnd implements NodeEnd {
     } catch (error) {
       return Promise.reject(error);
     }
+
     return new Promise<unknown>((resolve, reject) => {
       if (hint === "urgent") {
         this.#forUrgent().send(new SentRequest(route.bytes, payload, resolve, reject, null));
@@ -286,9 +300,11 @@ class MultiConnectionEnd implements NodeEnd {
         `a method name may have at most ${MAX_ROUTE_BYTES} bytes, got ${name.length}`,
       );
     }
+
     const bytes = Buffer.allocUnsafeSlow(2 + name.length);
     bytes.writeUInt16BE(name.length, 0);
     bytes.set(name, 2);
+
     const route: Route = { bytes, bulk: this.#isBulk(method) ? 1 : 0, onBulkSettled: () => route.bulk-- };
     if (this.#routes.size === MAX_ROUTES) this.#routes.clear();
     this.#routes.set(method, route);
@@ -297,12 +313,16 @@ class MultiConnectionEnd implements NodeEnd {
 
   onReady(welcome: Welcome, { nodeId, instanceId, clusterIdentity }: CalledNode): void {
     this.clusterIdentity = clusterIdentity;
+    // A server that has yet to join a cluster sends `ANY_INSTANCE`, so its instance is still unknown.
     this.instanceId = instanceId === ANY_INSTANCE ? undefined : instanceId;
     this.#error = null;
     this.#node = { nodeId, advertised: welcome.advertised };
+
+    // A new boot id shows that the server has restarted, so `skipBackoff` may work again at once.
     const bootId = welcome.bootId ?? "";
     if (bootId !== this.bootId) this.#skippedBackoffAtMs = -Infinity;
     this.bootId = bootId;
+
     this.#onChange?.();
     for (const waiter of this.#waiters) waiter.resolve();
   }
@@ -319,17 +339,20 @@ class MultiConnectionEnd implements NodeEnd {
 
   async ready(options: CallOptions = {}): Promise<void> {
     if (this.#main.status === "closed") throw closed();
-    const refused = refusal("ready", options);
-    if (refused !== undefined) throw refused;
+    // Fail at once if the options are invalid, the timeout is 0 or the signal is already aborted.
+    const optionsError = refusal("ready", options);
+    if (optionsError !== undefined) throw optionsError;
     if (this.#main.status === "ready") return;
+
     let waiter: Waiter | undefined;
     const connected = new Promise<void>((resolve, reject) => {
       waiter = { resolve, reject };
       this.#waiters.add(waiter);
     });
     try {
-      await withDeadline(pausesOf(this.#target.runtime.clock).clock, "ready", options, connected, (limit) => {
-        const error = limit(false);
+      await withDeadline(pausesOf(this.#target.runtime.clock).clock, "ready", options, connected, (makeError) => {
+        // The wait has timed out or was aborted. A timeout gets a message that says why there is no connection.
+        const error = makeError(/* maybeApplied */ false);
         return error instanceof TimeoutError ? this.#noConnection(options) : error;
       });
     } finally {
@@ -391,17 +414,19 @@ function closed(): DisconnectedError {
  * @throws InvalidArgumentError for invalid options.
  */
 export function connectTo(options: ConnectOptions): NodeEnd {
-  const { host, port, as, expectNodeId = "", isUntimed, backgroundMethod, useReserve } = options;
-  if (as !== "client" && Object(as) !== as) throw mustBe("as", '"client", or { nodeId } for a node', as);
-  if (as !== "client") checkName("as.nodeId", as.nodeId);
+  const { host, port, as: self, expectNodeId = "", isUntimed, backgroundMethod, useReserve } = options;
+  // Only for an object does `Object(self)` return `self`, so this refuses null and all other primitives.
+  if (self !== "client" && Object(self) !== self) throw mustBe("as", '"client", or { nodeId } for a node', self);
+  if (self !== "client") checkName("as.nodeId", self.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
   integer(1, 65_535)(port, "port");
+
   const endpoint = resolveEndpoint(options);
   const caller =
-    as === "client"
+    self === "client"
       ? ({ role: "client", name: "" } as const)
-      : ({ role: "peer", name: as.nodeId, advertised: options.advertised } as const);
+      : ({ role: "peer", name: self.nodeId, advertised: options.advertised } as const);
   const names = nameCacheFor(endpoint, host);
   const target = { ...endpoint, ...caller, host, port, names, expectNodeId, isUntimed, backgroundMethod, useReserve };
   return new MultiConnectionEnd(target, options);

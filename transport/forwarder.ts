@@ -34,16 +34,20 @@ interface ForwardedClient {
   readonly claim: ClaimedCaller;
   /** The name under which the client counts against the shared limits. */
   readonly holder: string;
+  /** Whether the client may use the connections that a full node reserves for operators. */
   readonly mayUseReserve: boolean;
   /**
-   * Returns false while this node's users may be stale, if the client's certificate has other names than its user's.
-   * The other node sees only the user's name, and so could not check those.
+   * Whether this node can vouch for `claim` at the moment. A client's certificate may hold several names, of which only
+   * one may be a user's. The other node is told only that user, so it cannot check the remaining names. This node can,
+   * but not while its list of users may be stale.
    */
   readonly canVouch: () => boolean;
 }
 
+/** A client's connection from this node to another node. */
 interface Upstream extends CountedConnection {
   readonly connection: Connection;
+  /** Whether a request was sent since the last check for idle connections. */
   wasUsed: boolean;
 }
 
@@ -71,27 +75,36 @@ export class Forwarder {
     const { limits, runtime } = this.#endpoint;
     const { held } = this;
     const peer = this.#peerOf(nodeId);
-    const length = Buffer.byteLength(method);
-    const bytes = 2 + length + args.length;
+    const methodBytes = Buffer.byteLength(method);
+    const bytes = 2 + methodBytes + args.length;
+
+    // Fail at once, so that the client can try another node, if the peer is down or the request is too large. A peer
+    // without a boot id is of an older release, which accepts no forwarded requests.
     const isFull = held.bytes + bytes > limits.maxQueuedBytes;
-    // Fail at once if the peer is down or of an older release, so that the client can try another node.
-    if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || length > 0xff_ff) {
+    if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || methodBytes > 0xff_ff) {
       return onReply(null);
     }
     if (!this.#client.canVouch()) return onReply(null);
     const upstream = this.#upstreams.get(peer) ?? this.#open(peer);
     if (upstream === undefined) return onReply(null);
     upstream.wasUsed = true;
+
+    // Copy the request out of the client's frame: two bytes with the method's length, the method, and the arguments.
     const copy = Buffer.allocUnsafe(bytes);
-    copy.writeUInt16BE(length, 0);
+    copy.writeUInt16BE(methodBytes, 0);
     copy.write(method, 2);
-    copy.set(args, 2 + length);
+    copy.set(args, 2 + methodBytes);
+
     const onError = (error: Error): void =>
       onReply(error instanceof RemoteError ? error : new RemoteError("HANDLER_FAILED", error.message));
+
+    // Charge the copy to the memory budget until the request settles. The age of the charge, which counts when the node
+    // picks a client to evict, starts anew only if no other request is in flight.
     const release = (): void => held.set(held.bytes - bytes);
     held.set(held.bytes + bytes, held.bytes === 0 ? runtime.clock.now() : undefined);
-    const route = copy.subarray(0, 2 + length);
-    const payload = copy.subarray(2 + length);
+
+    const route = copy.subarray(0, 2 + methodBytes);
+    const payload = copy.subarray(2 + methodBytes);
     upstream.connection.send(new SentRequest(route, payload, onReply as (reply: unknown) => void, onError, release));
   }
 
@@ -117,8 +130,10 @@ export class Forwarder {
     };
     this.#upstreams.set(peer, upstream);
     this.#timer ??= this.#endpoint.runtime.clock.setTimeout(this.#closeIdle, IDLE_MS);
+
     const hasRoom = this.#budget?.admit(upstream, `forwarding ${holder}`, mayUseReserve) ?? true;
-    // The budget may have made room by evicting this very client.
+    // To make room, `admit` may have evicted this very client, whose `close` has then emptied `#upstreams`. In that
+    // case too, give the new connection's place back. `evict` removes it from the map, so the result is undefined.
     if (!hasRoom || !this.#upstreams.has(peer)) upstream.evict();
     return this.#upstreams.get(peer);
   }

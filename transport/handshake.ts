@@ -3,6 +3,18 @@
 // The caller sends a hello, with its cluster, role, name and a nonce. The server answers with a challenge, which has
 // its own nonce. The caller sends a proof of its secret over both messages, and the server's welcome has a proof too.
 // Either side can send a refusal instead.
+//
+// Each message is an array. Newer releases have appended fields, and an optional field at the end is left out if it has
+// no value. Brackets mark the optional fields:
+//
+//   hello        "kvraft", minVersion, clusterId, role, name, expectNodeId, proving, maxFrameBytes, nonce, engine,
+//                maxVersion, and then, depending on the caller:
+//     client     [nodesKey or null, [clusterIdentity]]
+//     peer       [instanceId, advertised, [clusterIdentity]]
+//     forwarder  its client's role, name, address and verifier, and then the fields of a peer
+//   challenge    "kvraft", minVersion, clusterId, nodeId, proving, nonce, maxVersion, [instanceId, [clusterIdentity]]
+//   welcome      proof, an empty array, advertised, maxFrameBytes, idleMs, [bootId]
+//   refusal      reason, message, [detail]
 
 import { encode, isCount, randomBytes, type Runtime } from "../runtime/index.js";
 import { PROVINGS, type Proving } from "./auth/credentials.js";
@@ -13,8 +25,7 @@ import { clip, describeValue } from "./text.js";
 /**
  * Each side names the range of protocol versions that it speaks, and the connection uses the highest common one. The
  * proofs cover the exact bytes of both messages, so an attacker cannot force an older version. Version 4 knows no
- * ranges: it requires a 4 in the second field, where the lower bound now stands, and ignores the upper bound at the
- * end.
+ * ranges: it reads `minVersion` as the only version, which must be 4, and ignores `maxVersion`.
  */
 export const PROTOCOL_VERSION = 6;
 /** From this version on, the challenge has the identity of the cluster. Older callers could not decode it. */
@@ -29,8 +40,9 @@ const MAX_QUOTED_LENGTH = 60;
 
 export type Role = "peer" | "client";
 /**
- * The role in the hello of a node that forwards a client's requests. Release 0.1.0 refuses it. That release would
- * ignore a mere extra field, and grant the client the permissions of a node.
+ * The role in the hello of a node that forwards a client's requests. It is a role of its own so that release 0.1.0
+ * refuses the connection. With the role "peer", that release would ignore the fields about the client, and grant the
+ * client the permissions of a node.
  */
 const FORWARDER = "forwarder";
 
@@ -39,7 +51,10 @@ export interface ClaimedCaller {
   readonly role: "operator" | "client";
   readonly name: string;
   readonly address: string;
-  /** The user's verifier at the time of authentication. It shows whether the user's secret has been replaced since. */
+  /**
+   * The public key of the user's secret at the time of authentication, or null if there is none. It shows whether the
+   * secret has been replaced since.
+   */
   readonly verifier: Uint8Array | null;
 }
 
@@ -62,7 +77,10 @@ export interface Hello {
   readonly engine: string;
   /** Set by a peer that opens this connection for a client. */
   readonly onBehalfOf?: ClaimedCaller | undefined;
-  /** The public key with which a user will verify the node. Older callers omit it, and older nodes ignore it. */
+  /**
+   * The public key that all nodes share, as the calling user knows it. The node must sign its proof with the matching
+   * private key (auth/signing-keys.ts). Older callers omit the field, and older nodes ignore it.
+   */
   readonly nodesKey?: Uint8Array | undefined;
   /** A peer's instance id, which tells a restored cluster from the original; see instance.ts. */
   readonly instanceId?: InstanceId | undefined;
@@ -80,6 +98,7 @@ export interface Hello {
  */
 export const RESERVE_HELLO_ID = 1;
 
+/** The default consensus algorithm, and the only one of the releases whose hello names none. */
 export const FIRST_ENGINE = "raft";
 
 /** The server's response to a hello. */
@@ -120,12 +139,11 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
   return Buffer.concat([Buffer.from(`${PROOF_LABEL} ${hello.length}\n`), hello, challenge]);
 }
 
+/** The number of fields with which a forwarder names its client: role, name, address and verifier. */
 const CLAIM_FIELDS = 4;
+/** The number of fields that only a node sends: `instanceId` and `advertised`. */
 const PEER_FIELDS = 2;
-/**
- * The positions in a hello. From `extra` on, a user sends `nodesKey`. A node sends the client that it forwards for, if
- * any (`ClaimedCaller`), then its instance id and its address. The cluster's identity is last.
- */
+/** The positions in a hello. The fields from `extra` on depend on the caller; see the top of this file. */
 const HelloAt = {
   minVersion: 1,
   clusterId: 2,
@@ -141,24 +159,31 @@ const HelloAt = {
 } as const;
 
 export function encodeHello(hello: Hello): Uint8Array {
-  const { clusterId, role, name: own, expectNodeId, proving, maxFrameBytes, nonce, engine, onBehalfOf: client } = hello;
-  const names = [clusterId, client === undefined ? role : FORWARDER, own, expectNodeId, proving];
-  // Only a user sends a key, and only a node sends a claim, so the two share a position.
-  const key = hello.nodesKey === undefined || role === "peer" ? [] : [hello.nodesKey];
-  const rest: unknown[] = client === undefined ? key : [client.role, client.name, client.address, client.verifier];
+  const { clusterId, role, name, expectNodeId, proving, maxFrameBytes, nonce, engine, onBehalfOf: client } = hello;
+  const textFields = [clusterId, client === undefined ? role : FORWARDER, name, expectNodeId, proving];
+
+  // The extra fields begin with a user's `nodesKey`, or with the client of a forwarder. No caller has both.
+  const keyField = hello.nodesKey === undefined || role === "peer" ? [] : [hello.nodesKey];
+  const extra: unknown[] =
+    client === undefined ? keyField : [client.role, client.name, client.address, client.verifier];
+
+  // A node sends its two fields if they, or the identity after them, have a value.
   const { instanceId = null, advertised = "", clusterIdentity = null } = hello;
   if (role === "peer" && (instanceId !== null || advertised !== "" || clusterIdentity !== null)) {
-    rest.push(instanceId, advertised);
+    extra.push(instanceId, advertised);
   }
-  if (clusterIdentity !== null) rest.push(...(rest.length === 0 ? [null] : []), clusterIdentity);
-  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...rest]);
+
+  // A client without a `nodesKey` sends null in its place, so that the identity keeps its position.
+  if (clusterIdentity !== null) extra.push(...(extra.length === 0 ? [null] : []), clusterIdentity);
+  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...textFields, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...extra]);
 }
 
 /** @throws FrameError if the body is not a hello; RefusedError for an unsupported version or an unknown role. */
 export function decodeHello(body: Uint8Array): Hello {
-  const fields = tuple("hello", body);
+  const fields = decodeFields("hello", body);
   if (fields[0] !== MAGIC) throw new FrameError("the caller does not speak this protocol");
   const protocol = negotiate(fields[HelloAt.minVersion], fields[HelloAt.maxVersion], "the caller");
+
   const isForwarder = fields[HelloAt.role] === FORWARDER;
   const role = isForwarder ? "peer" : fields[HelloAt.role];
   if (role !== "peer" && role !== "client") {
@@ -167,29 +192,32 @@ export function decodeHello(body: Uint8Array): Hello {
       `the role must be "peer" or "client", not ${describeValue(role, MAX_QUOTED_LENGTH)}`,
     );
   }
+
+  // Find the extra fields. A client's identity follows its `nodesKey`, and a node's follows its `advertised`.
   const nodesKey = fields[HelloAt.extra];
   const peerFieldsAt = HelloAt.extra + (isForwarder ? CLAIM_FIELDS : 0);
   const identityAt = role === "peer" ? peerFieldsAt + PEER_FIELDS : HelloAt.extra + 1;
   return {
-    clusterId: name(fields, HelloAt.clusterId),
+    clusterId: stringAt(fields, HelloAt.clusterId),
     role,
-    name: name(fields, HelloAt.name),
-    expectNodeId: name(fields, HelloAt.expectNodeId),
+    name: stringAt(fields, HelloAt.name),
+    expectNodeId: stringAt(fields, HelloAt.expectNodeId),
     proving: provingAt(fields, HelloAt.proving),
-    maxFrameBytes: size(fields, HelloAt.maxFrameBytes),
+    maxFrameBytes: positiveAt(fields, HelloAt.maxFrameBytes),
     nonce: nonceAt(fields, HelloAt.nonce),
-    engine: fields.length > HelloAt.engine ? name(fields, HelloAt.engine) : FIRST_ENGINE,
+    engine: fields.length > HelloAt.engine ? stringAt(fields, HelloAt.engine) : FIRST_ENGINE,
+    // Each spread adds its fields only if the hello has them.
     ...(nodesKey instanceof Uint8Array && { nodesKey }),
     protocol,
     ...(isForwarder && { onBehalfOf: claimAt(fields, HelloAt.extra) }),
     ...(role === "peer" && peerAt(fields, peerFieldsAt)),
-    ...(fields.length > identityAt && { clusterIdentity: name(fields, identityAt) }),
+    ...(fields.length > identityAt && { clusterIdentity: stringAt(fields, identityAt) }),
   };
 }
 
 function peerAt(fields: readonly unknown[], at: number): Pick<Hello, "instanceId" | "advertised"> {
   if (fields.length <= at) return {};
-  return { instanceId: fields[at] === null ? null : name(fields, at), advertised: name(fields, at + 1) };
+  return { instanceId: fields[at] === null ? null : stringAt(fields, at), advertised: stringAt(fields, at + 1) };
 }
 
 function claimAt(fields: readonly unknown[], at: number): ClaimedCaller {
@@ -197,7 +225,7 @@ function claimAt(fields: readonly unknown[], at: number): ClaimedCaller {
   if ((role !== "operator" && role !== "client") || !(verifier === null || verifier instanceof Uint8Array)) {
     throw new FrameError("a forwarding node must name an operator or a client");
   }
-  return { role, name: name(fields, at + 1), address: name(fields, at + 2), verifier };
+  return { role, name: stringAt(fields, at + 1), address: stringAt(fields, at + 2), verifier };
 }
 
 const ChallengeAt = {
@@ -214,23 +242,27 @@ const ChallengeAt = {
 export function encodeChallenge(challenge: Challenge): Uint8Array {
   const { clusterId, nodeId, proving, nonce, instanceId = null, clusterIdentity = null } = challenge;
   const hasIdentity = clusterIdentity !== null && (challenge.protocol ?? PROTOCOL_VERSION) >= IDENTITY_VERSION;
-  const instance = instanceId === null ? [] : [instanceId];
-  const ids = hasIdentity ? [instanceId, clusterIdentity] : instance;
+  // A null instance id is left out, unless the identity follows it and must keep its position.
+  const idsWithoutIdentity = instanceId === null ? [] : [instanceId];
+  const ids = hasIdentity ? [instanceId, clusterIdentity] : idsWithoutIdentity;
   return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION, ...ids]);
 }
 
 /** @throws FrameError if the body is not a challenge; RefusedError for an unsupported version. */
 export function decodeChallenge(body: Uint8Array): Challenge {
-  const fields = tuple("challenge", body);
+  const fields = decodeFields("challenge", body);
   if (fields[0] !== MAGIC) throw new FrameError("the server does not speak this protocol");
   return {
     protocol: negotiate(fields[ChallengeAt.minVersion], fields[ChallengeAt.maxVersion], "the server"),
-    clusterId: name(fields, ChallengeAt.clusterId),
-    nodeId: name(fields, ChallengeAt.nodeId),
+    clusterId: stringAt(fields, ChallengeAt.clusterId),
+    nodeId: stringAt(fields, ChallengeAt.nodeId),
     proving: provingAt(fields, ChallengeAt.proving),
     nonce: nonceAt(fields, ChallengeAt.nonce),
-    ...((fields[ChallengeAt.instanceId] ?? null) !== null && { instanceId: name(fields, ChallengeAt.instanceId) }),
-    ...(fields.length > ChallengeAt.clusterIdentity && { clusterIdentity: name(fields, ChallengeAt.clusterIdentity) }),
+    // The instance id may be missing or null. Both mean a cluster that was never restored.
+    ...((fields[ChallengeAt.instanceId] ?? null) !== null && { instanceId: stringAt(fields, ChallengeAt.instanceId) }),
+    ...(fields.length > ChallengeAt.clusterIdentity && {
+      clusterIdentity: stringAt(fields, ChallengeAt.clusterIdentity),
+    }),
   };
 }
 
@@ -240,12 +272,18 @@ export function encodeWelcome(welcome: Welcome): Uint8Array {
   return encode([proof, [], advertised, maxFrameBytes, idleMs, ...(bootId === undefined ? [] : [bootId])]);
 }
 
+/** Reads the fields in the order in which `encodeWelcome` writes them. @throws FrameError if one is invalid. */
 export function decodeWelcome(body: Uint8Array): Welcome {
-  const fields = tuple("welcome", body);
+  const fields = decodeFields("welcome", body);
   const [proof] = fields;
   if (!(proof instanceof Uint8Array)) throw new FrameError("a welcome has no proof");
-  const welcome = { proof, advertised: name(fields, 2), maxFrameBytes: size(fields, 3), idleMs: size(fields, 4) };
-  return fields.length > 5 ? { ...welcome, bootId: name(fields, 5) } : welcome;
+  const welcome = {
+    proof,
+    advertised: stringAt(fields, 2),
+    maxFrameBytes: positiveAt(fields, 3),
+    idleMs: positiveAt(fields, 4),
+  };
+  return fields.length > 5 ? { ...welcome, bootId: stringAt(fields, 5) } : welcome;
 }
 
 /** Returns the error message for when only one side has a secret. */
@@ -268,29 +306,37 @@ const REASONS: readonly string[] = [
 ] satisfies RefusalReason[];
 const MAX_REFUSAL_LENGTH = 1000;
 
-/** Earlier releases ignore the third field. */
+/** Earlier releases ignore `detail`. */
 export function encodeRefusal({ reason, message, detail }: RefusedError): Uint8Array {
   return encode([reason, clip(message, MAX_REFUSAL_LENGTH), ...(detail === undefined ? [] : [detail])]);
 }
 
+/**
+ * Returns the error that the other side, named `who`, has sent. A reason that this release does not know is reported as
+ * "version". The only known detail is "OTHER_IDENTITY", which says that the two clusters' random identities differ.
+ */
 export function decodeRefusal(body: Uint8Array, who: string): RefusedError {
-  const [reason, message, detail] = tuple("refused", body);
-  const known = typeof reason === "string" && REASONS.includes(reason) ? (reason as RefusalReason) : "version";
+  const [reason, message, detail] = decodeFields("refused", body);
+  const knownReason = typeof reason === "string" && REASONS.includes(reason) ? (reason as RefusalReason) : "version";
   const text = `${who} refuses: ${describeValue(message, MAX_REFUSAL_LENGTH)}`;
-  return new RefusedError(known, text, detail === "OTHER_IDENTITY" ? detail : undefined);
+  return new RefusedError(knownReason, text, detail === "OTHER_IDENTITY" ? detail : undefined);
 }
 
 /** Decodes a handshake message into its fields, which are untrusted and still need validation. */
-function tuple(what: string, body: Uint8Array): readonly unknown[] {
+function decodeFields(what: string, body: Uint8Array): readonly unknown[] {
   const value = decodeSent(body, `a ${what} cannot be decoded`);
   if (!Array.isArray(value)) throw new FrameError(`a ${what} must be an array`);
   return value;
 }
 
-/** Returns the highest version that both sides speak. @throws RefusedError if there is none. */
+/**
+ * Returns the highest version that both sides speak. `min` and `max` are the other side's range, and version 4 sends no
+ * `max`. @throws RefusedError if there is no common version.
+ */
 function negotiate(min: unknown, max: unknown = min, who: string): number {
   const common = isCount(min) && isCount(max) ? Math.min(max, PROTOCOL_VERSION) : 0;
   if (common >= MIN_PROTOCOL_VERSION && common >= (min as number)) return common;
+
   const theirs = (min === max ? [min] : [min, max])
     .map((bound) => describeValue(bound, MAX_QUOTED_LENGTH))
     .join(" to ");
@@ -301,7 +347,9 @@ function negotiate(min: unknown, max: unknown = min, who: string): number {
   );
 }
 
-function name(fields: readonly unknown[], at: number): string {
+// Each of the following functions returns the field at position `at`, and throws a FrameError if it is invalid.
+
+function stringAt(fields: readonly unknown[], at: number): string {
   const value = fields[at];
   if (typeof value !== "string" || value.length > MAX_NAME_LENGTH) {
     throw new FrameError(`field ${at} of a handshake must be a string of at most ${MAX_NAME_LENGTH} characters`);
@@ -309,7 +357,7 @@ function name(fields: readonly unknown[], at: number): string {
   return value;
 }
 
-function size(fields: readonly unknown[], at: number): number {
+function positiveAt(fields: readonly unknown[], at: number): number {
   const value = fields[at];
   if (typeof value !== "number" || !(value > 0)) throw new FrameError(`field ${at} of a handshake must be above 0`);
   return value;

@@ -7,8 +7,8 @@ import { clip, MAX_QUOTED_LENGTH } from "./text.js";
 type LogMethod = (details: object, message: string) => void;
 
 /**
- * A structured logger. A pino logger satisfies this interface. If a logger has pino's `child` and `levels`, audit lines
- * go through a child with the level "info".
+ * A structured logger. A pino logger satisfies this interface. If a node's logger also has pino's `child` and `levels`,
+ * the node writes its audit log through a child with the level "info", so that a stricter level does not hide it.
  */
 export interface Logger {
   debug: LogMethod;
@@ -27,10 +27,16 @@ const nothing: LogMethod = () => {};
 /** The default logger, which discards everything. */
 export const silentLogger: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
 
+// The rate limit applies to each kind of line: a group of similar lines about the same user of the cluster, such as
+// "a connection was refused" for the reason "auth". A line names its user in `details.user`.
+
 /** Maximum log lines per kind and minute. The rest are counted. */
 const MAX_LINES = 10;
 const MINUTE_MS = 60_000;
-/** Maximum kinds of one user. Its further lines share one kind, so that varying their text gains it nothing. */
+/**
+ * Maximum kinds per user. Further lines share one overflow kind per level, so that a user cannot evade the rate limit
+ * by causing lines with ever new texts.
+ */
 const MAX_KINDS = 32;
 /** Maximum length of a logged message or error, which has its own text around the strings that it quotes. */
 const MAX_MESSAGE_LENGTH = 400;
@@ -39,9 +45,11 @@ const MAX_MESSAGE_LENGTH = 400;
 interface Kind {
   readonly log: LogMethod;
   readonly text: string;
-  /** The details of the line that counts the suppressed ones. */
+  /** The details of the summary line, which says how many lines were suppressed. */
   readonly details: object;
+  /** The start of this kind's current minute. */
   sinceMs: number;
+  /** The number of lines in that minute, the suppressed ones included. */
   lines: number;
 }
 
@@ -54,6 +62,7 @@ export class RateLimitedLogger implements Logger {
   readonly #clock: Clock;
   /** The kinds of each user. The lines of callers that have not authenticated belong to the user "". */
   readonly #kinds = new Map<string, Map<string, Kind>>();
+  /** Set only once a limit is exceeded, so that the summary lines are written even if no further line arrives. */
   #timer: TimerHandle | undefined;
   /** When `#forgetExpired` last ran. */
   #forgotAtMs = -Infinity;
@@ -71,7 +80,7 @@ export class RateLimitedLogger implements Logger {
   /** Logs the pending counts of suppressed lines and cancels the timer. */
   close(): void {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
-    this.#flushCounts();
+    this.#flushAndReset();
   }
 
   #add(level: keyof Logger, details: object, wholeMessage: string): void {
@@ -88,11 +97,11 @@ export class RateLimitedLogger implements Logger {
     if (++kind.lines <= MAX_LINES) {
       kind.log(shortened(details), message);
     } else {
-      this.#timer ??= this.#clock.setTimeout(this.#flushCounts, MINUTE_MS);
+      this.#timer ??= this.#clock.setTimeout(this.#flushAndReset, MINUTE_MS);
     }
   }
 
-  /** Drops the kinds whose minute is over, and the users without a kind. The timer runs only after a flood. */
+  /** Drops the kinds whose minute is over, after writing their summary lines. Drops the users without a kind too. */
   #forgetExpired(nowMs: number): void {
     this.#forgotAtMs = nowMs;
     for (const [user, kinds] of this.#kinds) {
@@ -105,24 +114,30 @@ export class RateLimitedLogger implements Logger {
     }
   }
 
+  /** Returns the kind to which a line belongs, and creates it if it is new. */
   #kindOf(level: keyof Logger, details: object, message: string): Kind {
     const { err = {}, user = "" } = details as { err?: { code?: unknown; reason?: unknown }; user?: string };
     const kinds = getOrMake(this.#kinds, clip(user, MAX_QUOTED_LENGTH), () => new Map<string, Kind>());
     const [text = ""] = message.split('"', 1);
     const key = clip([level, err.code, err.reason, text].join("|"), MAX_MESSAGE_LENGTH);
-    const isExcess = !kinds.has(key) && kinds.size >= MAX_KINDS;
-    // The timer forgets the kinds, which makes room for new ones.
-    if (isExcess) this.#timer ??= this.#clock.setTimeout(this.#flushCounts, MINUTE_MS);
-    return getOrMake(kinds, isExcess ? level : key, () => ({
+
+    // If the user has too many kinds, the line goes to the overflow kind, whose key is the level alone. The timer will
+    // forget all kinds, which makes room for new ones.
+    const isOverflow = !kinds.has(key) && kinds.size >= MAX_KINDS;
+    if (isOverflow) this.#timer ??= this.#clock.setTimeout(this.#flushAndReset, MINUTE_MS);
+
+    return getOrMake(kinds, isOverflow ? level : key, () => ({
       log: (...line) => this.#inner[level](...line),
-      text: isExcess ? "lines of other kinds" : text.trimEnd(),
+      text: isOverflow ? "lines of other kinds" : text.trimEnd(),
+      // The summary of suppressed audit lines is an audit line too.
       details: isAuditLine(details) ? shortened({ audit: true, user: (details as { user?: string }).user }) : {},
       sinceMs: this.#clock.now(),
       lines: 0,
     }));
   }
 
-  readonly #flushCounts = (): void => {
+  /** Writes all pending summary lines and forgets every kind, even one whose minute is not over. */
+  readonly #flushAndReset = (): void => {
     this.#timer = undefined;
     for (const kinds of this.#kinds.values()) kinds.forEach(logSuppressed);
     this.#kinds.clear();
@@ -139,7 +154,11 @@ function shortened(details: object): object {
   return Object.fromEntries(
     Object.entries(details).map(([name, value]: [string, unknown]) => [
       name,
-      typeof value === "string" ? clip(value, MAX_QUOTED_LENGTH) : value instanceof Error ? brief(value) : value,
+      typeof value === "string"
+        ? clip(value, MAX_QUOTED_LENGTH)
+        : value instanceof Error
+          ? shortenedError(value)
+          : value,
     ]),
   );
 }
@@ -147,10 +166,11 @@ function shortened(details: object): object {
 /**
  * Truncates an error. A short one without a cause is returned as it is, since a logger may show more than its message.
  */
-function brief(error: Error): Error {
+function shortenedError(error: Error): Error {
   if (error.message.length <= MAX_MESSAGE_LENGTH && error.cause === undefined) return error;
   const { code, reason } = error as { code?: unknown; reason?: unknown };
   const short = new Error(clip(error.message, MAX_MESSAGE_LENGTH));
   short.name = error.name;
+  // Copy `code` and `reason` only if the error has them. `Object.assign` skips a source that is false.
   return Object.assign(short, code !== undefined && { code }, reason !== undefined && { reason });
 }

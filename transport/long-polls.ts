@@ -28,7 +28,8 @@ interface Queued {
  * Limits a client's long polls at one server to `maxLongPolls`, and keeps them from using up the limits of other
  * requests. A cancelled poll counts until its reply arrives, because the server still holds it. Further polls wait here
  * in order, and are never sent if they are cancelled meanwhile. Beyond a small share, polls use a dedicated connection,
- * because a server of release 0.1.0 counts them as ordinary requests.
+ * because a server of release 0.1.0 counts them as ordinary requests, so they would use up the main connection's
+ * `maxInFlight`.
  */
 export class LongPolls {
   readonly #slicer: TimeSlicer;
@@ -92,6 +93,7 @@ export class LongPolls {
   }
 
   readonly #drain = (): void => {
+    // After `SLICE` polls, `admit` returns false and schedules this function again for a later tick.
     while (this.#queue.length > 0 && this.#hasCapacity && this.#slicer.admit(this.#drain)) {
       const call = this.#queue.shift() as Queued;
       call.poll.setQueued(false);

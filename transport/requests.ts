@@ -1,5 +1,13 @@
 // The server's path of an RPC after the handshake (session.ts): check the limits, forward the request or find its
 // handler, wait in the fair queue, decode the arguments, run the handler, and send the reply.
+//
+// A client's request is charged to three parts of the node's memory budget (limits/memory.ts):
+// - `memory.calls` gets a fixed amount of heap for the request's own objects. Without room, the reply is `busy`.
+// - `memory.requests` gets the heap for its decoded arguments. Without room, the request waits.
+// - `memory` itself counts buffers, and gets the request's encoded bytes. Without room, the reply is `busy`.
+//
+// A handler *parks* its request when it only waits for an event from then on, as the handler of a long poll does. A
+// parked request counts against the limits for long polls, and is no load for the fair queue.
 
 import { DecodeError, decodePooled, encode, valuesDecoded } from "../runtime/index.js";
 import { carryOut, RemoteError, type Caller, type Handler, type Services } from "../labrpc/internal.js";
@@ -14,20 +22,19 @@ import { clip } from "./text.js";
 import type { QueuedRequest, FairQueue, Flow } from "./limits/fair-queue.js";
 
 const MAX_ERROR_LENGTH = 2000;
-/**
- * Estimates of the heap that a client's request takes until its reply, apart from its arguments, and that a decoded
- * value takes.
- */
+/** An estimate of the heap that a client's request takes until its reply, apart from its arguments. */
 const REQUEST_BYTES = 2048;
+/** An estimate of the heap that each decoded value in the arguments takes. */
 const VALUE_BYTES = 64;
 
 let lastRoute = "";
 
 /**
- * Reads a request's route, which is its method name and follows two bytes of length. It usually equals the previous
- * one, and reusing that string makes the lookup faster.
+ * Reads a request's route, which is its method name. It lies between the two bytes of its length and `end`. It usually
+ * equals the previous route, and reusing that string makes the lookup of the handler faster.
  */
-function routeIn(body: Buffer, end: number): string {
+function readRoute(body: Buffer, end: number): string {
+  // Compare the bytes with the characters of the previous route. That is valid only for ASCII, which is below 0x80.
   let isSame = end - 2 === lastRoute.length;
   for (let at = 2; isSame && at < end; at++) {
     isSame = body[at] === lastRoute.charCodeAt(at - 2) && (body[at] as number) < 0x80;
@@ -59,9 +66,10 @@ export interface Sender {
   readonly isForwarded: boolean;
 }
 
-/** A connection's limit on long polls, against which a request is counted once it begins to wait. */
+/** A connection's limit on parked requests. */
 interface LongPollBudget {
   hasCapacity(request: Request): boolean;
+  /** Parks the request. */
   hold(request: Request): void;
 }
 
@@ -73,8 +81,10 @@ class Request implements QueuedRequest, Caller {
   readonly bytes: number;
   /** The number of values in the arguments, set once they are decoded. */
   values = 0;
+  /** The fair queue keeps its own accounts in `cost` and `age`; see `QueuedRequest`. */
   cost = 0;
   age = 0;
+  /** Starts the request if it is waiting, in the fair queue or for memory. Otherwise it is null. */
   begin: (() => void) | null = null;
   readonly role: Caller["role"];
   readonly name: string;
@@ -82,9 +92,9 @@ class Request implements QueuedRequest, Caller {
   readonly isForwarded: boolean;
   /** Whether the request is a parked long poll: its handler only waits for an event. */
   isParked = false;
-  /** The heap of a client's decoded arguments. */
+  /** The heap that is reserved for the decoded arguments. A node's request reserves none. */
   reservation: Reservation | undefined;
-  readonly #budget: LongPollBudget;
+  readonly #longPollBudget: LongPollBudget;
 
   constructor(
     id: number,
@@ -102,7 +112,7 @@ class Request implements QueuedRequest, Caller {
     this.name = name;
     this.address = address;
     this.isForwarded = isForwarded;
-    this.#budget = budget;
+    this.#longPollBudget = budget;
   }
 
   /** @deprecated Use `onParked`. */
@@ -111,11 +121,11 @@ class Request implements QueuedRequest, Caller {
   }
 
   onParked(): void {
-    this.#budget.hold(this);
+    this.#longPollBudget.hold(this);
   }
 
   canLongPoll(): boolean {
-    return this.#budget.hasCapacity(this);
+    return this.#longPollBudget.hasCapacity(this);
   }
 }
 
@@ -138,8 +148,8 @@ export class Requests {
   /** The parked long polls, which count against `maxLongPolls` instead of `maxInFlight`. */
   #longPolls = 0;
   #longPollBytes = 0;
-  /** The copies of the requests that wait, in the fair queue or for memory. */
-  readonly #waiting: Held;
+  /** The memory charge for the copied bytes of the requests that wait, in the fair queue or for memory. */
+  readonly #waitingCharge: Held;
   readonly #waitingForMemory = new Set<Request>();
 
   constructor(host: RequestHost, channel: Channel, sender: Sender) {
@@ -149,12 +159,12 @@ export class Requests {
     this.#channel = channel;
     this.#sender = sender;
     this.#flow = role === "node" ? null : host.fairQueue.addFlow(`${role} ${name}`);
-    this.#waiting = new Held(host.endpoint.memory);
+    this.#waitingCharge = new Held(host.endpoint.memory);
   }
 
   /** Returns the eviction score of the queued and forwarded requests: their bytes times their age in milliseconds. */
   costAt(nowMs: number): number {
-    return this.#waiting.costAt(nowMs) + (this.#sender.forwarder?.held.costAt(nowMs) ?? 0);
+    return this.#waitingCharge.costAt(nowMs) + (this.#sender.forwarder?.held.costAt(nowMs) ?? 0);
   }
 
   /**
@@ -163,13 +173,17 @@ export class Requests {
   close(): void {
     this.#sender.forwarder?.close();
     if (this.#flow === null) return;
+
+    // The fair queue has not admitted these requests, so only this connection's own accounts need undoing.
     for (const { bytes } of this.#flow.queue) {
       this.count--;
       this.bytes -= bytes;
     }
-    this.#reserveCalls(-this.#flow.queue.length);
-    this.#waiting.set(0);
+    this.#chargeFixedHeap(-this.#flow.queue.length);
+    this.#waitingCharge.set(0);
     this.#host.fairQueue.removeFlow(this.#flow);
+
+    // The requests that wait for memory have been admitted, so they end in the usual way, with a reply of 0 bytes.
     for (const request of this.#waitingForMemory) this.#end(request, 0);
   }
 
@@ -183,37 +197,40 @@ export class Requests {
       this.#channel.send(FrameKind.busy, id, null, null);
       return;
     }
-    let route = routeIn(body, routeEnd);
+
+    let route = readRoute(body, routeEnd);
     const { forwarder } = this.#sender;
-    // An addressed route begins with the mark, the id of the node that is to serve it, and a slash.
+    // A route such as "@2/Service.Method" asks for node 2 to serve the request.
     if (forwarder !== null && route.startsWith(ADDRESS_MARK)) {
       const slash = route.indexOf("/");
       const nodeId = route.slice(1, slash);
       route = route.slice(slash + 1);
       if (nodeId !== this.#host.nodeId) return this.#forward(forwarder, nodeId, id, route, body.subarray(routeEnd));
     }
+
     // Look up the handler before decoding, so that a request for an unknown method costs nothing.
     const handler = this.#sender.services.accept(route);
     if (handler instanceof RemoteError) {
       this.#sendError(id, handler);
       return;
     }
+
     this.count++;
     this.bytes += bytes;
-    this.#reserveCalls(1);
+    this.#chargeFixedHeap(1);
     const args = body.subarray(routeEnd);
-    const request = new Request(id, route, handler, bytes, this.#sender, this.#budget);
+    const request = new Request(id, route, handler, bytes, this.#sender, this.#longPollBudget);
     if (this.#flow !== null && !this.#host.fairQueue.tryAdmit(this.#flow, request)) {
-      this.#wait(request, args);
+      this.#prepareToWait(request, args);
     } else {
       this.#begin(request, args);
     }
   }
 
   #forward(forwarder: Forwarder, nodeId: string, id: number, route: string, args: Uint8Array): void {
-    this.#reserveCalls(1);
+    this.#chargeFixedHeap(1);
     forwarder.send(nodeId, route, args, (reply) => {
-      this.#reserveCalls(-1);
+      this.#chargeFixedHeap(-1);
       if (this.#channel.isClosed) return;
       if (reply === null) {
         this.#channel.send(FrameKind.busy, id, null, null);
@@ -228,12 +245,14 @@ export class Requests {
     const { limits, memory } = endpoint;
     const inFlight = this.count - this.#longPolls;
     if (isClosing || inFlight >= limits.maxInFlight || this.bytes + bytes > limits.maxQueuedBytes) return true;
+
+    // Only clients are subject to the memory budget.
     if (this.#flow === null) return false;
     return !memory.hasRoom(this.#holder, bytes) || !memory.calls.fits(this.#holder, REQUEST_BYTES);
   }
 
   /** Charges the fixed heap of `count` client requests to their user. A negative count gives it back. */
-  #reserveCalls(count: number): void {
+  #chargeFixedHeap(count: number): void {
     if (this.#flow !== null) this.#host.endpoint.memory.calls.change(this.#holder, count * REQUEST_BYTES);
   }
 
@@ -243,10 +262,14 @@ export class Requests {
     const bytes = request.bytes + request.values * VALUE_BYTES;
     const reservation = (request.reservation ??= new Reservation(this.#host.endpoint.memory.requests, this.#holder));
     if (reservation.tryResize(bytes)) return true;
+
     this.#waitingForMemory.add(request);
+    // Tell the fair queue that this request stays in progress, and so may delay other clients.
     this.#host.fairQueue.markAsync(this.#flow);
-    this.#wait(request, args);
+    this.#prepareToWait(request, args);
+    // Charging the copy may have exceeded the memory budget, and the server may have evicted this very connection.
     if (this.#channel.isClosed) return false;
+
     reservation.wait(bytes, () => {
       // When `close` cancels one waiting request, the next may be granted the freed memory. It must not start.
       if (this.#channel.isClosed) return;
@@ -257,14 +280,14 @@ export class Requests {
   }
 
   /** Prepares a request to wait: copies its arguments out of the frame, and sets the `begin` that starts it later. */
-  #wait(request: Request, args: Uint8Array): void {
+  #prepareToWait(request: Request, args: Uint8Array): void {
     const copy = Uint8Array.from(args);
     const { clock } = this.#host.endpoint.runtime;
     // Assign to a constant first: V8 keeps a function literal assigned directly to a property, and the bytes that it
     // captures, alive until a full garbage collection.
     const begin = (): void => {
       request.begin = null;
-      this.#waiting.set(this.#waiting.bytes - request.bytes, clock.now());
+      this.#waitingCharge.set(this.#waitingCharge.bytes - request.bytes, clock.now());
       try {
         this.#begin(request, copy);
       } catch (error) {
@@ -272,25 +295,37 @@ export class Requests {
       }
     };
     request.begin = begin;
-    this.#waiting.set(this.#waiting.bytes + request.bytes, this.#waiting.bytes === 0 ? clock.now() : undefined);
+
+    // Charge the copy. The age of the charge, which counts when the server picks a client to evict, starts anew here if
+    // no other request is waiting, and above whenever a request stops waiting.
+    this.#waitingCharge.set(
+      this.#waitingCharge.bytes + request.bytes,
+      this.#waitingCharge.bytes === 0 ? clock.now() : undefined,
+    );
   }
 
-  #begin(request: Request, bytes: Uint8Array): void {
+  /** Decodes the arguments and runs the handler, unless the request must first wait for memory. */
+  #begin(request: Request, encodedArgs: Uint8Array): void {
     const { nodeId, endpoint, fairQueue } = this.#host;
     const flow = this.#flow;
-    if (!this.#reserveArguments(request, bytes)) return;
+    if (!this.#reserveArguments(request, encodedArgs)) return;
+
     let args: unknown;
     try {
-      args = decodePooled(bytes, flow === null ? Infinity : MAX_CLIENT_VALUES);
+      args = decodePooled(encodedArgs, flow === null ? Infinity : MAX_CLIENT_VALUES);
+      // The decoder remembers how many values its last call has produced.
       request.values = valuesDecoded();
     } catch (cause) {
       this.#end(request, 0);
       if (!(cause instanceof DecodeError)) throw cause;
       throw new FrameError(`the arguments of a request do not decode: ${cause.message}`, { cause });
     }
+
     // Only decoding shows the number of values, so reserve again. If there is no room, the decoded values are dropped,
     // and decoded again later. So only one request at a time uses heap that it has not reserved.
-    if (!this.#reserveArguments(request, bytes)) return;
+    if (!this.#reserveArguments(request, encodedArgs)) return;
+
+    // The reservation covers the heap. The request's bytes also count against the limit on buffers, until its reply.
     endpoint.memory.change(request.bytes);
     const onReply = (reply: Uint8Array | RemoteError): void => {
       endpoint.memory.change(-request.bytes);
@@ -302,7 +337,10 @@ export class Requests {
     if (isAsync && flow !== null) fairQueue.markAsync(flow);
   }
 
-  readonly #budget: LongPollBudget = {
+  // ---- long polls ---------------------------------------------------------------------------------------------------
+
+  /** The object through which each `Request` of this connection asks whether it may park, and parks. */
+  readonly #longPollBudget: LongPollBudget = {
     hasCapacity: ({ bytes, reservation }) => {
       const { limits, memory } = this.#host.endpoint;
       const { maxLongPolls, maxQueuedBytes } = limits;
@@ -315,10 +353,13 @@ export class Requests {
       if (request.isParked) return;
       // A long poll that begins to wait when the connection is at its long-poll limit keeps counting against
       // `maxInFlight`.
-      if (this.#budget.hasCapacity(request)) {
+      if (this.#longPollBudget.hasCapacity(request)) {
         this.#countLongPoll(request, 1);
+        // Move the arguments' heap from `memory.requests`, for which other requests may wait, to `memory.calls`.
         request.reservation?.park(this.#host.endpoint.memory);
       }
+
+      // In either case, the request no longer counts as load.
       if (this.#flow !== null) this.#host.fairQueue.park(this.#flow, request);
     },
   };
@@ -329,11 +370,14 @@ export class Requests {
     this.#longPollBytes += change * request.bytes;
   }
 
+  // ---- replies ------------------------------------------------------------------------------------------------------
+
+  /** Gives back all that an admitted request has been charged, and lets the fair queue admit further ones. */
   #end(request: Request, replyBytes: number): void {
     if (request.isParked) this.#countLongPoll(request, -1);
     this.count--;
     this.bytes -= request.bytes;
-    this.#reserveCalls(-1);
+    this.#chargeFixedHeap(-1);
     request.reservation?.release();
     if (this.#flow !== null) this.#host.fairQueue.end(this.#flow, request, replyBytes, request.values);
   }

@@ -59,7 +59,10 @@ export interface ListenOptions extends EndpointOptions {
   users?: Users | undefined;
   /** Allows binding to a non-loopback address without `tls` or `secret`. */
   allowUnauthenticated?: boolean;
-  /** Returns the round-trip time to enough other nodes for a majority. Default 0. See `FairQueue`. */
+  /**
+   * Returns the round-trip time to enough other nodes for a majority. Default 0. The longer it is, the more client
+   * requests the server admits at once, because a request that waits for the network keeps no node busy.
+   */
   roundTripMs?: () => number;
   /**
    * @internal Lets clients address requests to other nodes; see forwarder.ts. `bootId` is a random name of this run of
@@ -96,7 +99,8 @@ export interface TransportServer {
   /** Lists the connections that have finished their handshake. A peer that sends bulk data has two. */
   connections(): ConnectionInfo[];
   /**
-   * Disconnects the callers for which `isOver` returns true, such as removed users. They may authenticate again.
+   * Disconnects each caller whose login is no longer valid, such as a removed user. `isOver` is asked about every
+   * authenticated caller, and returns true to disconnect it. The caller may authenticate again.
    * `names` are those in the certificate by which a client was identified.
    */
   dismiss(isOver: (caller: Caller, names: readonly string[]) => boolean): void;
@@ -128,6 +132,7 @@ class TcpServer implements TransportServer, SessionHost {
   readonly services: Readonly<Record<Role, Services>>;
   readonly fairQueue: FairQueue;
   readonly forwarding: SessionHost["forwarding"];
+  /** The budget that the node's ports share, if any. The connections that forward requests count against it. */
   readonly connectionBudget: ConnectionBudget | undefined;
   isClosing = false;
   address = { host: "", port: 0 };
@@ -137,17 +142,22 @@ class TcpServer implements TransportServer, SessionHost {
   readonly #sockets = new Set<Socket>();
   /** Tracks the sockets that have not finished their handshake. */
   readonly #handshakes: HandshakeLimiter;
+  /**
+   * Its `budget` counts this port's clients. That is `connectionBudget`, unless there is none or `options.limits` sets
+   * a connection limit, in which case the port has a budget of its own.
+   */
   readonly #limits: PortLimits;
   readonly #logger: RateLimitedLogger;
   readonly #sessions = new Set<Session>();
   #tlsServer: TlsServer | undefined;
-  readonly #unfollowKeyring: () => void;
+  readonly #unsubscribeFromKeyring: () => void;
   #closed: Promise<void> | undefined;
   /**
    * During a shutdown, the sessions that may still have requests. Each is dropped once, so the shutdown takes linear
    * time.
    */
   #draining: Session[] = [];
+  /** Lets the shutdown go on when it no longer has to wait for requests. */
   #onIdle: (() => void) | undefined;
 
   constructor(options: ListenOptions) {
@@ -155,6 +165,7 @@ class TcpServer implements TransportServer, SessionHost {
     checkName("nodeId", nodeId);
     portNumber(port, "port");
     this.endpoint = resolveEndpoint(options);
+
     const { runtime, logger, memory, keyring } = this.endpoint;
     memory.onFull = () => this.#evictClients();
     this.fairQueue = new FairQueue(runtime.clock, options.roundTripMs ?? (() => 0));
@@ -162,13 +173,14 @@ class TcpServer implements TransportServer, SessionHost {
     this.#limits = portLimitsOf(options.limits, options.connectionBudget);
     this.#handshakes = new HandshakeLimiter(this.#limits.maxHandshakes, this.#limits.handshakeOverflow);
     this.#logger = new RateLimitedLogger(logger, runtime.clock);
+
     this.#options = options;
     this.nodeId = nodeId;
     this.forwarding = options.forwarding;
     this.authPolicy = { keyring, timeOfDay: () => timeOfDay(runtime), members, anyNodeId: options.anyNodeId, users };
     this.services = servicesOf(server);
     this.#listener = this.#makeListener();
-    this.#unfollowKeyring = keyring.onChange((isWithdrawn) => this.#onKeysChanged(isWithdrawn));
+    this.#unsubscribeFromKeyring = keyring.onChange((isWithdrawn) => this.#onKeysChanged(isWithdrawn));
   }
 
   get advertised(): { host: string; port: number } {
@@ -201,7 +213,7 @@ class TcpServer implements TransportServer, SessionHost {
     try {
       await listenOn(this.#listener, { host, port, backlog: BACKLOG });
     } catch (error) {
-      this.#unfollowKeyring();
+      this.#unsubscribeFromKeyring();
       throw error;
     }
     // An accept error, such as too many open files, loses one connection. The next accept may succeed.
@@ -229,14 +241,16 @@ class TcpServer implements TransportServer, SessionHost {
   async #close(timeoutMs: number): Promise<void> {
     this.isClosing = true;
     this.#draining = [...this.#sessions];
-    this.#unfollowKeyring();
+    this.#unsubscribeFromKeyring();
     const listenerClosed = new Promise<void>((resolve) => this.#listener.close(() => resolve()));
     const timer = this.endpoint.runtime.clock.setTimeout(() => this.#destroySockets(), timeoutMs);
+
     if (this.#hasRequests()) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;
       });
     }
+
     for (const session of this.#sessions) session.finish(CLOSING);
     await listenerClosed;
     this.endpoint.runtime.clock.clearTimeout(timer);
@@ -264,10 +278,12 @@ class TcpServer implements TransportServer, SessionHost {
     const { tls } = this.endpoint.keyring;
     const { handshakeMs } = this.endpoint.limits;
     const { maxConnections, maxHandshakes } = this.#limits;
+
+    // A session starts as soon as a plain socket connects, but with TLS only after the TLS handshake.
     let listener: Listener;
     if (tls === undefined) {
       listener = this.endpoint.sockets.makeListener();
-      listener.on("connection", (socket: Socket) => this.#onConnection(socket));
+      listener.on("connection", (socket: Socket) => this.#startSession(socket));
     } else {
       const server = process
         .getBuiltinModule("node:tls")
@@ -276,10 +292,11 @@ class TcpServer implements TransportServer, SessionHost {
       server.on("tlsClientError", (error, socket) => this.#refuseHandshake(socket, handshakeFailure(error, socket)));
       listener = this.#tlsServer = server;
     }
-    // With TLS, "connection" fires before the TLS handshake, and `#onConnection` runs only after it.
-    listener.on("connection", (socket: Socket) => this.#onSocket(socket));
-    // Set Node's connection limit above ours, so that `#onSocket` can choose which socket to close. The extra slots are
-    // for sockets that are still closing.
+
+    // In both cases, each TCP socket counts against the limits from the moment when it is accepted.
+    listener.on("connection", (socket: Socket) => this.#trackSocket(socket));
+    // Set Node's connection limit above ours, so that `#trackSocket` can choose which socket to close. The extra slots
+    // are for sockets that are still closing.
     listener.maxConnections = maxConnections + maxHandshakes;
     return listener;
   }
@@ -288,7 +305,7 @@ class TcpServer implements TransportServer, SessionHost {
     const chain = chainOf(socket);
     const refusal = certificateRefusal(socket, chain, this.endpoint.keyring);
     if (refusal === null) {
-      this.#onConnection(socket, chain);
+      this.#startSession(socket, chain);
     } else {
       this.#refuseHandshake(socket, refusal);
     }
@@ -315,16 +332,23 @@ class TcpServer implements TransportServer, SessionHost {
     }
   }
 
-  #onSocket(socket: Socket): void {
+  /**
+   * Counts a newly accepted socket. If that exceeds `maxHandshakes` or `maxConnections`, an old socket that has not
+   * finished its handshake is closed.
+   */
+  #trackSocket(socket: Socket): void {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
+
     const { maxConnections, maxHandshakes } = this.#limits;
-    let isOverLimit = this.#handshakes.enter(socket);
-    if (!isOverLimit && this.#sockets.size > maxConnections) {
+    // `enter` enforces `maxHandshakes` itself, and returns true if it has closed a socket for that.
+    let hasClosedOne = this.#handshakes.enter(socket);
+    if (!hasClosedOne && this.#sockets.size > maxConnections) {
       this.#handshakes.closeOldest();
-      isOverLimit = true;
+      hasClosedOne = true;
     }
-    if (!isOverLimit) return;
+    if (!hasClosedOne) return;
+
     const details = { remoteAddress: addressOf(socket), maxConnections, maxHandshakes };
     this.#logger.warn(details, "too many connections: dropped the oldest that had not finished its handshake");
   }
@@ -338,8 +362,9 @@ class TcpServer implements TransportServer, SessionHost {
     while (memory.bytes > memory.maxBytes) {
       const nowMs = runtime.clock.now();
       const costOf = (session: Session): number => session.costAt(nowMs);
-      const ofUser = heaviestGroup(this.#clients(), ({ holder }) => holder, costOf);
-      const [worst] = heaviestGroup(ofUser, (session) => session, costOf);
+      const sessionsOfWorstUser = heaviestGroup(this.#clients(), ({ holder }) => holder, costOf);
+      // Here each session is a group of its own, so this finds the user's costliest session, if any has a cost above 0.
+      const [worst] = heaviestGroup(sessionsOfWorstUser, (session) => session, costOf);
       if (worst === undefined) return;
       const { maxBytes } = memory;
       worst.destroy(
@@ -348,13 +373,15 @@ class TcpServer implements TransportServer, SessionHost {
     }
   }
 
-  #onConnection(socket: Socket, chain: Chain = []): void {
+  #startSession(socket: Socket, chain: Chain = []): void {
     if (this.isClosing) {
       socket.destroy();
       return;
     }
     this.#sessions.add(new Session(this, socket, addressOf(socket), chain));
   }
+
+  // ---- calls from the sessions (`SessionHost`) ----------------------------------------------------------------------
 
   admit(session: Session): RefusedError | null {
     const { budget } = this.#limits;
@@ -364,6 +391,7 @@ class TcpServer implements TransportServer, SessionHost {
     if (role === "client" && !budget.admit(session, session.holder, session.mayUseReserve)) {
       return new RefusedError("busy", budget.refusal);
     }
+
     this.#handshakes.leave(session.remoteAddress);
     if (role === "client" && onBehalfOf === undefined) this.#options.onLogin?.(session.caller as Caller);
     this.#logger.debug({ ...session.caller }, "a connection was accepted");
@@ -385,8 +413,10 @@ class TcpServer implements TransportServer, SessionHost {
   onClose(session: Session, error: Error): void {
     this.#sessions.delete(session);
     this.#limits.budget.release(session);
+    // A shutdown does not wait for the requests of a closed session, so it may be able to go on now.
     this.onCompleted();
     if (session.role === "peer") this.#reportIfGone((session.hello as Hello).name);
+
     const { remoteAddress } = session;
     const details = { err: error, role: session.hello?.role, name: session.hello?.name, remoteAddress };
     if (error instanceof RefusedError) {
@@ -416,10 +446,13 @@ function servicesOf(server: ListenOptions["server"]): Readonly<Record<Role, Serv
  * `tls`, `secret` or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
  */
 export async function listen(options: ListenOptions): Promise<TransportServer> {
+  // A keyring takes the place of the options `secret` and `tls`. It may hold a previous secret too, so check them all.
   const { secret, tls } = options.keyring ?? options;
   for (const each of options.keyring?.secrets ?? (secret === undefined ? [] : [secret])) checkNodeSecret(each);
+
   const isAuthenticated = tls !== undefined || secret !== undefined;
   checkBind(options.host ?? DEFAULT_HOST, isAuthenticated, options.allowUnauthenticated === true);
+
   const server = new TcpServer(options);
   await server.listen();
   return server;

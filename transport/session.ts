@@ -1,6 +1,10 @@
 // One incoming connection of a server (server.ts). It runs the server's side of the handshake (handshake.ts), which
 // checks the caller's cluster and credentials, and then hands each request to requests.ts. It is unrelated to the
 // client sessions with which a service recognizes retries.
+//
+// The handshake compares three ids of the cluster. `clusterId` is its configured name. The identity is a random id from
+// its first start, which tells apart clusters of the same name. The instance id tells a cluster that was restored from
+// a backup from the original (instance.ts).
 
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/internal.js";
@@ -70,7 +74,10 @@ export class Session implements ChannelOwner, CountedConnection {
   caller: Caller | undefined;
   /** The name under which this connection counts against the shared limits. */
   holder: string;
-  /** The identity under which this caller's requests are forwarded, or null if they must not be. */
+  /**
+   * The identity under which this node forwards the caller's requests. Every authenticated client that has connected
+   * directly has one. It is null for a node, and for a client whose requests are already being forwarded.
+   */
   #claim: ClaimedCaller | null = null;
   /** Whether the caller has asked for one of the connections that a full server reserves for operators. */
   #asksForReserve = false;
@@ -98,6 +105,7 @@ export class Session implements ChannelOwner, CountedConnection {
     );
   }
 
+  /** The caller's role, or null until the handshake has finished. */
   get role(): Role | null {
     return this.isReady ? (this.hello as Hello).role : null;
   }
@@ -144,6 +152,7 @@ export class Session implements ChannelOwner, CountedConnection {
 
   /** The names in the caller's certificate, if that has decided which user it is. */
   get userNames(): readonly string[] {
+    // A direct client that has a user name, but has proved no secret of that user, was identified by its certificate.
     const isByCertificate = this.#claim !== null && this.#claim.name !== "" && !this.hasUserSecret;
     return isByCertificate ? (this.#userNames ??= clientNamesOf(this.chain[0])) : [];
   }
@@ -181,15 +190,18 @@ export class Session implements ChannelOwner, CountedConnection {
     const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
     const { endpoint, services, forwarding, connectionBudget } = this.#host;
     const caller = this.caller as Caller;
-    // The node that gets a forwarded request checks the claimed user. It cannot tell whether another name in the
-    // caller's certificate has become a user's. So this node vouches for a caller with such names only while its own
-    // list of users is current.
+
+    // Suppose that a certificate names the user "alice" and also "bob". If "bob" becomes a user too, the certificate
+    // must be refused. The node that gets a forwarded request is told only "alice", so only this node can notice that.
+    // Hence it forwards for such a caller only while its own list of users is current, which is the default without
+    // `isCurrent`.
     const hasOtherNames = this.userNames.some((name) => name !== caller.name);
     const canVouch = (): boolean => !hasOtherNames || this.#host.authPolicy.users?.isCurrent?.() !== false;
     const { holder, mayUseReserve } = this;
     const client = this.#claim && { claim: this.#claim, holder, mayUseReserve, canVouch };
     const forwarder =
       forwarding && client ? new Forwarder(endpoint, forwarding.peerOf, client, connectionBudget) : null;
+
     const sender = {
       caller,
       services: services[role],
@@ -225,17 +237,22 @@ export class Session implements ChannelOwner, CountedConnection {
       const message = `this node belongs to cluster "${clusterId}", the caller to "${hello.clusterId}"`;
       throw new RefusedError("cluster", message);
     }
-    // To a client, another cluster's node ids and users mean nothing. So a client of another cluster is refused before
-    // those are checked. Such a peer is refused only after it has authenticated, because this node then calls it back.
-    const foreign = hello.role === "client" ? this.#identityRefusal(hello) : null;
-    if (foreign !== null) throw foreign;
+
+    // A client that expects another cluster is refused now, because an error about this cluster's node ids or users
+    // would mislead it. A peer of another cluster is refused only in `#onProof`, once it has authenticated. The node
+    // may then dial the address in that peer's hello (`onStranger`), which it must not do for just any caller.
+    const otherClusterRefusal = hello.role === "client" ? this.#identityRefusal(hello) : null;
+    if (otherClusterRefusal !== null) throw otherClusterRefusal;
+
     if (hello.expectNodeId !== "" && hello.expectNodeId !== nodeId) {
       const message = `this is node "${nodeId}", not "${hello.expectNodeId}"; one of the addresses is wrong`;
       throw new RefusedError("node", message);
     }
-    // If the members can change, a node may talk to its successor, which has the same id.
-    const isTwin = hello.name === nodeId && this.#host.authPolicy.anyNodeId !== true;
-    if (hello.role === "peer" && (hello.name === "" || isTwin)) {
+
+    // A peer must not have this node's id, unless the members can change (`anyNodeId`). A member can then be replaced
+    // by a new node with the same id, and the two may talk to each other.
+    const isDuplicateId = hello.name === nodeId && this.#host.authPolicy.anyNodeId !== true;
+    if (hello.role === "peer" && (hello.name === "" || isDuplicateId)) {
       const message = `a peer of node "${nodeId}" must have a different node id, got "${hello.name}"`;
       throw new RefusedError("node", message);
     }
@@ -245,11 +262,13 @@ export class Session implements ChannelOwner, CountedConnection {
     }
     const refusal = this.#instanceRefusal(hello);
     if (refusal !== null) throw refusal;
+
     const wantsSecret = endpoint.keyring.secret !== undefined;
     if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
     // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change
     // meanwhile.
     this.#authMethods(hello);
+
     this.hello = hello;
     const challenge = encodeChallenge({
       clusterId,
@@ -275,10 +294,15 @@ export class Session implements ChannelOwner, CountedConnection {
     const { endpoint, advertised } = this.#host;
     const own = endpoint.clusterIdentity();
     if (own === clusterIdentity) return null;
+
+    // An old client knows no identities. It is accepted, unless this cluster is a trial restore: a copy for testing a
+    // backup, which that client would take for the real cluster.
     const isOldClient = role === "client" && protocol < IDENTITY_VERSION;
     if (isOldClient) return trialRefusal(endpoint.instanceId());
-    // A cluster that was restored from a backup without an identity has a new one. Only the client can tell whether
-    // that is a restore of its own cluster.
+
+    // A restore normally keeps the cluster's identity. But if the backup holds none, the restored cluster gets a new
+    // identity, and only its name links it to the original (`isNamedRestore`). The client then decides whether to use
+    // it.
     if (role === "client" && onBehalfOf === undefined && isNamedRestore(endpoint.instanceId())) return null;
     return identityRefusal(own, clusterIdentity, addressText(advertised));
   }
@@ -290,40 +314,52 @@ export class Session implements ChannelOwner, CountedConnection {
   #onProof(hello: Hello, body: Buffer): void {
     const { endpoint, advertised } = this.#host;
     const { limits } = endpoint;
-    const text = this.#transcript;
-    const method = this.#authMethods(hello).find(({ credential }) => credential.check("caller", text, body));
+
+    // Find the credential with which the caller has made its proof.
+    const signedBytes = this.#transcript;
+    const method = this.#authMethods(hello).find(({ credential }) => credential.check("caller", signedBytes, body));
     if (method === undefined) {
       const whose = hello.proving === "user" ? `user "${hello.name}"` : `a ${hello.role}`;
+      // A user's secret may be newer than this node's list of users. If that list may be stale, `refusalBy` tells the
+      // caller to try again instead. A shared secret does not depend on the list.
       throw refusalBy(
         hello.proving === "user" ? this.#host.authPolicy.users : undefined,
         `the caller does not know the secret of ${whose}; give both sides the same secret`,
       );
     }
+
+    // A valid proof may still grant no identity, for example if the caller's certificate names a removed user.
     if (method.caller instanceof RefusedError) throw method.caller;
-    const foreign = this.#identityRefusal(hello);
-    if (foreign !== null) {
+    const otherClusterRefusal = this.#identityRefusal(hello);
+    if (otherClusterRefusal !== null) {
       this.#host.onStranger(hello);
-      throw foreign;
+      throw otherClusterRefusal;
     }
+
     const { onBehalfOf } = hello;
     const via = onBehalfOf && `${onBehalfOf.address} via node ${hello.name}`;
     this.caller = { ...method.caller, address: via ?? this.remoteAddress };
     this.holder = holderOf(this.caller.name, this.caller.address);
-    // From here on, a forwarding node's connection is that of its client, with a client's services and limits.
     if (onBehalfOf === undefined) {
       this.#claim = claimFor(this.caller, this.#host.authPolicy);
     } else {
+      // The caller is a node that forwards for a client. From here on, the connection counts as that client's, and gets
+      // a client's services and limits.
       this.hello = { ...hello, role: "client" };
     }
+
     const refusal = this.#host.admit(this);
     if (refusal !== null) throw refusal;
+
     this.isReady = true;
     this.#host.endpoint.runtime.clock.clearTimeout(this.#handshakeTimer as TimerHandle);
     const maxFrameBytes = this.role === "peer" ? limits.maxFrameBytes : limits.maxClientFrameBytes;
     this.#channel.acceptFrames(maxFrameBytes, limits.maxQueuedBytes);
-    this.#channel.watch(limits.idleMs, null);
+    // Start the idle timeout. Only the caller sends pings.
+    this.#channel.watch(limits.idleMs, /* pingMs */ null);
+
     const welcome = encodeWelcome({
-      proof: method.credential.prove("called", text),
+      proof: method.credential.prove("called", signedBytes),
       advertised: addressText(advertised),
       maxFrameBytes,
       idleMs: limits.idleMs,
