@@ -23,7 +23,10 @@ export interface EndpointOptions {
    * A node's consensus algorithm, by default "raft". Nodes with different ones refuse each other. Clients can omit it.
    */
   engine?: string | undefined;
-  /** @internal Returns a node's instance; see instance.ts. It changes at most once, from `ANY_INSTANCE`. */
+  /**
+   * @internal Returns the id that tells a restored cluster from the original, whose id is null, the default. A node
+   * without data returns `ANY_INSTANCE` until it joins a cluster, and that is the only change; see instance.ts.
+   */
   instanceId?: (() => InstanceId) | undefined;
   /**
    * @internal Returns the identity of the cluster that this side belongs to, or null if it knows none; see instance.ts.
@@ -62,15 +65,20 @@ export interface Endpoint {
 
 /** Validates the options and applies the defaults. @throws InvalidArgumentError naming the option. */
 export function resolveEndpoint(options: EndpointOptions): Endpoint {
+  // `FIRST_ENGINE` is "raft".
   const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret, instanceId = () => null } = options;
   const { clusterIdentity = () => null, logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
   if (runtime === undefined) throw mustBe("runtime", "a Runtime, such as realRuntime()", runtime);
+
+  // The default memory budget derives from the limits and the runtime, so those are checked first.
   const limits = resolveLimits(options.limits);
   const { memory = memoryFor(options.limits, runtime.heapBytes) } = options;
   checkName("clusterId", clusterId);
+
   const { keyring = new Keyring({ secret, tls }) } = options;
   checkTls(keyring.tls);
   keyring.secrets.forEach(checkSecret);
+
   return {
     runtime,
     sockets,

@@ -18,11 +18,13 @@ import type { Keyring, TransportTls } from "./auth/keyring.js";
  * Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. The server must ask
  * `certificateRefusal` about each caller: Node's own rejection would close the socket before the certificate can be
  * logged.
+ *
+ * Only the etcd port may have an empty `ca`. It then asks callers for no certificate, and trusts no authority.
  */
 export function serverTls({ ca, cert, key, trustsIntermediates }: TransportTls): TlsOptions {
   const anchors = trustsIntermediates === true ? asTrustAnchors(ca) : ca;
   return {
-    // Without any `ca`, Node would trust the public authorities.
+    // An empty list trusts nobody. Without any `ca`, Node would trust the public authorities.
     ca: ca.length === 0 ? [] : anchors,
     cert,
     key,
@@ -43,20 +45,31 @@ export function clientTls(tls: TransportTls, calledHost: string, expectNodeId: s
   } else if (isIP(calledHost) === 0) {
     options.servername = calledHost.replace(/\.$/, "");
   }
+
+  // Node calls this once it has verified the certificate's chain. Returning undefined accepts the server.
   options.checkServerIdentity = (host, peer) => {
+    // Node's own check of the server name is enough, unless `nodeName` demands a certain form of name.
     const mismatch = process.getBuiltinModule("node:tls").checkServerIdentity(host, peer);
     if (mismatch === undefined && nodeName === undefined) return undefined;
+
+    // Accept a certificate that names the expected node. This is needed even without `nodeName`, because the check of
+    // Node 26 fails for an id such as "1", which it takes for an IP address.
     const certificate = new X509Certificate(peer.raw);
-    // Node 26 takes a host name that is all digits for an IP address, so the id is compared here.
     if (expectNodeId !== "" && namesNode(certificate, expectNodeId, nodeName)) return undefined;
+
+    // Refuse a certificate that is not a node's at all.
     const what = `TLS: the called node's certificate names ${peer.subjectaltname ?? String(peer.subject?.CN)}`;
     if (!namesAnyNode(certificate, nodeName)) {
       if (nodeName === undefined) return mismatch;
       return new RefusedError("auth", `${what}, but tls.nodeName is "${nodeName}"; issue a certificate with that name`);
     }
-    // Any node may answer behind a load balancer or a tunnel, and its certificate need not name that address.
+
+    // The certificate is some node's. Accept it if the caller expects no particular node: any node may answer behind a
+    // load balancer or a tunnel, and its certificate need not name that address.
     if (expectNodeId === "") return undefined;
-    // The authority vouches for the certificate, so the caller treats this as it treats another node id without TLS.
+
+    // A genuine node has answered, but the wrong one. So the reason is "node", as it would be without TLS, and not
+    // "auth".
     const advice = "check the address, and which certificate that node was given";
     return new RefusedError("node", `${what}, not node "${expectNodeId}"; ${advice}`);
   };

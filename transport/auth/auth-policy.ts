@@ -1,6 +1,16 @@
 // Decides who the caller of an incoming connection is: a node, an operator or a client. The server's side of the
 // handshake (session.ts) passes in the caller's hello and certificate. It gets back the credentials that such a caller
 // may prove, each with the identity that it grants.
+//
+//   the caller                       proves                                 and becomes
+//   a node                           the nodes' secret, if there is one     that node
+//   a node that forwards requests    the same                               the client that it names
+//   a user                           its own secret                         that user
+//   any other program                the nodes' secret                      the owner, who has every permission
+//                                    the clients' shared secret             its certificate's user, or the default user
+//
+// In a cluster without a secret, the certificate alone decides. A shared secret is accepted in several *spellings*,
+// such as with and without a line end. A user's *verifier* is the public key of its secret (credentials.ts).
 
 import type { X509Certificate } from "node:crypto";
 
@@ -39,12 +49,13 @@ export interface Users {
   /** Returns false while `find` may be stale, in which case the server tells users to retry. Default: true. */
   isCurrent?(): boolean;
   /**
-   * @internal Whether `isCurrent` has been true since the start. The server then accepts callers by the stale users
-   * too, and the services must check `isCurrent` themselves. Default: false.
+   * @internal Whether `isCurrent` has been true at some time since the node started. From then on, the server accepts a
+   * known user even while the list may be stale, and the services must check `isCurrent` themselves. Default: false.
    */
   [Internal.wasCurrent]?(): boolean;
   /**
-   * @internal The sealed signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the array.
+   * @internal The encrypted signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the
+   * array.
    */
   readonly [Internal.retiredKeys]?: readonly Uint8Array[];
 }
@@ -95,7 +106,10 @@ export function authMethodsFor(
   const { secret, secrets } = keyring;
   const nodeName = keyring.tls?.nodeName;
   const { role, name, proving } = hello;
+
+  // The caller says that it is a node.
   if (role === "peer") {
+    // Without `anyNodeId` and without a list of `members`, every name is accepted.
     const isNode = anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false;
     if (!isNode) throw new RefusedError("node", `there is no node "${name}" in this cluster`);
     if (certificate !== undefined && !namesNode(certificate, name, nodeName)) {
@@ -104,16 +118,21 @@ export function authMethodsFor(
         `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
       );
     }
+
     const credentials = secret === undefined ? [noCredential] : secrets.flatMap(nodeSpellings).map(sharedSecret);
     const { onBehalfOf } = hello;
-    const caller = onBehalfOf === undefined ? ({ role: "node", name } as const) : confirm(onBehalfOf, authPolicy);
+    const caller =
+      onBehalfOf === undefined ? ({ role: "node", name } as const) : checkForwardedClient(onBehalfOf, authPolicy);
     return credentials.map((credential) => ({ credential, caller }));
   }
+
   // The caller says that it will prove a user's own secret, and not a shared one.
   if (proving === "user" && secret !== undefined) {
-    if (!mayAccept(authPolicy.users)) throw notCurrent();
+    if (!isFreshEnough(authPolicy.users)) throw notCurrent();
     const user = authPolicy.users?.find(name);
     if (user?.verifier) {
+      // The node checks the user's proof with the user's verifier. It signs its own proof with the key that the user
+      // expects (`hello.nodesKey`), which may derive from an earlier secret of the nodes.
       const keys = keyring.signingKeys(authPolicy.users?.[Internal.retiredKeys]);
       return verifiersOf(user, authPolicy.timeOfDay()).map((verifier) => ({
         credential: credentialForUser(() => keys.privateKeyFor(hello.nodesKey), verifier),
@@ -125,6 +144,9 @@ export function authMethodsFor(
       `there is no user "${name}" with a secret; check the address, or ask an operator for a new secret`,
     );
   }
+
+  // The cluster has no secret. A caller with a node's certificate is the owner. So is a caller without any certificate,
+  // which means that the cluster has no TLS either, and so no authentication at all.
   if (secret === undefined) {
     const isOwner =
       certificate === undefined ||
@@ -133,11 +155,16 @@ export function authMethodsFor(
         : members?.some((id) => namesNode(certificate, id, nodeName)) === true);
     return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
   }
-  return secrets.flatMap((each) => sharedMethods(each, () => identifyClient(authPolicy, certificate)));
+
+  // The caller will prove a shared secret. While the secret is being changed, the previous one counts too.
+  return secrets.flatMap((each) => sharedSecretMethods(each, () => identifyClient(authPolicy, certificate)));
 }
 
-/** Returns the methods for a client that proves a shared secret. */
-function sharedMethods(secret: Secret, identify: () => AuthMethod["caller"]): AuthMethod[] {
+/**
+ * Returns the methods for a client that proves a shared secret. The nodes' secret makes it the owner. If the clients
+ * have a separate secret, that one grants the identity that `identify` returns.
+ */
+function sharedSecretMethods(secret: Secret, identify: () => AuthMethod["caller"]): AuthMethod[] {
   const methods = nodeSpellings(secret).map((each): AuthMethod => ({ credential: sharedSecret(each), caller: OWNER }));
   if (secretOfClients(secret) !== secretOfNodes(secret)) {
     const caller = identify();
@@ -153,12 +180,12 @@ export function verifiersOf(user: User | undefined, timeMs: number): Uint8Array[
   return previous !== undefined && timeMs < previous.untilMs ? [verifier, previous.verifier] : [verifier];
 }
 
-/** Identifies a caller without a user secret. */
+/** Identifies a client by its certificate, if it has one. This is for clients that prove no secret of their own. */
 function identifyClient(
   { users = DEFAULT_USERS }: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod["caller"] {
-  if (!mayAccept(users)) return notCurrent();
+  if (!isFreshEnough(users)) return notCurrent();
   const client = clientOf(users, clientNamesOf(certificate));
   return typeof client === "string" ? refusalBy(users, client) : { role: client.user.role, name: client.name };
 }
@@ -171,8 +198,9 @@ export function clientNamesOf(certificate: X509Certificate | undefined): string[
 }
 
 /**
- * Returns the user of a caller without a user secret, or the reason for refusing it. That user is the only one among
- * the `names` of its certificate, or the default user if none of them has ever been a user's.
+ * Returns the user that the `names` in a caller's certificate stand for, or a message that says why the caller is
+ * refused. At most one of the names may be a user's, and none a removed user's. If none is a user's, the caller is the
+ * default user.
  */
 export function clientOf<U extends User>(
   users: Pick<Users, "isRemoved"> & { find(name: string): U | undefined },
@@ -182,10 +210,12 @@ export function clientOf<U extends User>(
   if (removed !== undefined) {
     return `the certificate names user "${removed}", which was removed; an operator can add it again: ${ADD_USER}`;
   }
+
   const [name = DEFAULT_USER, other] = names.filter((each) => users.find(each) !== undefined);
   if (other !== undefined) {
     return `the certificate names several users, "${name}" and "${other}"; issue a certificate that names only one`;
   }
+
   const user = users.find(name);
   return user ? { name, user } : "this cluster accepts only named users; ask an operator for a user secret";
 }
@@ -196,20 +226,32 @@ export function claimFor({ role, name, address = "" }: Caller, { users }: AuthPo
 }
 
 /** Checks a forwarded identity against this node's users, because the forwarding node may have missed a change. */
-function confirm({ role, name, verifier }: ClaimedCaller, { users = DEFAULT_USERS }: AuthPolicy): AuthMethod["caller"] {
+function checkForwardedClient(
+  { role, name, verifier }: ClaimedCaller,
+  { users = DEFAULT_USERS }: AuthPolicy,
+): AuthMethod["caller"] {
+  // The owner has no name, and is not in the list of users.
   if (name === "") return { role, name };
-  if (!mayAccept(users)) return notCurrent();
+  if (!isFreshEnough(users)) return notCurrent();
+
   const user = users.find(name);
   const none = new Uint8Array(0);
   if (user?.role === role && Buffer.compare(user.verifier ?? none, verifier ?? none) === 0) return { role, name };
   return refusalBy(users, `user "${name}" was changed or removed after the forwarding node authenticated it`);
 }
 
-function mayAccept(users: Users | undefined): boolean {
+/**
+ * Whether this node may authenticate callers by its list of users: the list is current, or was at some time since the
+ * node started. A list without `isCurrent` always counts as current.
+ */
+function isFreshEnough(users: Users | undefined): boolean {
   return users?.[Internal.wasCurrent]?.() === true || users?.isCurrent?.() !== false;
 }
 
-/** Returns the error for a caller that `users` refuse. If they may be stale, the caller should try again. */
+/**
+ * Returns the error for a caller that the list of users does not admit. If the list may be stale, the error tells the
+ * caller to try again, in place of `message`.
+ */
 export function refusalBy(users: Users | undefined, message: string): RefusedError {
   return users?.isCurrent?.() === false ? notCurrent() : new RefusedError("auth", message);
 }

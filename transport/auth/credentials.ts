@@ -17,7 +17,10 @@ import { InvalidArgumentError, isBytes, randomBytes, type Runtime } from "../../
 /** One secret for nodes and clients, or separate ones so that a client cannot impersonate a node. */
 export type Secret = string | Uint8Array | { readonly peer: string | Uint8Array; readonly client: string | Uint8Array };
 
-/** How a caller authenticates, apart from TLS: not at all, with a shared secret, or with a per-user secret. */
+/**
+ * The authentication methods apart from TLS, named by what the caller is proving in the handshake: nothing, that it
+ * knows a shared secret, or that it knows a user's own secret.
+ */
 export const PROVINGS = ["none", "secret", "user"] as const;
 export type Proving = (typeof PROVINGS)[number];
 
@@ -72,8 +75,9 @@ function keyPair(own: () => KeyObject, theirs: KeyObject): Credential {
   };
 }
 
-// ---- users ----------------------------------------------------------------------------------------------------------
+// ---- Ed25519 keys ---------------------------------------------------------------------------------------------------
 
+/** The size of a seed, which is the raw form of a private key. */
 const SEED_BYTES = 32;
 /**
  * The DER prefix that turns a raw 32-byte key into PKCS #8. Node reads a private JWK only together with its public
@@ -88,19 +92,24 @@ const publicKey = (bytes: Uint8Array): KeyObject =>
 const publicBytes = (key: KeyObject): Uint8Array =>
   new Uint8Array(Buffer.from(createPublicKey(key).export({ format: "jwk" }).x as string, "base64url"));
 
-/** Importing a private key takes most of a millisecond, and every login of a user needs this one twice. */
-let lastNodesKey: { readonly seed: Uint8Array; readonly key: KeyObject } | undefined;
+/**
+ * Caches the last result of `signingKeyOf`. Every login of a user needs the nodes' signing key twice, and importing a
+ * private key takes most of a millisecond.
+ */
+let cachedSigningKey: { readonly seed: Uint8Array; readonly key: KeyObject } | undefined;
 
 /** Derives the seed of the signing key that all nodes share from the node secret. */
 export const signingSeedOf = (secret: Secret): Uint8Array =>
   createHmac("sha256", secretOfNodes(secret)).update("the nodes' signing key").digest();
 
 export function signingKeyOf(seed: Uint8Array): KeyObject {
-  if (lastNodesKey === undefined || !timingSafeEqual(lastNodesKey.seed, seed)) {
-    lastNodesKey = { seed, key: privateKey(seed) };
+  if (cachedSigningKey === undefined || !timingSafeEqual(cachedSigningKey.seed, seed)) {
+    cachedSigningKey = { seed, key: privateKey(seed) };
   }
-  return lastNodesKey.key;
+  return cachedSigningKey.key;
 }
+
+// ---- shared secrets -------------------------------------------------------------------------------------------------
 
 export const secretOfNodes = (secret: Secret): string | Uint8Array =>
   typeof secret === "string" || isBytes(secret) ? secret : secret.peer;
@@ -132,27 +141,33 @@ export function checkSecret(secret: Secret): void {
 const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
 
 /**
- * Returns the spellings of a secret that a node accepts: as given, with or without a line end, and from a UTF-16 file.
- * They arise because a secret keeps its line end in an environment variable but not in a file, and because a file in
- * UTF-16 is read as UTF-8. Callers use their secret unchanged, because older nodes accept only that and users' secrets
+ * Returns the spellings of a secret: the variants that a node accepts as the same secret. They are the secret as given,
+ * with or without a line end, and as read from a UTF-16 file. They arise because a secret keeps its line end in an
+ * environment variable but not in a file, and because a file in UTF-16 is read as UTF-8.
+ *
+ * A caller does not normalize its secret, because older nodes accept only the exact one, and because users' secrets
  * derive from it.
  */
 export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {
   if (typeof secret !== "string") return [secret];
   const line = lineOf(secret);
   const lines = [line, `${line}\n`, `${line}\r\n`];
+  // The UTF-16 variants are added only if the line is ASCII text. The set removes duplicates.
   return [...new Set([secret, ...lines, `${line}\r`, ...(/^[\t-~]+$/.test(line) ? lines.flatMap(misreadings) : [])])];
 }
 
 /**
- * Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's
- * rights.
+ * Returns the spellings of the node secret that grant a node's rights. Normally all do. But a separate client secret
+ * may share a spelling with it, as "abc\n" does with "abc". Then only the node secret exactly as given counts, so that
+ * a client cannot pass for a node.
  */
 export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
-  const own = secretOfNodes(secret);
+  const ofNodes = secretOfNodes(secret);
   const ofClients = secretOfClients(secret);
-  const all = spellingsOf(own);
-  return own !== ofClients && spellingsOf(ofClients).some((each) => all.includes(each)) ? [own] : all;
+  const spellings = spellingsOf(ofNodes);
+  return ofNodes !== ofClients && spellingsOf(ofClients).some((each) => spellings.includes(each))
+    ? [ofNodes]
+    : spellings;
 }
 
 /** Returns the text that all spellings of a secret have in common. */
@@ -167,8 +182,12 @@ export function lineOf(secret: string): string {
  */
 function misreadings(text: string): string[] {
   const files = [text, `\ufeff${text}`].map((each) => Buffer.from(each, "utf16le"));
+  // The bytes are little-endian until `swap16` turns them big-endian in place. A secret is trimmed when it is read from
+  // a file, so these are trimmed too.
   return files.flatMap((bytes) => [bytes.toString().trim(), bytes.swap16().toString().trim()]);
 }
+
+// ---- users' secrets -------------------------------------------------------------------------------------------------
 
 /**
  * A user's secret: the name, the seed of the user's private key, and the nodes' public key, with which the user
@@ -180,10 +199,14 @@ export interface UserSecret {
   readonly nodes: Uint8Array;
 }
 
+/**
+ * Matches the text form of a `UserSecret`, "name:seed:nodes". Each of the two keys takes 43 characters of base64url.
+ */
 const USER_SECRET = /^([\w.@-]{1,64}):([\w-]{43}):([\w-]{43})$/;
 
 /** Parses a user's secret. Returns null for any other kind of secret. */
 export function parseUserSecret(secret: unknown): UserSecret | null {
+  // If `secret` is no string or does not match, the empty array leaves all three parts undefined.
   const [, name, seed, nodes] = (typeof secret === "string" && USER_SECRET.exec(secret)) || [];
   if (name === undefined) return null;
   return { name, seed: Buffer.from(seed as string, "base64url"), nodes: Buffer.from(nodes as string, "base64url") };
@@ -196,8 +219,11 @@ export const verifierOf = (seed: Uint8Array): Uint8Array => publicBytes(privateK
 export const publicKeyOfNodes = (secret: Secret): Uint8Array => publicBytes(signingKeyOf(signingSeedOf(secret)));
 
 /**
- * Generates a user's secret. The nodes need to store only `verifier`. Unless the nodes' public key is given, it comes
- * from `by`, which is the node secret or another user's.
+ * Generates a user's secret. The nodes need to store only `verifier`.
+ *
+ * @param by The secret of the operator who adds the user: the node secret, or that operator's own user secret.
+ * @param nodes The nodes' public key. By default it is copied from `by` if that is a user's secret, and is otherwise
+ * derived from `by`.
  */
 export function randomUserSecret(
   runtime: Runtime,

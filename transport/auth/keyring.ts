@@ -61,9 +61,10 @@ export class Keyring {
   #secrets: readonly Secret[];
   #signingKeys: SigningKeys | undefined;
   /**
-   * The current authorities, once one has been withdrawn. Until then, every chain that OpenSSL has verified is good.
+   * The certificate authorities that are still trusted. It is undefined until one is withdrawn, because until then
+   * every chain that OpenSSL has verified is good.
    */
-  #remaining: readonly X509Certificate[] | undefined;
+  #remainingAuthorities: readonly X509Certificate[] | undefined;
   #source: KeySource | undefined;
   #timer: TimerHandle | undefined;
   readonly #listeners = new Set<KeyringListener>();
@@ -93,10 +94,17 @@ export class Keyring {
   /** Returns false if a chain that a handshake has verified rests on an authority that has been withdrawn. */
   stillTrusts(chain: Chain): boolean {
     const needsRoot = this.tls?.trustsIntermediates !== true;
-    return this.#remaining === undefined || chain.length === 0 || leadsTo(this.#remaining, chain, { needsRoot });
+    return (
+      this.#remainingAuthorities === undefined ||
+      chain.length === 0 ||
+      leadsTo(this.#remainingAuthorities, chain, { needsRoot })
+    );
   }
 
-  /** Returns the credentials with which a caller tries to authenticate, in order. */
+  /**
+   * Returns the credentials with which a caller tries to authenticate, in order. It is called before each dial, and
+   * first lets the key source load renewed keys.
+   */
   credentials(): readonly Credential[] {
     this.#source?.beforeDial?.();
     return this.#secrets.length === 0 ? [noCredential] : this.#secrets.map(credentialOf);
@@ -113,7 +121,11 @@ export class Keyring {
     return this.#signingKeys;
   }
 
-  /** Replaces a node's keys. @throws InvalidArgumentError, after which the old keys are still in use. */
+  /**
+   * Validates and replaces all of a node's keys. If that withdraws a secret, the listeners close the connections that
+   * may have used it.
+   * @throws InvalidArgumentError, after which the old keys are still in use.
+   */
   update(keys: Keys): void {
     for (const name of ["secret", "tls"] as const) {
       if ((keys[name] === undefined) === (this.#keys[name] === undefined)) continue;
@@ -123,12 +135,16 @@ export class Keyring {
       throw new InvalidArgumentError("tls.nodeName cannot change while the node runs; restart it", "tls.nodeName");
     }
     for (const secret of secretsOf(keys)) checkNodeSecret(secret);
+
     const before = this.#secrets;
     this.#set(keys);
     this.#notify(!before.every((secret) => this.accepts(secret)));
   }
 
-  /** Takes up renewed certificates, or a client's new secret, which leaves the client's connections open. */
+  /**
+   * Replaces only the given keys: renewed certificates, or a client's new secret. Unlike `update`, it validates nothing
+   * and never reports a secret as withdrawn, so a client's connections stay open when its secret changes.
+   */
   renew(changes: Keys): void {
     const { secret, previousSecret, tls } = this.#keys;
     this.#set({ secret, previousSecret, tls, ...changes });
@@ -138,16 +154,16 @@ export class Keyring {
   /** Sets or replaces the source of renewed keys. */
   follow(source: KeySource): void {
     this.#source = source;
-    this.#schedule();
+    this.#updatePollTimer();
   }
 
   /** Calls `listener` after each change. Returns the function that unsubscribes it. */
   onChange(listener: KeyringListener): () => void {
     this.#listeners.add(listener);
-    this.#schedule();
+    this.#updatePollTimer();
     return () => {
       this.#listeners.delete(listener);
-      this.#schedule();
+      this.#updatePollTimer();
     };
   }
 
@@ -158,7 +174,7 @@ export class Keyring {
   /**
    * Keeps the timer set exactly while it is needed, so that a closed node or client does not keep its process alive.
    */
-  #schedule(): void {
+  #updatePollTimer(): void {
     if (this.#source === undefined) return;
     const { clock, poll } = this.#source;
     if (poll !== undefined && this.#listeners.size > 0) {
@@ -171,7 +187,7 @@ export class Keyring {
 
   readonly #poll = (): void => {
     this.#timer = undefined;
-    this.#schedule();
+    this.#updatePollTimer();
     this.#source?.poll?.();
   };
 
@@ -179,10 +195,12 @@ export class Keyring {
     const before = this.tls?.ca;
     this.#keys = keys;
     this.#secrets = secretsOf(keys);
+
+    // If `ca` has changed, find out whether an authority has been withdrawn.
     if (before === undefined || keys.tls === undefined || keys.tls.ca === before) return;
     const authorities = certificatesIn(keys.tls.ca);
     const isWithdrawn = !certificatesIn(before).every((each) => isAmong(authorities, each));
-    if (isWithdrawn || this.#remaining !== undefined) this.#remaining = authorities;
+    if (isWithdrawn || this.#remainingAuthorities !== undefined) this.#remainingAuthorities = authorities;
   }
 }
 

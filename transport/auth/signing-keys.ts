@@ -3,7 +3,13 @@
 // A user's secret holds one public key of the nodes, which derives from the nodes' secret at the time when the user got
 // it. So that users outlive a change of that secret, the cluster stores the retired private keys, sealed (AES-256-GCM)
 // under the new secret. Each sealed record also holds the sealing key of the retired secret, which opens the records of
-// earlier changes.
+// earlier changes. After the changes A → B → C, for example:
+//
+//   the sealing key of C opens   [the sealing key of B, the key pairs of B]
+//   the sealing key of B opens   [the sealing key of A, the key pairs of A]
+//
+// A secret has several key pairs, one for each of its spellings, such as with and without a line end (credentials.ts).
+// A seed is the raw form of a private key.
 
 import { createCipheriv, createDecipheriv, createHmac, type KeyObject } from "node:crypto";
 
@@ -24,14 +30,20 @@ const TAG_BYTES = 16;
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 const sealingKeyOf = (secret: Secret): Buffer => deriveKey(secret, "sealing retired signing keys");
 
-/** An immutable view of the keys. Deriving one takes a millisecond, so all but the usual one are derived on demand. */
+/**
+ * An immutable view of the signing keys. Deriving a key takes a millisecond, so each is derived on demand. Most users
+ * need only `publicKey`, the key of the current secret as it is spelled here.
+ */
 export class SigningKeys {
   /** The accepted secrets, the current one first. */
   readonly secrets: readonly Secret[];
+  /** The records that the cluster stores, oldest first. */
   readonly sealed: readonly Uint8Array[];
   #publicKey: Uint8Array | undefined;
-  #current: ReadonlyMap<string, Uint8Array> | undefined;
-  #retired: ReadonlyMap<string, Uint8Array> | undefined;
+  /** The seeds of all spellings of the current secret, by public key in hex. */
+  #currentSeedsByKey: ReadonlyMap<string, Uint8Array> | undefined;
+  /** The seeds of all earlier secrets, by public key in hex. */
+  #retiredSeedsByKey: ReadonlyMap<string, Uint8Array> | undefined;
 
   constructor(secrets: readonly Secret[], sealed: readonly Uint8Array[]) {
     this.secrets = secrets;
@@ -76,10 +88,13 @@ export class SigningKeys {
   missingRecord(): Uint8Array | null {
     const [, previous] = this.secrets;
     if (previous === undefined) return null;
+
+    // No record is needed if both secrets have the same sealing key, or if the stored records already lead from the
+    // current sealing key to the previous one.
     const key = sealingKeyOf(this.#secret);
     const retiredKey = sealingKeyOf(previous);
-    const isCovered = (known: Uint8Array): boolean => Buffer.compare(known, retiredKey) === 0;
-    if (isCovered(key) || openAll(this.sealed, [key]).some(([known]) => isCovered(known))) return null;
+    const isRetiredKey = (known: Uint8Array): boolean => Buffer.compare(known, retiredKey) === 0;
+    if (isRetiredKey(key) || openAll(this.sealed, [key]).some(([known]) => isRetiredKey(known))) return null;
     return seal(key, [retiredKey, pairsOf(previous)]);
   }
 
@@ -93,20 +108,26 @@ export class SigningKeys {
 
   #currentSeedOf(publicKey: Uint8Array): Uint8Array | undefined {
     if (Buffer.compare(publicKey, this.publicKey) === 0) return signingSeedOf(this.#secret);
-    this.#current ??= seedsByKey(pairsOf(this.#secret));
-    return this.#current.get(hex(publicKey));
+    this.#currentSeedsByKey ??= seedsByKey(pairsOf(this.#secret));
+    return this.#currentSeedsByKey.get(hex(publicKey));
   }
 
   #retiredSeeds(): ReadonlyMap<string, Uint8Array> {
-    if (this.#retired !== undefined) return this.#retired;
+    if (this.#retiredSeedsByKey !== undefined) return this.#retiredSeedsByKey;
+
+    // The retired keys come from the stored records, and from a previous secret that is still accepted. `keys[i]` is
+    // the sealing key of `secrets[i]`, and a secret with the same sealing key as the current one is not retired.
     const keys = this.secrets.map(sealingKeyOf);
-    const others = this.secrets.filter((_, i) => !keys[i]!.equals(keys[0]!));
+    const previousSecrets = this.secrets.filter((_, i) => !keys[i]!.equals(keys[0]!));
     const opened = openAll(this.sealed, keys).flatMap(([, pairs]) => pairs);
-    return (this.#retired = seedsByKey([...others.flatMap(pairsOf), ...opened]));
+    return (this.#retiredSeedsByKey = seedsByKey([...previousSecrets.flatMap(pairsOf), ...opened]));
   }
 }
 
-/** The key in a user's secret depends on how the operator who added the user spelled the nodes' secret. */
+/**
+ * Returns a key pair for each spelling of the nodes' secret, because the public key in a user's secret derives from the
+ * spelling of the operator who added that user.
+ */
 function pairsOf(secret: Secret): KeyPair[] {
   return spellingsOf(secretOfNodes(secret)).map((each) => [publicKeyOfNodes(each), signingSeedOf(each)]);
 }
@@ -137,17 +158,19 @@ function open(key: Uint8Array, record: Uint8Array): RetiredKeys | null {
 }
 
 /**
- * Opens the records that these keys lead to. The newest record comes first, so one pass usually opens the whole chain.
+ * Opens every record that the sealing keys `first` lead to. Each opened record yields an earlier sealing key, which is
+ * then tried on the remaining records, newest first.
  */
 function openAll(sealed: readonly Uint8Array[], first: readonly Uint8Array[]): RetiredKeys[] {
   const keys = [...first];
   const opened: RetiredKeys[] = [];
-  const left = new Set(sealed.toReversed());
+  const unopened = new Set(sealed.toReversed());
+  // `keys` is a work list: the loop also visits the keys that are appended while it runs.
   for (const key of keys) {
-    for (const record of left) {
+    for (const record of unopened) {
       const content = open(key, record);
       if (content === null) continue;
-      left.delete(record);
+      unopened.delete(record);
       opened.push(content);
       keys.push(content[0]);
     }

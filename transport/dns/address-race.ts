@@ -25,6 +25,10 @@ export class AddressRace {
   #timer: TimerHandle | undefined;
   /** The most telling failure so far. */
   #error: Error | undefined;
+  /**
+   * The sign, if any, that no process serves an address: "refused" by the port, or "hung up" by a proxy. A node takes
+   * it as a hint that its peer has crashed (vacancy.ts).
+   */
   #vacancy: Vacancy | undefined;
   /** Whether the right server has answered at some address, if only to refuse. */
   #isServerAlive = false;
@@ -64,6 +68,7 @@ export class AddressRace {
     };
     const dial = new Dial(this.#target, this.#credential, events, this.#untried.shift());
     this.#dials.add(dial);
+
     this.#stopTimer();
     if (this.#untried.length === 0) return;
     this.#timer = this.#target.runtime.clock.setTimeout(() => {
@@ -75,9 +80,14 @@ export class AddressRace {
   #onLost(dial: Dial, error: Error): void {
     if (!this.#dials.delete(dial)) return;
     if (this.#error === undefined || weightOf(error) > weightOf(this.#error)) this.#error = error;
-    // A hang-up is the weaker sign, and may come from a live server whose other address always refuses.
+
+    // "hung up" is weaker evidence of a crash than "refused", and the race reports the weaker one. The hang-up may come
+    // from a live server whose other address always refuses.
     if (this.#vacancy !== "hung up") this.#vacancy = vacancyOf(error) ?? this.#vacancy;
+    // A challenge or a refusal in the handshake comes from a live server, which counts unless it is the wrong server.
     this.#isServerAlive ||= (dial.hasChallenge || error instanceof RefusedError) && !isWrongServer(error);
+
+    // The race is lost only when every address has failed.
     if (this.#untried.length > 0) return this.#dialNext();
     if (this.#dials.size > 0) return;
     noteVacancy(this.#error, this.#isServerAlive ? undefined : this.#vacancy);

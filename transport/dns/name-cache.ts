@@ -22,7 +22,8 @@ type LookupError = Error & { readonly code?: string | undefined };
 /** A caller's view of one name. */
 export interface WatchedName {
   /**
-   * The identity of the cluster that last completed a handshake under this name, by port. Callers keep it up to date.
+   * The identity of the cluster that last completed a handshake under this name, by port. The cache only stores it for
+   * named-dial.ts, which uses it to notice that a cached address now belongs to another cluster.
    */
   readonly clusters: Map<number, string | null>;
   /** The result of the last lookup that has succeeded, or an empty array. */
@@ -32,8 +33,9 @@ export interface WatchedName {
   /** Says that the name's lookups fail or are slow, or returns null. */
   trouble(): string | null;
   /**
-   * The time since a slow first lookup succeeded. It is 0 until the first answer, and Infinity if that was quick or a
-   * failure.
+   * For how long the name has been usable, so that a client can restart its connect timeout after a slow first lookup.
+   * It is 0 while the first lookup is pending, and then the time since its answer. If that lookup was quick or has
+   * failed, it is Infinity, which grants no extra time.
    */
   usableForMs(): number;
   /** Requests a lookup, unless one is pending or the name is backing off. */
@@ -49,8 +51,12 @@ class Entry {
   error: LookupError | null = null;
   /** When the lookup that is queued or in flight was requested, or null if there is none. */
   requestedAtMs: number | null = null;
+  /** Whether the last lookup has taken at least `SLOW_MS`. */
   wasSlow = false;
-  /** See `WatchedName.usableForMs`. It is null until the first answer. */
+  /**
+   * When a slow first lookup has succeeded. It is null until the first answer, and -Infinity if that was quick or a
+   * failure.
+   */
   usableAtMs: number | null = null;
   backoffMs = 0;
   retryAtMs = -Infinity;
@@ -108,6 +114,7 @@ export class NameCache {
   #startLookups(): void {
     for (const entry of this.#queued) {
       if (this.#inFlight.size >= this.#resolver.threads) return;
+      // Of the names whose last lookup has failed, only one at a time may occupy a thread.
       if (entry.error !== null && [...this.#inFlight].some(({ error }) => error !== null)) continue;
       this.#queued.delete(entry);
       this.#inFlight.add(entry);
@@ -123,13 +130,16 @@ export class NameCache {
     entry.addresses = addresses;
     entry.error = error;
     entry.wasSlow = this.#isOverdue(entry);
+    // Only the first answer sets this time. -Infinity makes `usableForMs` return Infinity.
     entry.usableAtMs ??= entry.wasSlow && error === null ? nowMs : -Infinity;
     entry.requestedAtMs = null;
+
     entry.backoffMs = error === null ? 0 : Math.min(Math.max(2 * entry.backoffMs, MIN_BACKOFF_MS), MAX_BACKOFF_MS);
     entry.retryAtMs = nowMs + entry.backoffMs;
     this.#inFlight.delete(entry);
     this.#startLookups();
-    // A watcher may add another one, which waits for the next answer.
+
+    // Iterate over a copy: a watcher that is added during these calls must wait for the next answer.
     for (const watcher of Array.from(entry.watchers)) if (entry.watchers.has(watcher)) watcher();
   }
 

@@ -1,6 +1,9 @@
 // The layer between a socket and the RPC code, on both sides of a connection: dial.ts and session.ts each own a
 // `Channel`. It joins the frame decoder (frames.ts) and the send queue (outbox.ts), and detects a dead connection with
 // pings. A client's unused connection becomes dormant, which means that it pings far less often.
+//
+// Only the calling side sends pings, and the serving side answers them. Both sides run a periodic check (`watch`) that
+// closes the connection after the idle timeout.
 
 import type { Clock, Runtime, Socket, TimerHandle } from "../../runtime/index.js";
 import { DisconnectedError, FrameError } from "../errors.js";
@@ -27,9 +30,12 @@ const PING = 1;
  */
 const ASK_DORMANT = 2;
 const GRANT_DORMANT = 3;
-/** A dormant client pings after this many intervals. An interval is at most a third of the server's idle timeout. */
+/** A dormant client wakes and pings again after this many ping intervals. */
 const DORMANT_PINGS = 20;
-/** The server's side stays dormant for this many idle timeouts, which is at least as long as the client's does. */
+/**
+ * A dormant server wakes after this many idle timeouts. It must not wake before the client does, and a client pings at
+ * least three times per idle timeout. So 20 ping intervals take at most 7 idle timeouts.
+ */
 const DORMANT_IDLE_TIMEOUTS = Math.ceil(DORMANT_PINGS / 3);
 /** The largest factor by which one ping can raise the estimated round-trip time. */
 const ROUND_TRIP_RISE = 1.05;
@@ -69,17 +75,19 @@ export class Channel {
    */
   #pauseAtBytes = Infinity;
   /** Whether data arrived, and whether the socket drained, since the last idle check. */
-  #received = false;
-  #drained = false;
+  #hasReceived = false;
+  #hasDrained = false;
   #receivedAtMs: number;
   #drainedAtMs: number;
   /** The total time for which this process was stalled while the channel was open. */
   #stalledMs = 0;
   /** The timer of the next idle check, or of the end of dormancy. */
-  #watch: TimerHandle | undefined;
+  #checkTimer: TimerHandle | undefined;
   #idleMs = Infinity;
+  /** The ping interval. It is null on the serving side, which sends no pings, and until `watch` is called. */
   #pingMs: number | null = null;
   #isDormant = false;
+  /** When the last ping was sent, or 0 if no ping awaits its pong. */
   #pingedAtMs = 0;
   /**
    * The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late.
@@ -90,11 +98,12 @@ export class Channel {
   /** The ping intervals in a row that have passed without data, and without a stall of this process. */
   missedPings = 0;
   readonly #slowFrames = new SlowFrameDetector();
-  /** The memory charged for an incomplete incoming frame. `#queue` is the charge for outgoing bytes not yet sent. */
-  #frame = new Held(UNCOUNTED);
-  /** The sequence number of the incomplete frame that `#frame` accounts for. */
-  #counted = 0;
-  #queue = new Held(UNCOUNTED);
+  /** The memory charged for an incomplete incoming frame. */
+  #frameCharge = new Held(UNCOUNTED);
+  /** The sequence number of that frame, as `FrameDecoder.unfinished` gives it, or 0 if there is none. */
+  #chargedFrameNumber = 0;
+  /** The memory charged for outgoing bytes that the socket has not taken yet. */
+  #queueCharge = new Held(UNCOUNTED);
 
   constructor(socket: Socket, owner: ChannelOwner, runtime: Runtime, maxFrameBytes: number, coalesce: boolean) {
     const { clock, atTurnEnd = inMicrotask } = runtime;
@@ -105,13 +114,14 @@ export class Channel {
     this.#decoder = new FrameDecoder(maxFrameBytes);
     this.#outbox = new Outbox(socket, coalesce ? atTurnEnd : null, () => this.#onFlushed());
     this.#receivedAtMs = this.#drainedAtMs = clock.now();
+
     socket.on("data", this.#onData);
     socket.on("drain", this.#onDrain);
-    socket.once("end", () => this.destroy(this.#ended()));
+    socket.once("end", () => this.destroy(this.#endError()));
     socket.once("error", (cause: Error) =>
       this.destroy(new DisconnectedError(`the connection failed: ${cause.message}`, { cause })),
     );
-    socket.once("close", () => this.destroy(this.#ended()));
+    socket.once("close", () => this.destroy(this.#endError()));
   }
 
   get isClosed(): boolean {
@@ -129,19 +139,19 @@ export class Channel {
 
   /** Charges this channel's buffers to `memory`. Call it once, before anything is buffered. */
   countIn(memory: Memory): void {
-    this.#frame = new Held(memory);
-    this.#queue = new Held(memory);
+    this.#frameCharge = new Held(memory);
+    this.#queueCharge = new Held(memory);
   }
 
   /** Returns the eviction score of this channel: its buffered bytes multiplied by their age in milliseconds. */
   costAt(nowMs: number): number {
-    return this.#frame.costAt(nowMs) + this.#queue.costAt(nowMs);
+    return this.#frameCharge.costAt(nowMs) + this.#queueCharge.costAt(nowMs);
   }
 
   send(kind: number, id: number, head: Uint8Array | null, payload: Uint8Array | null): void {
     if (this.#isDormant) this.#wake();
     this.#outbox.add(kind, id, head, payload);
-    if (this.#outbox.isBlocked) this.#countQueue();
+    if (this.#outbox.isBlocked) this.#updateQueueCharge();
   }
 
   /** Raises the frame size limit after the handshake, and sets the backpressure threshold. */
@@ -151,22 +161,29 @@ export class Channel {
   }
 
   /**
-   * Closes the channel if it receives nothing, or cannot send, for `idleMs`. Sends a ping every `pingMs` unless that is
-   * null.
+   * Starts the keep-alive, a periodic check that closes the channel if it receives nothing, or cannot send, for
+   * `idleMs`. Each check also sends a ping, unless `pingMs` is null.
    */
   watch(idleMs: number, pingMs: number | null): void {
     this.#idleMs = idleMs;
     this.#pingMs = pingMs;
     const intervalMs = pingMs ?? idleMs / 4;
     const dueMs = this.#clock.now() + intervalMs;
-    this.#watch = this.#clock.setTimeout(() => {
+    this.#checkTimer = this.#clock.setTimeout(() => {
       const nowMs = this.#clock.now();
+
+      // A check that is late by more than an interval shows that this process has stalled. The other side is not to
+      // blame for that time, so only a punctual check without data counts as a missed ping.
       if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);
-      const isSilent = !this.#received && nowMs - dueMs <= intervalMs;
+      const isSilent = !this.#hasReceived && nowMs - dueMs <= intervalMs;
       this.missedPings = isSilent ? this.missedPings + 1 : 0;
-      if (this.#received) this.#receivedAtMs = nowMs;
-      if (this.#drained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
-      this.#received = this.#drained = false;
+
+      // Record the progress in each direction since the last check.
+      if (this.#hasReceived) this.#receivedAtMs = nowMs;
+      if (this.#hasDrained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
+      this.#hasReceived = this.#hasDrained = false;
+
+      // Close the channel if either direction is stuck. Otherwise show a sign of life, and schedule the next check.
       if (nowMs - this.#drainedAtMs >= idleMs) {
         this.destroy(new DisconnectedError(`the other side took no data for ${idleMs} ms`));
       } else if (nowMs - this.#receivedAtMs >= idleMs && !this.#isPaused) {
@@ -202,7 +219,7 @@ export class Channel {
 
   #onPing(id: number): void {
     // The serving side is the one that checks for idleness, but sends no pings.
-    const isServing = this.#watch !== undefined && this.#pingMs === null;
+    const isServing = this.#checkTimer !== undefined && this.#pingMs === null;
     const isGranted = id === ASK_DORMANT && isServing && !this.#outbox.isBlocked;
     this.send(FrameKind.pong, isGranted ? GRANT_DORMANT : id, null, null);
     if (isGranted) this.#sleep(DORMANT_IDLE_TIMEOUTS * this.#idleMs);
@@ -210,26 +227,28 @@ export class Channel {
 
   #sleep(ms: number): void {
     if (this.#isClosed) return;
-    this.#clock.clearTimeout(this.#watch as TimerHandle);
+    this.#clock.clearTimeout(this.#checkTimer as TimerHandle);
     this.#isDormant = true;
     this.#outbox.shrink();
-    this.#watch = this.#clock.setTimeout(() => this.#wake(), ms);
+    this.#checkTimer = this.#clock.setTimeout(() => this.#wake(), ms);
   }
 
   /** Resumes the keep-alive. The immediate ping shows within one interval whether the server has died meanwhile. */
   #wake(): void {
     this.#isDormant = false;
     if (this.#isClosed) return;
-    this.#clock.clearTimeout(this.#watch as TimerHandle);
-    this.#received = false;
+    this.#clock.clearTimeout(this.#checkTimer as TimerHandle);
+    this.#hasReceived = false;
     this.#receivedAtMs = this.#drainedAtMs = this.#clock.now();
     this.watch(this.#idleMs, this.#pingMs);
     if (this.#pingMs !== null) this.#ping(this.#receivedAtMs);
   }
 
   #onPong(id: number): void {
+    // Ignore an unsolicited pong, which has the id 0, and any pong for which no ping is waiting.
     if (id === 0 || this.#pingedAtMs === 0) return;
     if (id === GRANT_DORMANT && this.#owner.isUnused === true) this.#sleep(DORMANT_PINGS * (this.#pingMs as number));
+
     const tookMs = this.#clock.now() - this.#pingedAtMs;
     this.#pingedAtMs = 0;
     this.lastPingMs = tookMs;
@@ -239,6 +258,7 @@ export class Channel {
   #isTooSlow(nowMs: number): boolean {
     if (this.#owner.hasMinReadRate !== true) return false;
     // Skip the minimum-rate check while this side has paused reading, because the delay is not the sender's fault.
+    // The frame number 0 tells the detector that no frame is incomplete.
     return this.#slowFrames.isTooSlow(this.#isPaused ? 0 : this.#decoder.unfinished, this.#decoder.pendingBytes, nowMs);
   }
 
@@ -264,16 +284,16 @@ export class Channel {
   #close(error: Error): void {
     this.#isClosed = true;
     this.#outbox.close();
-    this.#frame.set(0);
-    this.#queue.set(0);
-    if (this.#watch !== undefined) this.#clock.clearTimeout(this.#watch);
+    this.#frameCharge.set(0);
+    this.#queueCharge.set(0);
+    if (this.#checkTimer !== undefined) this.#clock.clearTimeout(this.#checkTimer);
     this.#owner.onClose(error);
   }
 
   readonly #onData = (chunk: Uint8Array): void => {
     if (this.#isClosed) return;
     if (this.#isDormant) this.#wake();
-    this.#received = true;
+    this.#hasReceived = true;
     this.missedPings = 0;
     try {
       this.#decoder.push(asBuffer(chunk), this.#onFrame);
@@ -281,32 +301,46 @@ export class Channel {
       this.destroy(error as Error);
       return;
     }
+
+    // A ping or pong in this chunk may have made the channel dormant. If the start of another frame follows it, the
+    // other side is awake again.
     if (this.#isDormant && this.#decoder.pendingBytes > 0) this.#wake();
-    if (this.#decoder.unfinished !== this.#counted || this.#decoder.heldBytes !== this.#frame.bytes) this.#countFrame();
+
+    // Update the charge if another frame is now the incomplete one, or if its buffer has changed size.
+    if (this.#decoder.unfinished !== this.#chargedFrameNumber || this.#decoder.heldBytes !== this.#frameCharge.bytes)
+      this.#updateFrameCharge();
+
+    // Backpressure: stop reading requests while too many replies are queued. `#onFlushed` resumes at half the
+    // threshold.
     if (this.#outbox.queuedBytes >= this.#pauseAtBytes && !this.#isPaused && !this.#isClosed) {
       this.#isPaused = true;
       this.#socket.pause();
     }
+
     this.#bytesSinceYield += chunk.length;
     if (this.#bytesSinceYield >= YIELD_BYTES) this.#yield();
   };
 
-  #countFrame(): void {
+  #updateFrameCharge(): void {
     if (this.#isClosed) return;
-    const { unfinished, heldBytes } = this.#decoder;
-    const isNew = unfinished !== this.#counted;
-    this.#counted = unfinished;
-    this.#frame.set(heldBytes, isNew ? this.#clock.now() : undefined);
+    const { unfinished: frameNumber, heldBytes } = this.#decoder;
+    // The age of the charge, which is part of the eviction score, starts anew with each frame.
+    const isNew = frameNumber !== this.#chargedFrameNumber;
+    this.#chargedFrameNumber = frameNumber;
+    this.#frameCharge.set(heldBytes, isNew ? this.#clock.now() : undefined);
   }
 
   /** Charges the outgoing queue to the memory budget. Bytes that the socket takes at once are never charged. */
-  #countQueue(): void {
+  #updateQueueCharge(): void {
     const { isBlocked, queuedBytes } = this.#outbox;
     const bytes = isBlocked && !this.#isClosed ? queuedBytes : 0;
-    const before = this.#queue.bytes;
+    const before = this.#queueCharge.bytes;
     if (bytes === before) return;
-    const isMoving = before === 0 || bytes < before;
-    this.#queue.set(bytes, isMoving ? this.#clock.now() : undefined);
+
+    // The age of the charge, which is part of the eviction score, starts anew if the queue was empty or has shrunk. So
+    // only a queue that makes no progress grows old.
+    const restartsAge = before === 0 || bytes < before;
+    this.#queueCharge.set(bytes, restartsAge ? this.#clock.now() : undefined);
   }
 
   /**
@@ -324,7 +358,7 @@ export class Channel {
     // A frame in the same chunk as the grant of dormancy shows that the other side is awake again.
     if (this.#isDormant) this.#wake();
     // The reassembly buffer passes to the frame's handler, so stop charging it to this channel.
-    if (this.#frame.bytes > 0) this.#countFrame();
+    if (this.#frameCharge.bytes > 0) this.#updateFrameCharge();
     if (kind === FrameKind.ping) {
       this.#onPing(id);
     } else if (kind === FrameKind.pong) {
@@ -336,19 +370,19 @@ export class Channel {
   };
 
   readonly #onDrain = (): void => {
-    this.#drained = true;
+    this.#hasDrained = true;
     this.#outbox.flush();
   };
 
   #onFlushed(): void {
-    this.#countQueue();
+    this.#updateQueueCharge();
     if (!this.#isPaused || this.#outbox.queuedBytes >= this.#pauseAtBytes / 2) return;
     this.#isPaused = false;
     this.#receivedAtMs = this.#clock.now();
     this.#socket.resume();
   }
 
-  #ended(): Error {
+  #endError(): Error {
     const pending = this.#decoder.pendingBytes;
     if (pending > 0) return new FrameError(`the connection ended ${pending} bytes into a frame`);
     return new DisconnectedError("the other side closed the connection");

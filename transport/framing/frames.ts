@@ -5,7 +5,7 @@ import { FrameError } from "../errors.js";
 
 /** The first four bytes of an HTTP response, "HTTP", read as the length of a frame. */
 const HTTP_PREFIX = 0x48_54_54_50;
-const HTTP_PORT = `this is an HTTP port, such as a node's httpPort; give the node's own port, the one in its "nodes" setting`;
+const HTTP_PORT_MESSAGE = `this is an HTTP port, such as a node's httpPort; give the node's own port, the one in its "nodes" setting`;
 
 /**
  * A frame is a 4-byte big-endian length, a 1-byte kind, a 4-byte request id and the body. The length counts the bytes
@@ -52,9 +52,11 @@ export type OnFrame = (kind: number, id: number, body: Buffer) => boolean;
 export class FrameDecoder {
   /** The largest frame length accepted. It may change between frames. */
   maxBytes: number;
+  /** The reassembly buffer. Its first `#pendingBytes` bytes are the start of the incomplete frame. */
   #partial: Buffer | null = null;
-  #used = 0;
-  #begun = 0;
+  #pendingBytes = 0;
+  /** The number of frames so far that have needed reassembly. It serves as their sequence number. */
+  #fragmentedFrames = 0;
 
   constructor(maxBytes: number) {
     this.maxBytes = maxBytes;
@@ -62,23 +64,23 @@ export class FrameDecoder {
 
   /** The bytes received of an incomplete frame. */
   get pendingBytes(): number {
-    return this.#used;
+    return this.#pendingBytes;
   }
 
   /** The size of the buffer allocated for an incomplete frame. */
   get heldBytes(): number {
-    return this.#used === 0 ? 0 : (this.#partial as Buffer).length;
+    return this.#pendingBytes === 0 ? 0 : (this.#partial as Buffer).length;
   }
 
   /** A sequence number that identifies the incomplete frame, or 0 if there is none. */
   get unfinished(): number {
-    return this.#used === 0 ? 0 : this.#begun;
+    return this.#pendingBytes === 0 ? 0 : this.#fragmentedFrames;
   }
 
   /** Decodes a chunk. @throws FrameError if a length is out of bounds; the decoder must not be used after that. */
   push(chunk: Buffer, onFrame: OnFrame): void {
     let at = 0;
-    if (this.#used > 0) {
+    if (this.#pendingBytes > 0) {
       at = this.#complete(chunk, onFrame);
       if (at < 0) return;
     }
@@ -96,40 +98,40 @@ export class FrameDecoder {
   /** Continues the incomplete frame. Returns the offset in `chunk` after that frame, or -1 if decoding stops here. */
   #complete(chunk: Buffer, onFrame: OnFrame): number {
     let at = 0;
-    if (this.#used < LENGTH_BYTES) {
-      at = Math.min(LENGTH_BYTES - this.#used, chunk.length);
+    if (this.#pendingBytes < LENGTH_BYTES) {
+      at = Math.min(LENGTH_BYTES - this.#pendingBytes, chunk.length);
       this.#keep(chunk, 0, at);
-      if (this.#used < LENGTH_BYTES) return -1;
+      if (this.#pendingBytes < LENGTH_BYTES) return -1;
     }
     const partial = this.#partial as Buffer;
     const total = LENGTH_BYTES + this.#lengthAt(partial, 0);
-    const end = Math.min(at + total - this.#used, chunk.length);
+    const end = Math.min(at + total - this.#pendingBytes, chunk.length);
     this.#keep(chunk, at, end, total);
-    if (this.#used < total) return -1;
+    if (this.#pendingBytes < total) return -1;
     const frame = this.#partial as Buffer;
-    this.#used = 0;
+    this.#pendingBytes = 0;
     if (frame.length > KEPT_PARTIAL_BYTES) this.#partial = null;
     return emit(frame, 0, total, onFrame) ? end : -1;
   }
 
   /** Appends bytes to the reassembly buffer. `total` is the frame's full size, if known. */
   #keep(chunk: Buffer, start: number, end: number, total = Infinity): void {
-    if (this.#used === 0) this.#begun++;
-    const needed = this.#used + end - start;
+    if (this.#pendingBytes === 0) this.#fragmentedFrames++;
+    const needed = this.#pendingBytes + end - start;
     if (this.#partial === null || this.#partial.length < needed) {
-      const capacity = Math.min(Math.max(needed, 2 * this.#used), total);
+      const capacity = Math.min(Math.max(needed, 2 * this.#pendingBytes), total);
       const grown = Buffer.allocUnsafeSlow(Math.max(capacity, FIRST_PARTIAL_BYTES));
-      if (this.#partial !== null) this.#partial.copy(grown, 0, 0, this.#used);
+      if (this.#partial !== null) this.#partial.copy(grown, 0, 0, this.#pendingBytes);
       this.#partial = grown;
     }
-    chunk.copy(this.#partial, this.#used, start, end);
-    this.#used = needed;
+    chunk.copy(this.#partial, this.#pendingBytes, start, end);
+    this.#pendingBytes = needed;
   }
 
   #lengthAt(bytes: Buffer, at: number): number {
     const length = bytes.readUInt32BE(at);
     if (length < HEAD_BYTES || length > this.maxBytes) {
-      if (length === HTTP_PREFIX) throw new FrameError(HTTP_PORT);
+      if (length === HTTP_PREFIX) throw new FrameError(HTTP_PORT_MESSAGE);
       throw new FrameError(`a frame claims ${length} bytes; ${HEAD_BYTES} to ${this.maxBytes} are allowed here`);
     }
     return length;

@@ -47,20 +47,25 @@ export class Outbox {
     return this.#bytes + this.#socket.writableLength;
   }
 
-  /** Queues a frame. The caller must not modify `head` or `payload` afterwards. */
-  add(kind: number, id: number, head: Uint8Array | null, payload: Uint8Array | null): void {
+  /**
+   * Queues a frame whose body is `bodyStart` followed by `payload`. Only a request has a `bodyStart`: its method name.
+   * The caller must not modify either array afterwards.
+   */
+  add(kind: number, id: number, bodyStart: Uint8Array | null, payload: Uint8Array | null): void {
     if (this.#isClosed) return;
-    const headLength = head === null ? 0 : head.length;
+    const bodyStartLength = bodyStart === null ? 0 : bodyStart.length;
     const payloadLength = payload === null ? 0 : payload.length;
     const isLarge = payloadLength > LARGE_BYTES;
-    const slabBytes = PREFIX_BYTES + headLength + (isLarge ? 0 : payloadLength);
+    const slabBytes = PREFIX_BYTES + bodyStartLength + (isLarge ? 0 : payloadLength);
+
+    // Write the length, the kind and the id, and then as much of the body as is copied.
     const slab = this.#reserve(slabBytes);
-    let at = slab.writeUInt32BE(HEAD_BYTES + headLength + payloadLength, this.#slabEnd);
+    let at = slab.writeUInt32BE(HEAD_BYTES + bodyStartLength + payloadLength, this.#slabEnd);
     slab[at++] = kind;
     at = slab.writeUInt32BE(id, at);
-    if (head !== null) {
-      slab.set(head, at);
-      at += headLength;
+    if (bodyStart !== null) {
+      slab.set(bodyStart, at);
+      at += bodyStartLength;
     }
     if (payload !== null && !isLarge) {
       slab.set(payload, at);
@@ -68,6 +73,7 @@ export class Outbox {
     }
     this.#slabEnd = at;
     this.#bytes += slabBytes;
+
     if (payload !== null && isLarge) this.#addLarge(payload);
     this.#schedule();
   }
@@ -123,6 +129,7 @@ export class Outbox {
     this.isBlocked = false;
     if (this.#isClosed) return;
     this.#finishChunk();
+
     const chunks = this.#chunks;
     const socket = this.#socket;
     let bytes = 0;
@@ -139,6 +146,7 @@ export class Outbox {
       this.#bytes -= bytes;
       this.isBlocked = socket.writableNeedDrain;
     }
+
     if (this.#written === chunks.length) {
       this.#chunks = [];
       this.#written = 0;

@@ -1,9 +1,10 @@
 // The one limit on the client connections of a node, whichever port they use, and the choice of the connection that
 // gives way.
 //
-// At the limit, a new client replaces the connection that has been idle for longest, on a port whose clients reconnect
-// on demand. Otherwise max-min fairness applies: it replaces the newest connection of the user that has the most on one
-// port. Operators have a reserve on top of the limit. Connections between nodes do not count.
+// At the limit, a new client replaces the connection that has been idle for longest, among those whose clients
+// reconnect on demand. If there is none, max-min fairness applies: it replaces the newest connection of the holder that
+// has the most. A holder is the name under which a port counts a connection, usually its user. Operators have a reserve
+// on top of the limit. Connections between nodes do not count.
 
 import { getOrMake } from "../../runtime/index.js";
 
@@ -11,8 +12,8 @@ export interface CountedConnection {
   /** Closes the connection, because another one needs its place. */
   evict(): void;
   /**
-   * Returns the time since which closing it would lose nothing, or Infinity. Only clients that reconnect on demand have
-   * this.
+   * Returns the time at which the connection became idle, so that closing it would lose nothing, or Infinity if it is
+   * in use. Only a connection whose client reconnects on demand has this method.
    */
   unusedSinceMs?(): number;
 }
@@ -100,10 +101,12 @@ export class ConnectionBudget {
         this.#inReserve.add(connection);
         return true;
       }
-      const victim = this.#longestUnused() ?? this.#preemptedBy(holder);
+
+      const victim = this.#longestUnused() ?? this.#fairVictimFor(holder);
       if (victim === undefined) return false;
       this.#evict(victim);
     }
+
     this.#unauthenticated.delete(connection);
     this.#clients.add(connection, holder);
     if (connection.unusedSinceMs !== undefined) this.#replaceable.add(connection);
@@ -145,7 +148,11 @@ export class ConnectionBudget {
     return found;
   }
 
-  #preemptedBy(holder: string): CountedConnection | undefined {
+  /**
+   * Returns the newest connection of the holder that has the most, if that holder has at least two more than `holder`.
+   * With a lead of only one, the two holders would merely swap places.
+   */
+  #fairVictimFor(holder: string): CountedConnection | undefined {
     const largest = this.#clients.largest();
     return largest.size > this.#clients.countOf(holder) + 1 ? [...largest].at(-1) : undefined;
   }

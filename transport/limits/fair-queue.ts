@@ -1,5 +1,12 @@
 // Keeps one busy client from starving the others on a node. Every request of a client passes this queue before its
 // handler runs (requests.ts); requests from other nodes bypass it. `FairQueue`, below, describes the algorithm.
+//
+//   flow           one connection of a user
+//   cost           an estimate of a request's work, in bytes
+//   load           the total cost of the requests in progress
+//   window         the load above which further requests are queued
+//   demand         the peak cost of a flow's requests, in progress and queued, in a sample interval
+//   virtual time   the cost that a user or flow has had admitted from the queue; the lowest goes next
 
 import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js";
 
@@ -18,6 +25,7 @@ const MAX_WINDOW = 64 << 20;
 const SAMPLE_INTERVAL_MS = 250;
 /** A connection with little demand still counts as active for this many sample intervals after its last request. */
 const MAX_IDLE_SAMPLES = 8;
+/** The highest demand that counts as little. */
 const LIGHT_DEMAND = MIN_WINDOW / 4;
 /**
  * A request stops counting as load after between this many and twice this many sample intervals in progress. By then it
@@ -45,11 +53,11 @@ class Load {
     this.#young += cost;
   }
 
-  /** Subtracts a request's cost. `age` is the number of `nextGeneration` calls since it was added. */
-  remove(cost: number, age: number): void {
-    if (age === 0) {
+  /** Subtracts the cost of a request that was added `generationsAgo`. After two generations, it is already gone. */
+  remove(cost: number, generationsAgo: number): void {
+    if (generationsAgo === 0) {
       this.#young -= cost;
-    } else if (age === 1) {
+    } else if (generationsAgo === 1) {
       this.#old -= cost;
     }
   }
@@ -63,11 +71,12 @@ class Load {
 /** A client request as the fair queue sees it. */
 export interface QueuedRequest {
   readonly bytes: number;
-  /**
-   * Set by `FairQueue`: the request's cost, and the generation in which it was admitted (`age`), so that a long-running
-   * request stops counting as load.
-   */
+  /** Set by `FairQueue`: the request's cost. */
   cost: number;
+  /**
+   * Set by `FairQueue`: the number of the `Load` generation in which the request was admitted, and not a duration. It
+   * is -Infinity once the request is parked.
+   */
   age: number;
   /** Set by the caller if the request is queued, and called when it is admitted. It must not throw. */
   begin: (() => void) | null;
@@ -80,8 +89,11 @@ class User {
   readonly flows = new Set<Flow>();
   /** The total cost of the user's requests that were admitted from the queue. The user with the lowest goes next. */
   virtualTime = 0;
-  /** The fair-queuing virtual time of this user's most recently served connection. */
+  /**
+   * The virtual time of this user's most recently served flow. A flow that begins to wait starts no lower than this.
+   */
   dispatchedTime = 0;
+  /** The number of this user's flows that have queued requests. */
   waiting = 0;
   /** The number of this user's connections that have had requests recently. */
   active = 1;
@@ -129,22 +141,23 @@ export class FairQueue {
   readonly #roundTripMs: () => number;
   readonly #users = new Map<string, User>();
   readonly #load = new Load();
-  readonly #waiting = new Set<Flow>();
+  readonly #backloggedFlows = new Set<Flow>();
   #window = MAX_WINDOW;
   /** The number of users that have had requests recently. */
-  #active = 1;
+  #activeUsers = 1;
   /** The load at which the admission window is resized at once, instead of at the next periodic sample. */
   #resizeAt = MIN_WINDOW;
   #samples = 0;
   /** The number of the current generation of `Load`. */
-  #age = 0;
+  #generation = 0;
   /** The virtual time of the most recently dispatched user. */
-  #dispatchedTime = 0;
+  #lastUserVirtualTime = 0;
   /** The cost of the requests completed since the last sample. */
-  #done = 0;
+  #completedCost = 0;
+  /** The cost completed per millisecond in the last sample interval. */
   #throughput = 0;
   #isDispatching = false;
-  #timer: TimerHandle | undefined;
+  #sampleTimer: TimerHandle | undefined;
   #dispatchTimer: TimerHandle | undefined;
 
   /** `roundTripMs` returns the round-trip time to enough other nodes for a majority. */
@@ -174,9 +187,10 @@ export class FairQueue {
   tryAdmit(flow: Flow, request: QueuedRequest): boolean {
     request.cost = REQUEST_COST + request.bytes + flow.hiddenCost;
     if (flow.queue.length === 0 && (this.#load.cost < this.#window || this.#isWithinShare(flow, request))) {
-      this.#add(flow, request);
+      this.#addLoad(flow, request);
       return true;
     }
+
     if (flow.queue.length === 0) this.#beginWait(flow);
     flow.queue.push(request);
     flow.queuedCost += request.cost;
@@ -184,51 +198,61 @@ export class FairQueue {
     return false;
   }
 
-  /** Records that an admitted request will reply asynchronously. Requests that reply at once delay no other request. */
+  /**
+   * Records that an admitted request stays in progress, because it will reply asynchronously. Only then does it count
+   * towards its flow's demand: a request that replies at once delays no other request.
+   */
   markAsync(flow: Flow): void {
     const isNew = flow.demand === 0 && flow.peak === 0;
     this.#updatePeak(flow);
+
+    // Do not wait for the next sample if the load has doubled, or if a new flow, which may be a light one, meets a high
+    // load.
     const { cost } = this.#load;
     if (cost >= this.#resizeAt || (isNew && cost > MIN_WINDOW)) this.#resizeWindow();
-    this.#timer ??= this.#clock.setTimeout(this.#onTimer, SAMPLE_INTERVAL_MS);
+    this.#sampleTimer ??= this.#clock.setTimeout(this.#onSampleTimer, SAMPLE_INTERVAL_MS);
   }
 
   /** Stops counting a request as load, because from now on it only waits for an event, as a long poll does. */
   park(flow: Flow, request: QueuedRequest): void {
-    this.#remove(flow, request);
+    this.#removeLoad(flow, request);
     // This keeps `end` from subtracting the request's cost a second time.
     request.age = -Infinity;
-    if (this.#waiting.size > 0) this.#dispatch(flow);
+    if (this.#backloggedFlows.size > 0) this.#dispatch(flow);
   }
 
   /** Completes a request, given the size of its reply and the number of values in its arguments. */
   end(flow: Flow, request: QueuedRequest, replyBytes: number, values: number): void {
-    this.#remove(flow, request);
-    this.#done += request.cost;
+    this.#removeLoad(flow, request);
+    this.#completedCost += request.cost;
     // Round to an integer: with fractional costs, the load would never return to exactly 0.
     flow.hiddenCost += Math.round((replyBytes + values * VALUE_COST - flow.hiddenCost) * SMOOTHING_FACTOR);
-    if (this.#waiting.size > 0) this.#dispatch(flow);
+    if (this.#backloggedFlows.size > 0) this.#dispatch(flow);
   }
 
   /** Cancels the timers. */
   close(): void {
-    for (const timer of [this.#timer, this.#dispatchTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    for (const timer of [this.#sampleTimer, this.#dispatchTimer])
+      if (timer !== undefined) this.#clock.clearTimeout(timer);
   }
 
-  #add(flow: Flow, request: QueuedRequest): void {
-    request.age = this.#age;
+  #addLoad(flow: Flow, request: QueuedRequest): void {
+    request.age = this.#generation;
     this.#load.add(request.cost);
     flow.user.load.add(request.cost);
     flow.load.add(request.cost);
   }
 
-  #remove(flow: Flow, { cost, age }: QueuedRequest): void {
-    for (const load of [this.#load, flow.user.load, flow.load]) load.remove(cost, this.#age - age);
+  #removeLoad(flow: Flow, { cost, age }: QueuedRequest): void {
+    for (const load of [this.#load, flow.user.load, flow.load]) load.remove(cost, this.#generation - age);
   }
 
-  /** Whether the request fits in its connection's fair share of the minimum admission window. */
+  /**
+   * Whether the request fits in its flow's fair share. That share is `MIN_WINDOW`, divided by the number of active
+   * users and then by the number of this user's active flows. The test multiplies instead of dividing.
+   */
   #isWithinShare({ user, load }: Flow, { cost }: QueuedRequest): boolean {
-    return (load.cost + cost) * this.#active * user.active <= MIN_WINDOW;
+    return (load.cost + cost) * this.#activeUsers * user.active <= MIN_WINDOW;
   }
 
   #updatePeak(flow: Flow): void {
@@ -240,31 +264,35 @@ export class FairQueue {
   /** Marks a flow as backlogged. An idle flow earns no credit: its virtual time advances to the current one. */
   #beginWait(flow: Flow): void {
     const { user } = flow;
-    if (user.waiting++ === 0) user.virtualTime = Math.max(user.virtualTime, this.#dispatchedTime);
+    if (user.waiting++ === 0) user.virtualTime = Math.max(user.virtualTime, this.#lastUserVirtualTime);
     flow.virtualTime = Math.max(flow.virtualTime, user.dispatchedTime);
-    this.#waiting.add(flow);
+    this.#backloggedFlows.add(flow);
   }
 
   #endWait(flow: Flow): void {
-    if (this.#waiting.delete(flow)) flow.user.waiting--;
+    if (this.#backloggedFlows.delete(flow)) flow.user.waiting--;
     flow.queuedCost = 0;
   }
 
-  /** Admits queued requests while there is capacity. `last` is the flow that has just freed some. */
-  #dispatch(last: Flow | null): void {
+  /** Admits queued requests while there is capacity. `freedFlow` is the flow that has just freed some, if any. */
+  #dispatch(freedFlow: Flow | null): void {
     // An admitted request may complete synchronously and re-enter this method.
     if (this.#isDispatching) return;
     this.#isDispatching = true;
+
     const startMs = this.#clock.now();
-    while (this.#waiting.size > 0) {
-      const own = last?.queue[0];
-      if (own !== undefined && this.#isWithinShare(last as Flow, own)) {
-        this.#begin(last as Flow);
+    while (this.#backloggedFlows.size > 0) {
+      // A flow may always use its fair share, so the flow that has freed capacity goes first, even if the window is
+      // full.
+      const itsNext = freedFlow?.queue[0];
+      if (itsNext !== undefined && this.#isWithinShare(freedFlow as Flow, itsNext)) {
+        this.#admitFirstOf(freedFlow as Flow);
       } else if (this.#load.cost < this.#window) {
-        this.#begin(this.#next());
+        this.#admitFirstOf(this.#takeTurn());
       } else {
         break;
       }
+
       if (this.#clock.now() - startMs < DISPATCH_SLICE_MS) continue;
       this.#dispatchTimer ??= this.#clock.setTimeout(this.#onDispatchTimer, 0);
       break;
@@ -277,9 +305,13 @@ export class FairQueue {
     this.#dispatch(null);
   };
 
-  #next(): Flow {
+  /**
+   * Returns the backlogged flow whose turn it is: that of the user with the lowest virtual time, and among that user's
+   * flows the one with the lowest. It records both times, as the starting point for those that begin to wait later.
+   */
+  #takeTurn(): Flow {
     let next: Flow | null = null;
-    for (const flow of this.#waiting) {
+    for (const flow of this.#backloggedFlows) {
       const { user, virtualTime } = flow;
       if (
         next === null ||
@@ -289,44 +321,47 @@ export class FairQueue {
         next = flow;
       }
     }
+
     const { user, virtualTime } = next as Flow;
-    this.#dispatchedTime = user.virtualTime;
+    this.#lastUserVirtualTime = user.virtualTime;
     user.dispatchedTime = virtualTime;
     return next as Flow;
   }
 
-  #begin(flow: Flow): void {
+  #admitFirstOf(flow: Flow): void {
     const request = flow.queue.shift() as QueuedRequest;
     flow.queuedCost -= request.cost;
     flow.virtualTime += request.cost;
     flow.user.virtualTime += request.cost;
     if (flow.queue.length === 0) this.#endWait(flow);
-    this.#add(flow, request);
+    this.#addLoad(flow, request);
     request.begin?.();
   }
 
   // ---- the window ---------------------------------------------------------------------------------------------------
 
-  readonly #onTimer = (): void => {
-    this.#timer = undefined;
-    this.#throughput = this.#done / SAMPLE_INTERVAL_MS;
-    this.#done = 0;
-    const isOld = ++this.#samples % STALE_SAMPLES === 0;
-    if (isOld) {
-      this.#age++;
+  readonly #onSampleTimer = (): void => {
+    this.#sampleTimer = undefined;
+    this.#throughput = this.#completedCost / SAMPLE_INTERVAL_MS;
+    this.#completedCost = 0;
+
+    const startsGeneration = ++this.#samples % STALE_SAMPLES === 0;
+    if (startsGeneration) {
+      this.#generation++;
       this.#load.nextGeneration();
     }
     let hasDemand = false;
     for (const user of this.#users.values()) {
-      if (isOld) user.load.nextGeneration();
+      if (startsGeneration) user.load.nextGeneration();
       for (const flow of user.flows) {
-        if (isOld) flow.load.nextGeneration();
+        if (startsGeneration) flow.load.nextGeneration();
         sampleDemand(flow);
         hasDemand ||= flow.demand > 0;
       }
     }
+
     this.#resizeWindow();
-    if (hasDemand) this.#timer = this.#clock.setTimeout(this.#onTimer, SAMPLE_INTERVAL_MS);
+    if (hasDemand) this.#sampleTimer = this.#clock.setTimeout(this.#onSampleTimer, SAMPLE_INTERVAL_MS);
     this.#dispatch(null);
   };
 
@@ -335,8 +370,8 @@ export class FairQueue {
    * lightest one.
    */
   #resizeWindow(): void {
-    let active = 0;
-    let total = 0;
+    let activeUsers = 0;
+    let totalDemand = 0;
     let minUserDemand = Infinity;
     for (const user of this.#users.values()) {
       user.active = 0;
@@ -345,21 +380,34 @@ export class FairQueue {
         const flowDemand = Math.max(demand, peak);
         if (flowDemand === 0) continue;
         user.active++;
-        total += flowDemand;
+        totalDemand += flowDemand;
         minFlowDemand = Math.min(minFlowDemand, flowDemand);
       }
       if (user.active === 0) continue;
-      active++;
+      activeUsers++;
+      // A user's demand is reckoned as if each of its flows sent as little as its lightest one.
       minUserDemand = Math.min(minUserDemand, user.active * minFlowDemand);
     }
-    const fairLoad = active * minUserDemand;
+
+    const fairLoad = activeUsers * minUserDemand;
+    // The allowance for work in transit between the nodes is twice the bandwidth-delay product.
     const inTransit = 2 * this.#throughput * this.#roundTripMs();
-    this.#active = active;
-    this.#window = active === 0 || 2 * fairLoad >= total ? MAX_WINDOW : Math.max(MIN_WINDOW + inTransit, fairLoad);
+    this.#activeUsers = activeUsers;
+
+    // If the fair load is at least half of the total demand, all clients are about equally heavy. None needs protection
+    // then, so the window opens fully.
+    this.#window =
+      activeUsers === 0 || 2 * fairLoad >= totalDemand ? MAX_WINDOW : Math.max(MIN_WINDOW + inTransit, fairLoad);
+
+    // Resize again as soon as the load has doubled.
     this.#resizeAt = Math.max(MIN_WINDOW, 2 * this.#load.cost);
   }
 }
 
+/**
+ * Ends a flow's sample interval. A light flow keeps its demand through a few idle intervals, so that the window stays
+ * small between its occasional requests. A heavy flow needs no such protection, and is inactive as soon as it is idle.
+ */
 function sampleDemand(flow: Flow): void {
   const { peak } = flow;
   if (peak > 0) {

@@ -36,14 +36,14 @@ export const transportLimits = {
    */
   maxBufferedBytes: size(256 << 20),
   /**
-   * Maximum connections to a server, from nodes and clients together. By default, a node follows its setting of this
-   * name.
+   * Maximum connections to a server, from nodes and clients together. If neither this nor `maxClientConnections` is
+   * set, a node derives both from its own top-level setting `maxConnections`.
    */
   maxConnections: limit(1024),
   /**
    * Maximum connections that have not finished their handshake. At this limit, or at `maxConnections`, the server
-   * closes the oldest such connection from the host that has the most. By default, a node first uses the room that no
-   * client needs.
+   * closes the oldest such connection from the host that has the most. If this is not set, a node allows more
+   * handshakes for as long as it is below its limit on client connections.
    */
   maxHandshakes: limit(128),
   /**
@@ -69,7 +69,7 @@ export const transportLimits = {
    * A call resolves to null if no reply arrives within this time. It exceeds the Clerk's longest attempt timeout (16
    * s).
    */
-  rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "<ms>", "", "patienceMs"),
+  rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "<ms>", /* help */ "", /* deprecatedName */ "patienceMs"),
   /**
    * The interval between keep-alive pings. A client's connection that has had no call for `idleMs` pings 20 times less
    * often.
@@ -113,24 +113,31 @@ export function resolveLimits(given?: Partial<TransportLimits>): TransportLimits
 /** Returns the memory budget of a node with these limits and this heap. */
 export function memoryFor(given: Partial<TransportLimits> | undefined, heapBytes = Infinity): Memory {
   const { maxBufferedBytes, maxQueuedBytes } = resolveLimits(given);
-  // Some of what the budget counts lies in the heap, such as the events for slow watchers.
-  const fitting = Math.min(maxBufferedBytes, Math.max(Math.floor(heapBytes / 2), 2 * maxQueuedBytes));
-  return new Memory(given?.maxBufferedBytes ?? fitting, heapBytes);
+  // Some of what the budget counts lies in the heap, such as the events for slow watchers. So the default is lowered to
+  // half of a small heap, but not below the size of two full send queues.
+  const defaultBytes = Math.min(maxBufferedBytes, Math.max(Math.floor(heapBytes / 2), 2 * maxQueuedBytes));
+  return new Memory(given?.maxBufferedBytes ?? defaultBytes, heapBytes);
 }
 
 export interface PortLimits extends Pick<TransportLimits, "maxConnections" | "maxHandshakes"> {
+  /** Counts the port's client connections. */
   readonly budget: ConnectionBudget;
-  /** The budget whose free room takes the handshakes beyond `maxHandshakes`, unless the program has set that limit. */
+  /**
+   * If set, handshakes beyond `maxHandshakes` may go on while this budget has unused room for clients. It is undefined
+   * if the program has set `maxHandshakes`, or if the port has a budget of its own.
+   */
   readonly handshakeOverflow?: ConnectionBudget | undefined;
 }
 
 /**
- * Returns the connection limits of a server. It has a budget of its own if none is `shared`, or if `given` sets such a
- * limit.
+ * Returns the connection limits of a server's port. The port uses the `shared` budget of the node's ports, if there is
+ * one and `given` sets neither `maxConnections` nor `maxClientConnections`. Otherwise it gets a budget of its own.
  */
 export function portLimitsOf(given: Partial<TransportLimits> | undefined, shared?: ConnectionBudget): PortLimits {
   const { maxConnections, maxClientConnections, maxHandshakes } = resolveLimits(given);
   const forNodes = maxConnections - maxClientConnections;
+
+  // The `??` yields undefined only if neither limit is given.
   if (shared !== undefined && (given?.maxConnections ?? given?.maxClientConnections) === undefined) {
     const { clients, reserve } = shared.limits;
     const handshakes = given?.maxHandshakes ?? shared.limits.handshakes;
@@ -141,6 +148,8 @@ export function portLimitsOf(given: Partial<TransportLimits> | undefined, shared
       handshakeOverflow: given?.maxHandshakes === undefined ? shared : undefined,
     };
   }
+
+  // Operators may use a quarter of the connections that are kept from clients. The rest stays free for the nodes.
   const budget = new ConnectionBudget({
     clients: maxClientConnections,
     setBy: "limits.maxClientConnections",
@@ -150,6 +159,7 @@ export function portLimitsOf(given: Partial<TransportLimits> | undefined, shared
   return { budget, maxConnections, maxHandshakes };
 }
 
+/** Pairs of limits of which the first must not exceed the second. */
 const ORDERED = [
   ["maxClientFrameBytes", "maxFrameBytes"],
   ["maxFrameBytes", "maxQueuedBytes"],

@@ -1,10 +1,15 @@
 // Limits the memory that callers can take from a node, on kvraft's own port and the etcd port together. A holder is the
 // user or host to which memory is charged. A parked call is one that only waits for an event, such as a long poll.
 //
-// Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards, and an excess is evicted from
-// the user that holds the most. The objects of a call lie in the heap and cannot be evicted, so they are reserved
-// before they are made, from limits that follow the heap's size and have a share for each user
-// (runtime/scheduling/shares.ts).
+// There are two kinds of memory:
+// - Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards (`Held`). If the total
+//   exceeds the limit, the server closes a connection of the user that holds the most.
+// - The objects of a call lie in the heap and cannot be evicted, so they are reserved before they are made
+//   (`Reservation`). Each open call pays a fixed charge to the pool `calls`. A large request or response also reserves
+//   its size in the pool `requests` or `responses`, and waits if that pool is full.
+//
+// Each pool is a `Shares` (runtime/scheduling/shares.ts): a weighted semaphore with some extra room beyond its limit
+// for holders that hold little, so that one user cannot lock the others out.
 
 import { Shares } from "../../runtime/index.js";
 
@@ -23,19 +28,24 @@ const LIGHT_FRACTION = 1 / 256;
  */
 const MAX_PARKED_FRACTION = 7 / 8;
 /**
- * The fixed charge for a call covers a request or response of this size, so that a keep-alive never waits for memory.
+ * A request or response up to this size reserves nothing, because the fixed charge of its call covers it. So a small
+ * message, such as the renewal of a lease, never waits for memory.
  */
 export const COVERED_BYTES = 1024;
 
 /**
- * Returns the name under which a caller's use of the shared limits is counted: its user, or its host if it has none.
- * `user` is undefined before a login, and "" in a cluster without users and for the nodes' secret. `address` may have a
- * port.
+ * Returns the name under which a caller's use of the shared limits is counted. `address` may have a port.
+ * - A named user counts under its name.
+ * - A caller that has not logged in yet (`user` is undefined) counts as "stranger HOST".
+ * - A caller that has logged in without a name (`user` is "") counts as "client HOST". That happens in a cluster
+ *   without users, and with the nodes' secret.
  */
 export function holderOf(user: string | undefined, address = ""): string {
   if (user !== undefined && user !== "") return user;
+
+  // Take the host from "[IPv6]:port" or "host:port", which may be followed by more text, such as " via node 2".
   const [, bracketed, plain] = /^(?:\[(.*)\]|([^:]*)):\d+(?: |$)/.exec(address) ?? [];
-  // A user's name has no space.
+  // A user's name has no space, so these names cannot collide with one.
   return `${user === undefined ? "stranger" : "client"} ${bracketed ?? plain ?? address}`;
 }
 
@@ -47,8 +57,8 @@ export class Memory {
   /** Called when `bytes` grows beyond `maxBytes`. It may free memory by closing connections. */
   onFull: () => void = () => {};
   /**
-   * The fixed heap bytes of open calls, streams and long polls, and all bytes of parked calls: those that may wait
-   * indefinitely.
+   * The heap that may stay in use indefinitely: the fixed charge of each open call, stream and long poll, and the
+   * reservations that parked calls have moved here.
    */
   readonly calls: Shares;
   /** The heap bytes of decoded requests. */
@@ -69,7 +79,9 @@ export class Memory {
   }
 
   /**
-   * Whether a caller may add `bytes`. One that holds little always may, and the excess is then evicted from another.
+   * Whether a caller may add `bytes` to the buffers. If they are full, a light caller still may, and the server then
+   * evicts another caller. Buffers are not counted per holder, so a caller is judged by the heap of its decoded
+   * requests.
    */
   hasRoom(holder: string, bytes: number): boolean {
     if (this.bytes + bytes <= this.maxBytes) return true;
@@ -89,7 +101,8 @@ export class Reservation {
   bytes = 0;
   readonly #shares: Shares;
   readonly #holder: string;
-  #endWait: (() => void) | undefined;
+  /** Cancels the wait for memory. It is undefined unless the reservation is waiting. */
+  #cancelWait: (() => void) | undefined;
   /** Gives back what `park` has moved. */
   #unpark: (() => void) | undefined;
 
@@ -99,22 +112,27 @@ export class Reservation {
   }
 
   get isWaiting(): boolean {
-    return this.#endWait !== undefined;
+    return this.#cancelWait !== undefined;
   }
 
-  /** Whether a caller that holds less is waiting for this memory. */
+  /**
+   * Whether this reservation is in the way of another holder, who holds less and is waiting for room in the same pool.
+   */
   get isWanted(): boolean {
     return this.bytes > 0 && this.#shares.isCrowdingOut(this.#holder);
   }
 
-  /** Whether another call of the same caller is waiting for this memory. */
+  /**
+   * Whether this reservation is in the way of its own holder, who has another call waiting for room in the same pool.
+   */
   get isWantedByHolder(): boolean {
     return this.bytes > 0 && this.#shares.isWaiting(this.#holder);
   }
 
   /**
-   * Moves the bytes to the memory for calls, until the next resize. Callers wait for requests and responses in FIFO
-   * order, so a call that keeps them indefinitely would block all later ones. Check `Memory.canPark` first.
+   * Moves the reserved bytes to the pool `calls`, until the next resize. A holder's calls wait in FIFO order for room
+   * in `requests` and `responses`, so a parked call that kept its bytes there could block all later ones indefinitely.
+   * Check `Memory.canPark` first.
    */
   park({ calls }: Memory): void {
     const { bytes } = this;
@@ -152,15 +170,19 @@ export class Reservation {
     const charge = this.#chargeOf(bytes);
     const held = this.bytes;
     this.bytes = 0;
-    this.#endWait = this.#shares.wait(this.#holder, charge, () => {
-      this.#endWait = undefined;
+    this.#cancelWait = this.#shares.wait(this.#holder, charge, () => {
+      this.#cancelWait = undefined;
       this.bytes = charge;
       onReserved();
     });
     if (held > 0) this.#shares.change(this.#holder, -held);
   }
 
-  /** Empties the reservation without giving its bytes back, which the caller must do. Returns them. */
+  /**
+   * Empties the reservation and returns its size, but leaves the bytes taken from the pool. The code that calls this
+   * accounts for them from now on, and must give them back. The etcd port does so for a request that joins a stream's
+   * backlog.
+   */
   handOver(): number {
     const { bytes } = this;
     this.bytes = 0;
@@ -169,8 +191,8 @@ export class Reservation {
 
   /** Gives the memory back, or cancels the wait for it. */
   release(): void {
-    this.#endWait?.();
-    this.#endWait = undefined;
+    this.#cancelWait?.();
+    this.#cancelWait = undefined;
     this.resize(0);
   }
 
@@ -184,7 +206,9 @@ export class Reservation {
 }
 
 /**
- * One buffer's charge against the memory budget, with its age: an incomplete frame, or a queue that is not draining.
+ * The bytes that one buffer holds, such as an incomplete frame or a queue that is not draining. It keeps them charged
+ * to the memory budget, and tracks their age, so that the server can evict the client that has held the most for
+ * longest.
  */
 export class Held {
   bytes = 0;
