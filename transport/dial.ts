@@ -296,8 +296,9 @@ export class Dial implements ChannelOwner {
     // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one. The argument
     // of `secretMismatch` says whether the server is the side that has the secret.
     const callerHasSecret = credential.proving !== "none";
-    if ((challenge.proving === "secret") !== callerHasSecret)
+    if ((challenge.proving === "secret") !== callerHasSecret) {
       throw new RefusedError("auth", secretMismatch(!callerHasSecret));
+    }
 
     const { nodeId, instanceId = null, clusterIdentity = null } = challenge;
     this.#called = { nodeId, instanceId, clusterIdentity };

@@ -307,8 +307,9 @@ export class Channel {
     if (this.#isDormant && this.#decoder.pendingBytes > 0) this.#wake();
 
     // Update the charge if another frame is now the incomplete one, or if its buffer has changed size.
-    if (this.#decoder.unfinished !== this.#chargedFrameNumber || this.#decoder.heldBytes !== this.#frameCharge.bytes)
+    if (this.#decoder.unfinished !== this.#chargedFrameNumber || this.#decoder.heldBytes !== this.#frameCharge.bytes) {
       this.#updateFrameCharge();
+    }
 
     // Backpressure: stop reading requests while too many replies are queued. `#onFlushed` resumes at half the
     // threshold.

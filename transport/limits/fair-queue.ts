@@ -232,8 +232,9 @@ export class FairQueue {
 
   /** Cancels the timers. */
   close(): void {
-    for (const timer of [this.#sampleTimer, this.#dispatchTimer])
+    for (const timer of [this.#sampleTimer, this.#dispatchTimer]) {
       if (timer !== undefined) this.#clock.clearTimeout(timer);
+    }
   }
 
   #addLoad(flow: Flow, request: QueuedRequest): void {
