@@ -1,6 +1,5 @@
 // The interface of the storage on disk, which `openStorage` returns. It extends the `Storage` that a consensus engine
-// writes to (types.ts) with health, statistics and maintenance for the node. storage.ts implements it. The
-// witness, which the node keeps for it, is explained in recovery/witness.ts.
+// writes to (types.ts) with health, statistics and maintenance for the node. storage.ts implements it.
 
 import { Internal } from "../runtime/index.js";
 import type { CorruptLogError, DiskFailedError, DiskFullError } from "./errors.js";
@@ -27,12 +26,11 @@ export interface StorageStats {
   readonly snapshotBytes: number;
   /** Whether a newer snapshot is queued or being written. */
   readonly isSavingSnapshot: boolean;
-  /**
-   * The number of WAL syncs so far. `writes` counts the writes that they made durable, and `largestGroup` is the most
-   * writes that one sync covered.
-   */
+  /** The number of WAL syncs so far. */
   readonly syncs: number;
+  /** The number of writes that those syncs made durable. */
   readonly writes: number;
+  /** The most writes that one sync covered. */
   readonly largestGroup: number;
   readonly lastSyncMs: number;
   readonly slowestSyncMs: number;
@@ -41,11 +39,9 @@ export interface StorageStats {
   readonly busyBytes: number;
   /** The age of the oldest pending write, which reveals a hung disk. */
   readonly oldestWaitMs: number;
-  /**
-   * The damaged files that are still in use, and all that were found since the storage was opened. Release 0.2.0 omits
-   * both.
-   */
+  /** The number of damaged files that are still in use. Release 0.2.0 does not report it. */
   readonly damagedFiles?: number;
+  /** The number of damaged files that were found since the storage was opened. Release 0.2.0 does not report it. */
   readonly damagedFilesFound?: number;
 }
 
@@ -70,8 +66,8 @@ export interface RecoveryReport {
 
 /**
  * Storage on a disk, with group commit: a write completes when it is durable, and waiting writes share one sync. A
- * write with a local snapshot (not `isForeign`) completes with the log. The snapshot is saved in the background, and
- * after a crash before that the log still holds its entries.
+ * write with a local snapshot (not `isForeign`) completes with the log. The snapshot is saved in the background. If a
+ * crash comes first, the log still holds the entries that the snapshot covers.
  *
  * After a disk failure, all pending and later writes fail with the same DiskFailedError. A full disk fails no write:
  * pending writes resume when there is space.
@@ -85,19 +81,26 @@ export interface DurableStorage extends Storage, AsyncDisposable {
    * that rejects.
    */
   scrub?(pace: (bytes: number) => Promise<void>): Promise<void>;
-  /** @internal Treats all present files as damaged, because the state that they hold has turned out wrong. */
+  /**
+   * @internal Marks all present files as damaged, so that they are moved aside once they are replaced. The node calls
+   * it when this replica has diverged from the others: the files are readable, but hold a wrong state.
+   */
   condemn?(): void;
-  /** @internal Closes the active segment soon, even without a write, so that the next snapshot frees all of the log. */
+  /**
+   * @internal Prepares to shrink the log when the disk is short of space. It requests a rotation to a new segment, even
+   * without a write, because a snapshot can free only closed segments. The caller then waits until `closedIndex` is not
+   * null, and takes a snapshot that reaches that index.
+   */
   shrink?(): void;
   /** @internal Closes each segment once it has this size, if that is below `segmentBytes`. */
   limitSegments?(bytes: number): void;
-  /** @internal Whether there is a snapshot that has failed no read. It counts even after `condemn`. */
+  /** @internal Whether a snapshot exists in which no read has found damage. `condemn` does not change the answer. */
   readonly hasIntactSnapshot?: boolean;
   /** @internal Frees the space of removed snapshots that are still open because a follower has read them. */
   closeSuperseded?(): Promise<void>;
   /**
-   * @internal The index that a snapshot must reach to replace all closed segments, or null until `shrink` has taken
-   * effect.
+   * @internal The index that a snapshot must reach to replace all closed segments. It is null while the rotation that
+   * `shrink` has requested is pending.
    */
   readonly closedIndex?: number | null;
   /** @internal Whether a write, a new segment or the saving of a snapshot is in progress, and none waits for space. */
@@ -129,6 +132,10 @@ export interface ClosedEnd {
   readonly term: number;
 }
 
+/**
+ * A record of the log's newest segment that is kept outside the log. A log that has lost that segment looks complete by
+ * itself, so recovery compares it with the witness. A node keeps its witnesses in node.json.
+ */
 export interface LogWitness {
   /** The number of the newest WAL segment ever created, or 0 if there was none. */
   readonly newest: number;
@@ -146,5 +153,5 @@ export interface LogWitness {
   note(newest: number, salt?: number): Promise<void>;
 }
 
-/** What a reader that changes nothing needs of a witness. */
+/** The read-only part of a `LogWitness`, which is all that an inspection or a backup needs. */
 export type Witnessed = Omit<LogWitness, "note">;

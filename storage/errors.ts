@@ -3,16 +3,20 @@
 
 import { KvraftError, visible } from "../runtime/index.js";
 
-const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
+// ---- damaged, missing or too new files ------------------------------------------------------------------------------
+
+/** In the message of an error about damaged or missing files, the advice begins with this sentence. */
+const ADVICE_START =
+  "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
 /**
- * Returns an error's advice on how to restore a node that lost data. `remains` is the affected directory, if any of it
- * is left.
+ * Returns an error's advice on how to restore a node that lost data. `survivingFolder` is null if none of the log's
+ * files is left, which changes only the wording.
  */
-function repair(remains: string | null): string {
+function restoreAdvice(survivingFolder: string | null): string {
   return (
     `To bring it back, while all other nodes are running, start this node once with --replace-lost-data: it ` +
-    `gets a copy of everything. Or restore ${remains === null ? "what is missing" : "that directory"} from a copy that was ` +
+    `gets a copy of everything. Or restore ${survivingFolder === null ? "what is missing" : "that directory"} from a copy that was ` +
     `made while the node was stopped, if it has not run since. ` +
     `If no other node has the data, keep all files, and see "A damaged only copy" in docs/operate/recovery.md`
   );
@@ -20,12 +24,12 @@ function repair(remains: string | null): string {
 
 /**
  * Replaces the advice in an error about damaged or missing files, and returns the error. `advise` gets the usual
- * advice. Any other error stays as it is.
+ * advice, which is the message from `ADVICE_START` on. Any other error stays as it is.
  */
 export function withAdvice(error: unknown, advise: (usual: string) => string): unknown {
   if (!isDamage(error)) return error;
   const { message, stack = "" } = error;
-  const start = message.lastIndexOf(LOST);
+  const start = message.lastIndexOf(ADVICE_START);
   error.message = message.slice(0, start) + visible(advise(message.slice(start)));
   error.stack = stack.replace(message, () => error.message);
   return error;
@@ -58,8 +62,8 @@ export class CorruptLogError extends KvraftError {
   constructor(file: string, offset: number, what: string, options?: { cause?: unknown }) {
     super(
       "CORRUPT_LOG",
-      `${file} is damaged at byte ${offset}: ${what}. ${LOST}. Check the disk, and keep a copy of ${folderOf(file)}. ` +
-        repair(folderOf(file)),
+      `${file} is damaged at byte ${offset}: ${what}. ${ADVICE_START}. Check the disk, and keep a copy of ${folderOf(file)}. ` +
+        restoreAdvice(folderOf(file)),
       options,
     );
     this.file = file;
@@ -79,7 +83,7 @@ export class MissingLogError extends KvraftError {
     const causes = isAll
       ? ""
       : " Either it was lost, as in an interrupted copy, or its folder was copied before the node had stopped.";
-    super("DATA_LOST", `${file} is missing.${causes} ${LOST}. ${repair(isAll ? null : folderOf(file))}`);
+    super("DATA_LOST", `${file} is missing.${causes} ${ADVICE_START}. ${restoreAdvice(isAll ? null : folderOf(file))}`);
     this.file = file;
     this.isAll = isAll;
   }
@@ -102,6 +106,8 @@ export class FormatTooNewError extends KvraftError {
   }
 }
 
+// ---- diagnoses: the cause and the remedy of a file system error, for the messages of the next section -----------------
+
 export const NO_INODES = "the file system has no free inodes (df -i); remove files from it, however small";
 
 /** The remedy for each error code that forbids access. */
@@ -115,8 +121,12 @@ const PROHIBITIONS: Readonly<Record<string, string>> = {
 export const NO_DIRECTORY_SYNC =
   "the file system cannot sync a directory, so a crash could lose files; use a local disk instead of a shared folder";
 
+/**
+ * The causes that were found for particular errors. The table keeps them beside Node's errors, which stay unchanged.
+ */
 const diagnoses = new WeakMap<object, string>();
 
+/** Records a cause that the error's code does not reveal, so that `diagnosisOf` returns it later. */
 export function noteDiagnosis(error: Error, diagnosis: string): void {
   diagnoses.set(error, diagnosis);
 }
@@ -139,6 +149,8 @@ const SHORTAGES: Readonly<Record<string, string>> = {
   ENFILE: "this machine has too many open files; raise its limit (fs.file-max)",
   ENOMEM: "the system is out of memory; free some",
 };
+
+// ---- failed writes --------------------------------------------------------------------------------------------------
 
 /**
  * The disk is full, a quota or file size limit is reached, or the system is out of memory or file descriptors. Pending
@@ -180,7 +192,12 @@ export class StorageClosedError extends KvraftError {
   }
 }
 
-/** Whether an operation was refused for lack of space or another resource, and so can be retried. */
+// ---- tests of the file system's error codes -------------------------------------------------------------------------
+
+/**
+ * Whether an operation was refused for lack of a resource, and so can be retried. Like `DiskFullError`, this covers
+ * memory and file descriptors as well as disk space, because the storage handles all of `SHORTAGES` alike.
+ */
 export function isDiskFull(error: unknown): boolean {
   return error instanceof Error && Object.hasOwn(SHORTAGES, (error as NodeJS.ErrnoException).code ?? "");
 }

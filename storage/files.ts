@@ -9,13 +9,17 @@ import { parseNames, TEMPORARY } from "./format.js";
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;
 /**
- * The prefixes of the files that a repair has set aside. No release reads such files, and a node deletes only those
- * with the prefixes `scrub` and `rebuild`.
+ * A repair keeps a bad file as evidence, and puts one of these prefixes before its name. No release reads such files. A
+ * node that is short of space deletes only those with the prefixes `scrub` and `rebuild`.
  */
 export const KEPT_PREFIX = {
+  /** The default, with which the other prefixes also begin. */
   any: "damaged-",
+  /** For a segment that recovery found before a gap in the log, and that the snapshot covers. */
   leftover: "damaged-leftover-",
+  /** For a file that failed a read, as during a scrub, which reads all files back to verify their checksums. */
   scrub: "damaged-scrub-",
+  /** For a file of a replica that had diverged from the others, and was rebuilt from a copy. */
   rebuild: "damaged-rebuild-",
 } as const;
 
@@ -24,18 +28,15 @@ export class Directory {
   readonly path: string;
   readonly disk: Disk;
   /**
-   * The names of the files that are known to be damaged, and are still in use, each with the prefix that it will be
-   * kept under.
+   * The files that are still in use, but must be replaced and then moved aside: either they are `corrupt`, or they are
+   * readable and hold the state of a diverged replica. It maps each name to its `KEPT_PREFIX`.
    */
   readonly damaged = new Map<string, string>();
-  /**
-   * The files in `damaged` that have failed a read. The others there are readable, but hold the state of a diverged
-   * replica.
-   */
+  /** The subset of `damaged` whose bytes are bad: a read has failed, or has found a wrong checksum. */
   readonly corrupt = new Set<string>();
   /**
-   * The obsolete files that `remove` has left, because Windows cannot remove a file that another program has open. A
-   * start finds the same files after a crash during a compaction.
+   * The obsolete files that `remove` has left, because Windows cannot remove a file that another program has open. It
+   * is safe to leave them, because a crash during a compaction leaves the same files, and recovery handles that.
    */
   readonly held = new Set<string>();
   /** Called once for each damaged file. */
@@ -71,7 +72,8 @@ export class Directory {
       if (!this.#followsHeldSegment(name) && (await this.#tryToRemove(name))) {
         this.held.delete(name);
       } else if (!name.endsWith(TEMPORARY)) {
-        // The name of a temporary file may be used again, so only the next start can remove that file safely.
+        // Remember the file for a later attempt. A temporary file is left to the next start instead, because a new
+        // file may have taken its name by the time of that attempt.
         this.held.add(name);
       }
     }
@@ -176,7 +178,7 @@ export class NewFile {
   readonly #path: string;
   readonly #temporary: string;
   #position = 0;
-  #hasName = false;
+  #isRenamed = false;
 
   private constructor(directory: Directory, path: string, temporary: string, file: DiskFile) {
     this.#directory = directory;
@@ -200,11 +202,13 @@ export class NewFile {
 
   /** Syncs and renames the file. @throws DiskFullError; retry later. Any other error means that the disk failed. */
   async finish(): Promise<DiskFile> {
-    if (!this.#hasName) {
+    if (!this.#isRenamed) {
       await this.file.sync();
       await this.#directory.retryable(() => this.#directory.disk.rename(this.#temporary, this.#path));
-      this.#hasName = true;
-      // If the new file has replaced a held one, its name is no longer obsolete.
+      this.#isRenamed = true;
+
+      // If the new file has replaced an obsolete one in `held`, that name must no longer be removed. `held` has bare
+      // names, so cut the directory's prefix off the path.
       this.#directory.held.delete(this.#path.slice(this.#directory.pathOf("").length));
     }
     await this.#directory.syncNames();
@@ -235,7 +239,7 @@ export async function writeAll(file: Pick<DiskFile, "write">, bytes: Uint8Array,
   }
 }
 
-/** Coalesces small chunks, because each write to a new file may cost a sync. */
+/** Joins small chunks, because on Linux files are opened with O_DSYNC (node-disk.ts), so each write costs a sync. */
 export function* coalesce(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   let waiting: Uint8Array[] = [];
   let bytes = 0;

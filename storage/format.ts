@@ -46,7 +46,7 @@ export function parseNames(names: readonly string[]): Names {
 
 // ---- file headers ---------------------------------------------------------------------------------------------------
 //
-//   magic 8 | version 4 | salt 4 | number 6 | 0 6 | crc 4
+//   magic 8 | version 4 | salt 4 | number 6 | zeros 6 | crc 4
 //
 // Sizes are in bytes. The number is the one in the file's name, and a segment's salt is random. In a segment, frames
 // follow the header; for a snapshot see snapshots/snapshots.ts.
@@ -107,7 +107,11 @@ export function decodeHeader(
 
 // ---- frames ---------------------------------------------------------------------------------------------------------
 //
-//   length 4 | crc of the payload 4 | syncedEnd 4 | crc of these twelve bytes 4 | payload | zeros up to a multiple of 8
+//   offset 0    length of the payload
+//          4    CRC of the payload
+//          8    syncedEnd
+//         12    CRC of the twelve bytes above
+//         16    payload, then zeros up to a multiple of 8 bytes
 //
 // The header's CRC is seeded with the segment's salt and the frame's offset, so bytes from another file, another offset
 // or a client's value never pass for a frame. `syncedEnd` is the segment's durable length when the frame was written,
@@ -135,7 +139,9 @@ export function encodeFrames(
     bytes.writeUInt32LE(payload.length, at);
     bytes.writeUInt32LE(check(payload, 0), at + 4);
     bytes.writeUInt32LE(location.syncedEnd, at + 8);
+    // The header's CRC covers the three fields above. Its seed ties the frame to this segment and this file offset.
     bytes.writeUInt32LE(check(bytes.subarray(at, at + 12), frameSeed(location.salt, location.position + at)), at + 12);
+
     bytes.set(payload, at + FRAME_HEADER_BYTES);
     const end = at + frameBytes(payload.length);
     bytes.fill(0, at + FRAME_HEADER_BYTES + payload.length, end);
@@ -154,21 +160,22 @@ export interface Frame {
 }
 
 /**
- * Decodes the frame at `position`, or returns a description of what is wrong with it. `bytes` begin at offset `start`
- * of their file.
+ * Decodes the frame at `bytes[at]`, or returns a description of what is wrong with it. `bytes` may be only a part of a
+ * file that begins at `fileOffset`, so the frame lies at `fileOffset + at` in the file.
  */
-export function decodeFrame(bytes: Buffer, position: number, salt: number, check: Checksum, start = 0): Frame | string {
-  if (position + FRAME_HEADER_BYTES > bytes.length) return "the header of the record is cut short";
-  const length = bytes.readUInt32LE(position);
-  const syncedEnd = bytes.readUInt32LE(position + 8);
+export function decodeFrame(bytes: Buffer, at: number, salt: number, check: Checksum, fileOffset = 0): Frame | string {
+  if (at + FRAME_HEADER_BYTES > bytes.length) return "the header of the record is cut short";
+  const length = bytes.readUInt32LE(at);
+  const syncedEnd = bytes.readUInt32LE(at + 8);
   // Do the cheap checks first, because `findProofOfDamage` calls this for many offsets.
-  if (length === 0 || syncedEnd > start + position) return "the header of the record is invalid";
-  const headerCheck = check(bytes.subarray(position, position + 12), frameSeed(salt, start + position));
-  if (headerCheck !== bytes.readUInt32LE(position + 12)) return "the checksum of the record's header does not match";
-  const end = position + frameBytes(length);
+  if (length === 0 || syncedEnd > fileOffset + at) return "the header of the record is invalid";
+  const headerCheck = check(bytes.subarray(at, at + 12), frameSeed(salt, fileOffset + at));
+  if (headerCheck !== bytes.readUInt32LE(at + 12)) return "the checksum of the record's header does not match";
+
+  const end = at + frameBytes(length);
   if (end > bytes.length) return "the record is cut short";
-  const payload = bytes.subarray(position + FRAME_HEADER_BYTES, position + FRAME_HEADER_BYTES + length);
-  if (check(payload, 0) !== bytes.readUInt32LE(position + 4)) return "the checksum of the record does not match";
+  const payload = bytes.subarray(at + FRAME_HEADER_BYTES, at + FRAME_HEADER_BYTES + length);
+  if (check(payload, 0) !== bytes.readUInt32LE(at + 4)) return "the checksum of the record does not match";
   return { payload, end, syncedEnd };
 }
 
@@ -178,6 +185,7 @@ export function decodeFrame(bytes: Buffer, position: number, salt: number, check
  */
 export function findProofOfDamage(bytes: Buffer, position: number, salt: number, check: Checksum): number {
   for (let at = position + ALIGNMENT; at + FRAME_HEADER_BYTES <= bytes.length; at += ALIGNMENT) {
+    // Only a frame whose `syncedEnd`, at offset 8, lies beyond the bad frame's start is a proof.
     if (bytes.readUInt32LE(at + 8) <= position) continue;
     if (typeof decodeFrame(bytes, at, salt, check) !== "string") return at;
   }

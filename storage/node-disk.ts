@@ -18,22 +18,23 @@ type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
 /** Promisifies a callback call. The file handles of fs/promises take twice as long for a small write. */
 function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
+    // Before it rejects, `diagnose` examines the file system, and records the error's cause for later messages.
     const fail = (cause: Error): void => void diagnose(cause).then(() => reject(cause));
     start((error, value) => (error ? fail(error) : resolve(value as T)));
   });
 }
 
 /** Returns the directory whose lock guards a segment or a snapshot, and undefined for any other file. */
-function guardOf(file: string): string | undefined {
+function lockedDirectoryOf(file: string): string | undefined {
   return /^(wal|snapshot)-/.test(basename(file)) ? absolute(dirname(file)) : undefined;
 }
 
 /**
- * Like `call`, for a change to a file. It fails if another process has taken over the directory `guard`. A running node
- * rarely gets this far, because file-watch.ts delays its writes.
+ * Like `call`, for a change to a file. It fails if another process has taken over the lock of `lockedDirectory`. A
+ * running node rarely sees that failure, because file-watch.ts delays its writes while a lock is lost.
  */
-function change<T = void>(guard: string | undefined, start: (callback: Callback<T>) => void): Promise<T> {
-  if (guard === undefined || !isTakenOver(guard)) return call(start);
+function change<T = void>(lockedDirectory: string | undefined, start: (callback: Callback<T>) => void): Promise<T> {
+  if (lockedDirectory === undefined || !isTakenOver(lockedDirectory)) return call(start);
   const error = new Error("the directory's lock was removed while this process was blocked");
   noteDiagnosis(error, "another process may have opened the directory; stop that process");
   return Promise.reject(error);
@@ -59,21 +60,21 @@ const ZERO_FLAGS = fs.constants.O_WRONLY | SYNCED;
 
 class NodeFile implements DiskFile {
   readonly #fd: number;
-  readonly #guard: string | undefined;
+  readonly #lockedDirectory: string | undefined;
   readonly writeSynced?: DiskFile["write"];
   /** The offset up to which the file's blocks are allocated, or -1 if it is unknown. */
-  #filled = -1;
-  #filling: Promise<void> | null = null;
-  /** The descriptor through which `#fill` writes zeros. */
-  #zeros: number | null = null;
-  /** Whether preallocation has stopped, for example because the disk is full. */
-  #isFull = false;
+  #allocatedEnd = -1;
+  #preallocating: Promise<void> | null = null;
+  /** The descriptor through which `#writeZeros` writes zeros. */
+  #zerosFd: number | null = null;
+  /** Preallocation stops for good after any error, such as a full disk. */
+  #hasStoppedPreallocating = false;
   /** An I/O error during preallocation. Other data may have been lost too, so later synced writes fail with it. */
   #failure: Error | null = null;
 
   constructor(fd: number, path: string) {
     this.#fd = fd;
-    this.#guard = guardOf(path);
+    this.#lockedDirectory = lockedDirectoryOf(path);
     if (SYNCED !== 0) this.writeSynced = (bytes, position) => this.#writePreallocated(bytes, position);
   }
 
@@ -84,44 +85,48 @@ class NodeFile implements DiskFile {
   #writePreallocated(bytes: Uint8Array, position: number): Promise<number> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     const end = position + bytes.length;
-    if (this.#isFull || end <= this.#filled) {
-      this.#preallocate(end);
+    if (this.#hasStoppedPreallocating || end <= this.#allocatedEnd) {
+      this.#preallocateIfDue(end);
       return this.write(bytes, position);
     }
-    return this.#catchUp(end).then(() => this.write(bytes, position));
+    return this.#prepareExtendingWrite(end).then(() => this.write(bytes, position));
   }
 
   /** Waits for the preallocation in flight, so that its zeros cannot overwrite the data about to be written. */
-  async #catchUp(end: number): Promise<void> {
-    await this.#filling;
+  async #prepareExtendingWrite(end: number): Promise<void> {
+    await this.#preallocating;
     if (this.#failure !== null) throw this.#failure;
-    if (this.#filled < 0) this.#filled = await this.size();
-    this.#filled = Math.max(this.#filled, end);
-    this.#preallocate(end);
+    if (this.#allocatedEnd < 0) this.#allocatedEnd = await this.size();
+
+    // The caller's write will allocate the blocks up to `end`, so the next zeros must begin after it.
+    this.#allocatedEnd = Math.max(this.#allocatedEnd, end);
+    this.#preallocateIfDue(end);
   }
 
-  #preallocate(end: number): void {
-    const ahead = Math.min(Math.max(end, MIN_PREALLOCATION), MAX_PREALLOCATION);
-    if (this.#isFull || this.#filling !== null || this.#filled - end > ahead / 2) return;
-    this.#filling = this.#fill(ahead).finally(() => (this.#filling = null));
+  /** Starts the next step of preallocation in the background, once at most half a step is left after offset `end`. */
+  #preallocateIfDue(end: number): void {
+    const stepBytes = Math.min(Math.max(end, MIN_PREALLOCATION), MAX_PREALLOCATION);
+    if (this.#hasStoppedPreallocating || this.#preallocating !== null) return;
+    if (this.#allocatedEnd - end > stepBytes / 2) return;
+    this.#preallocating = this.#writeZeros(stepBytes).finally(() => (this.#preallocating = null));
   }
 
   /** Writes zeros through a separate descriptor, because Linux reports a writeback error only once per descriptor. */
-  async #fill(bytes: number): Promise<void> {
+  async #writeZeros(bytes: number): Promise<void> {
     try {
-      this.#zeros ??= await call<number>((callback) => fs.open(`/proc/self/fd/${this.#fd}`, ZERO_FLAGS, callback));
+      this.#zerosFd ??= await call<number>((callback) => fs.open(`/proc/self/fd/${this.#fd}`, ZERO_FLAGS, callback));
     } catch {
-      this.#isFull = true;
+      this.#hasStoppedPreallocating = true;
       return;
     }
-    const fd = this.#zeros;
+    const fd = this.#zerosFd;
     try {
-      this.#filled += await change<number>(this.#guard, (callback) =>
-        fs.write(fd, ZEROS, 0, bytes, this.#filled, callback),
+      this.#allocatedEnd += await change<number>(this.#lockedDirectory, (callback) =>
+        fs.write(fd, ZEROS, 0, bytes, this.#allocatedEnd, callback),
       );
     } catch (error) {
       // Stop preallocating. A full disk is no error here: the real write reports it, or finds space after all.
-      this.#isFull = true;
+      this.#hasStoppedPreallocating = true;
       if (!isDiskFull(error)) this.#failure = error as Error;
     }
   }
@@ -140,8 +145,8 @@ class NodeFile implements DiskFile {
    * Whether the file has the length to which this process has preallocated it. It is true if that length is unknown.
    */
   async hasOwnLength(): Promise<boolean> {
-    await this.#filling;
-    return this.#isFull || this.#filled < 0 || this.#filled === (await this.size());
+    await this.#preallocating;
+    return this.#hasStoppedPreallocating || this.#allocatedEnd < 0 || this.#allocatedEnd === (await this.size());
   }
 
   async size(): Promise<number> {
@@ -162,7 +167,7 @@ class NodeFile implements DiskFile {
   }
 
   write(bytes: Uint8Array, position: number): Promise<number> {
-    return change(this.#guard, (callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
+    return change(this.#lockedDirectory, (callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
   }
 
   /**
@@ -174,9 +179,9 @@ class NodeFile implements DiskFile {
   }
 
   async truncate(size: number): Promise<void> {
-    await this.#filling;
-    this.#filled = -1;
-    await change(this.#guard, (callback) => fs.ftruncate(this.#fd, size, callback));
+    await this.#preallocating;
+    this.#allocatedEnd = -1;
+    await change(this.#lockedDirectory, (callback) => fs.ftruncate(this.#fd, size, callback));
   }
 
   /**
@@ -184,16 +189,16 @@ class NodeFile implements DiskFile {
    * zeros.
    */
   async close(): Promise<void> {
-    await this.#filling;
-    const zeros = this.#zeros;
-    if (zeros !== null) await call((callback) => fs.close(zeros, callback));
+    await this.#preallocating;
+    const zerosFd = this.#zerosFd;
+    if (zerosFd !== null) await call((callback) => fs.close(zerosFd, callback));
     await call((callback) => fs.close(this.#fd, callback));
   }
 }
 
 function openFile(path: string, mode: keyof typeof FLAGS, extraFlags = 0): Promise<number> {
   const open = (callback: Callback<number>): void => fs.open(path, FLAGS[mode] | extraFlags, 0o600, callback);
-  return mode === "create" ? change(guardOf(path), open) : call(open);
+  return mode === "create" ? change(lockedDirectoryOf(path), open) : call(open);
 }
 
 async function stampOf(path: string): Promise<FileStamp | null> {
@@ -233,6 +238,10 @@ async function restrictToOwner(path: string): Promise<void> {
 }
 
 class NodeDisk implements Disk {
+  /**
+   * The extra operations by which directory/file-watch.ts notices that another program has changed the node's files.
+   * `names` tells whether a path still names an open file, and `inspector` reads the metadata of files and locks.
+   */
   readonly [Internal.probe]: FileProbe = {
     disk: this,
     realPath: (directory) => call((callback) => fs.realpath(directory, callback)),
@@ -246,7 +255,9 @@ class NodeDisk implements Disk {
 
   /** Avoids mkdir's `recursive`, which in Node 20 hangs if the parent cannot have subdirectories, as with /proc. */
   async makeDirectory(path: string, isPrivate = false): Promise<void> {
+    // A directory that exists needs only its permissions restricted, and only if it is to be private.
     if (await isDirectory(path)) return isPrivate ? restrictToOwner(path) : undefined;
+
     const parent = dirname(path);
     const make = (): Promise<void> => call((callback) => fs.mkdir(path, isPrivate ? PRIVATE : SHARED, callback));
     try {
@@ -276,12 +287,12 @@ class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return retrying.retry(() => change(guardOf(to), (callback) => fs.rename(from, to, callback)));
+    return retrying.retry(() => change(lockedDirectoryOf(to), (callback) => fs.rename(from, to, callback)));
   }
 
   /** Tries only once, because the caller knows whether to wait for a file that is in use; see files.ts. */
   remove(path: string): Promise<void> {
-    return change(guardOf(path), (callback) => fs.unlink(path, callback));
+    return change(lockedDirectoryOf(path), (callback) => fs.unlink(path, callback));
   }
 
   async syncDirectory(path: string): Promise<void> {
@@ -324,7 +335,9 @@ class InheritingDisk extends NodeDisk {
   override async open(path: string, mode: keyof typeof FLAGS): Promise<DiskFile> {
     const open = (flags: number): Promise<number> => openFile(path, mode, flags);
     if (mode !== "create") return new NodeFile(await open(this.#extraFlags), path);
-    // A leftover name may be a link, whose target root must neither overwrite nor give away.
+
+    // If the name exists, it may be a link to any file, which this process, as root, would overwrite and give to the
+    // other user. So create the file exclusively, and remove an existing name instead of opening it.
     const fd = await open(O_EXCL).catch(async (error: NodeJS.ErrnoException) => {
       if (error.code !== "EEXIST") throw error;
       await this.remove(path);
@@ -343,6 +356,7 @@ const noFollowDisk: Disk = new InheritingDisk(O_NOFOLLOW);
  * belongs to that user. With `noFollow`, it then opens no file that is a symbolic link.
  */
 export function realDiskFor(nodeDirectory: string, { noFollow = false } = {}): Disk {
+  // Before the first start, the node's directory does not exist, and the owner of its parent decides.
   const nearest = [nodeDirectory, dirname(nodeDirectory)].find((path) => fs.existsSync(path));
   if (nearest === undefined || !isOfOtherUser(nearest)) return nodeDisk;
   return noFollow ? noFollowDisk : inheritingDisk;

@@ -2,7 +2,8 @@
 // (recovery/survey.ts), so a damaged directory stays as it was found. Only then does it remove obsolete files, cut off
 // a torn tail, and sync the end of the log.
 //
-// The caller may keep a witness, by which recovery detects a log that has lost its end (recovery/witness.ts).
+// The caller may keep a witness: a record of the newest segment, stored outside the log. Recovery compares the two to
+// detect a log that has lost its end (recovery/witness.ts).
 
 import { checkOptions, forkRandom, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { realRuntime, resolveSettings } from "../runtime/index.js";
@@ -48,8 +49,9 @@ export interface StorageOptions extends Partial<StorageLimits> {
   /** @internal Keeps old entries and large snapshots out of memory. */
   paging?: PagingOptions | undefined;
   /**
-   * @internal Called before each snapshot is saved, to store whatever must become durable first. @throws DiskFullError,
-   * after which it is called again.
+   * @internal Called before each snapshot is saved, so that the node can first store the state's lineage: the list of
+   * replicas from which it was copied (server/group/lineage.ts).
+   * @throws DiskFullError, after which it is called again.
    */
   lineageBarrier?: () => Promise<void>;
   /** @internal Called at a clean stop, before the directory is unlocked, to store where the log ends. It may fail. */
@@ -95,7 +97,8 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     ...given
   } = options ?? ({} as StorageOptions);
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
-  // `checkOptions` has already warned of the other names.
+
+  // Keep only the options that are limits. `checkOptions` has already warned of unknown options.
   const ownLimits = Object.entries(given).filter(([name]) => Object.hasOwn(storageLimits, name));
   const limits = resolveSettings(storageLimits, Object.fromEntries(ownLimits));
   const random = forkRandom(runtime.random, "storage");
@@ -105,6 +108,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     checksum: check,
     noteSegment: (sequence, salt) => witness.note(sequence, salt),
   };
+
   const directory = new Directory(dir, disk);
   try {
     await disk.makeDirectory(dir, true);
@@ -135,31 +139,43 @@ async function recover(
   const found = await survey(directory, tools.checksum, paging);
   const { log, newest, segments, oldSegments } = found;
   const problem = problemOf(directory, found, witness);
+  // The survey's open files are needed only if this call goes on to use the log that it has found.
   if (problem !== null || log === null) await found.close();
   if (problem !== null) throw problem;
+
+  // The directory is new, or has only files of format 1. Create a log, and then open it like any other.
   if (log === null) {
     const state = oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));
     await createLog(directory, tools, found, state);
     return recover(directory, tools, upgrade, witness, paging);
   }
+
   // All checks have passed. Only from here on does recovery modify an existing log.
   const removed = await removeObsolete(directory, found);
   // Leftovers are segments before a break in the log that the snapshot covers. They are renamed, not deleted.
   const setAside = found.leftovers.map(segmentName);
   if (setAside.length > 0) await directory.moveAside(setAside, KEPT_PREFIX.leftover);
+
+  // Cut off the torn tail, if there is one, and make the rest of the last segment durable.
   const last = segments.at(-1) as Found<ScannedSegment>;
-  const { file: name, end, salt, tail } = last.content as ScannedSegment;
-  const file = await directory.disk.open(name, "existing");
+  const { file: path, end, salt, tail: tornReason } = last.content as ScannedSegment;
+  const file = await directory.disk.open(path, "existing");
   await syncTail(file, last);
-  const cut = tail === null ? null : { file: name, offset: end, bytes: last.bytes.length - end, reason: tail };
-  // A crash may have left the newest segment's number unrecorded outside the log. Record it before acknowledging a
-  // write.
+  const cut =
+    tornReason === null ? null : { file: path, offset: end, bytes: last.bytes.length - end, reason: tornReason };
+
+  // A crash may have come before the witness learned of the last segment. The witness then has a lower number, or
+  // another salt if it stores salts at all. Update it before any write is acknowledged.
   if (last.number > witness.newest || salt !== (witness.salt ?? salt)) await witness.note(last.number, salt);
+
   const wal = new Wal(directory, tools, log, file);
-  // A sealed log has no write that is not followed by a proof that it was durable (log/replay.ts).
+  // The log is sealed if an empty record follows its last write, and so proves that the write was durable.
   wal.isSealed = unsealedFrom(last.content as ScannedSegment) === null;
-  // The log ends in the middle of a snapshot's installation. Record whether that snapshot reached the disk.
+
+  // `awaited` is set if the log ends with the intent to install a snapshot. If that snapshot has reached the disk,
+  // append the confirmation (an "arrival" record). Otherwise revoke the intent.
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
+
   await wal.dropCovered(log.state.snapshot?.index ?? 0);
   return {
     wal,
@@ -172,11 +188,11 @@ async function recover(
       finishedSnapshot: false,
       ...(setAside.length > 0 && { setAside }),
     },
-    paging: paging && pagingOptionsOf(wal, paging),
+    paging: paging && createPaging(wal, paging),
   };
 }
 
-function pagingOptionsOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
+function createPaging(wal: Wal, { memoryBytes }: PagingOptions): Paging {
   const reader = wal.reader as LogReader;
   return {
     memoryBytes,
@@ -194,8 +210,10 @@ async function createLog(directory: Directory, tools: WalTools, { names }: Surve
   // Remove the snapshots that an interrupted conversion left behind.
   await directory.remove(names.snapshots.map(snapshotName));
   if (snapshot !== null) await writeSnapshot(directory, snapshot);
+
   const sequence = (names.segments.at(-1) ?? 0) + 1;
   const base = { head, lastIndex: snapshot?.index ?? 0, previousEnd: 0 };
+  // The base record already holds the hard state (`head`), so the other records leave it out.
   const records = encodeWrites([{ ...wholeOf(state), head: null }], storageLimits.recordBytes.defaultValue);
   const { file } = await createSegment(directory, tools, sequence, base, records);
   await file.close();
@@ -215,7 +233,9 @@ async function syncTail(file: DiskFile, { bytes, content }: Found<ScannedSegment
 
 /** Removes temporary files, superseded snapshots and files in the old format. */
 async function removeObsolete(directory: Directory, { names, oldSegments, snapshots }: Survey): Promise<string[]> {
+  // Mark the unreadable snapshots, so that `remove` moves them aside as evidence instead of deleting them.
   for (const { name, problem } of snapshots) if (problem !== null) directory.damaged.set(name, KEPT_PREFIX.scrub);
+
   // Sync the directory before removing files, because a rename by the previous process may not be durable yet.
   await directory.disk.syncDirectory(directory.path);
   const removed = [

@@ -1,7 +1,12 @@
-// The copy that `Persister.save` keeps of the state of a student's Raft in the MIT labs. Such a Raft saves its whole
-// log for each new entry, and encoding the log each time takes most of a lab's time. So the elements of long arrays are
-// encoded one by one, and only if they differ from the last save. Elements are compared by value, because the caller
-// may change them in place. Sizes and errors are those of `encode`.
+// An incrementally encoded copy of a value, for `Persister.save` (persister.ts). `Persister` is the in-memory storage
+// for the Raft that a student writes in the labs of MIT's distributed systems course.
+//
+// Such a Raft saves its whole state, such as { term, vote, log }, for each new entry. Encoding the whole log each time
+// would take most of a lab's time. So the elements of a long array, such as `log`, are encoded one by one, and only if
+// they differ from the last save. Elements are compared by value, because the caller may change them in place.
+//
+// The size, and any error, are the same as if `encode` had encoded the whole value as MessagePack.
+
 import { decode, encode, isBytes } from "../runtime/index.js";
 
 /** A shorter array is encoded with the rest of the state. MessagePack's header of a longer one has 3 or 5 bytes. */
@@ -34,7 +39,8 @@ function isSame(value: unknown, copy: unknown): boolean {
       if (key !== pairs[at] || !isSame((value as Record<string, unknown>)[key], pairs[at + 1])) return false;
       at += 2;
     }
-    // This tests the constructor, because calling `isPlain` would triple the time of a comparison.
+    // The value must still be a plain object. Testing its prototype, and not its constructor, would triple the time of
+    // a comparison.
     return at === pairs.length && value.constructor === Object;
   }
   if (Array.isArray(copy)) {
@@ -60,23 +66,31 @@ export class SavedState {
   /** The long arrays by their field. */
   readonly #arrays = new Map<string, readonly Element[]>();
 
-  /** @throws EncodeError */
-  constructor(state: unknown, before: SavedState | null) {
+  /** Copies `state`, and reuses the unchanged elements of `previous`, the last save. @throws EncodeError */
+  constructor(state: unknown, previous: SavedState | null) {
     try {
+      // Make a shallow copy, in which the long arrays can be emptied. It is null if the state is neither an array nor a
+      // plain object, and such a state is encoded whole.
       const rest = Array.isArray(state) ? [...(state as unknown[])] : isPlain(state) ? { ...state } : null;
+
       let size = 0;
       for (const [field, value] of Object.entries(rest ?? {})) {
         if (!Array.isArray(value) || value.length < MIN_LENGTH) continue;
-        const elements = elementsOf(value, (before && before.#arrays.get(field)) ?? []);
+        const previousElements = (previous && previous.#arrays.get(field)) ?? [];
+        const elements = elementsOf(value, previousElements);
         this.#arrays.set(field, elements);
         Reflect.set(rest!, field, []);
+
+        // The empty array in `rest` already counts for one byte of the header.
         size += headerBytes(elements.length) - 1;
         for (const { bytes } of elements) size += bytes.length;
       }
+
       this.#rest = encode(rest ?? state, "state");
       this.size = size + this.#rest.length;
     } catch (error) {
-      // This throws the error with the whole path of the value.
+      // An element's error has only the path within that element. Encoding the whole state throws it with the full
+      // path.
       encode(state, "state");
       throw error;
     }
@@ -95,7 +109,9 @@ function elementsOf(values: readonly unknown[], before: readonly Element[]): Ele
   for (let i = 0; i < values.length; i++) {
     const value = values[i];
     if (i < elements.length && isSame(value, elements[i]!.copy)) continue;
-    // Two arrays around the value give it the depth and the checks that it has in the state. Each takes one byte.
+
+    // In the state, an element lies two levels deep, as in `state.log[i]`. Wrap it in two arrays, so that `encode`
+    // checks it as it would there. Then cut off the arrays' headers, which take one byte each.
     const bytes = new Uint8Array(encode([[value]]).subarray(2));
     elements[i] = { bytes, copy: copyOf(value) };
   }

@@ -3,7 +3,8 @@
 // segments that it covers are removed. A snapshot from another server is installed atomically, in order with the other
 // writes. A full disk delays writes, which are retried; any other I/O error fails the storage for good.
 //
-// An Append's entry passes `write`, `#writeGroup` and `#append`, and goes on to log/wal.ts.
+// A new log entry passes `write`, `#writeGroup` and `#append`, and goes on to log/wal.ts. The methods that the node
+// calls for maintenance, such as `shrink` and `condemn`, are described in durable-storage.ts.
 
 import { assert, concatBytes, Internal, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
@@ -39,7 +40,10 @@ const ROTATE_FRACTION = 1 / 8;
 const MIN_SHRINK_BYTES = 4096;
 /** The interval between attempts to remove the obsolete files that another program has open. */
 const HELD_RETRY_MS = 1000;
-/** Recording the end of the log takes several syncs. If each takes longer than this, the stop could time out. */
+/**
+ * If the last sync took longer than this, `close` does not record where the log ends. That takes several more syncs,
+ * which could make the node's shutdown time out.
+ */
 const SLOW_SYNC_MS = 500;
 
 /** The callbacks of `StorageOptions` (open.ts) that an open storage calls. */
@@ -59,32 +63,36 @@ export class WalStorage implements DurableStorage {
   readonly #limits: StorageLimits;
   readonly #callbacks: Callbacks;
   /** The size of each entry after all accepted writes, including those that are not durable yet. */
-  readonly #contents: Contents<number>;
+  readonly #entrySizes: Contents<number>;
   #health: StorageHealth = { state: "ok" };
   #loaded: StoredState | null;
   readonly #snapshots: Snapshots;
   /** The local snapshot to save next. A newer one replaces it. */
   #nextSnapshot: StoredSnapshot | null = null;
   /** The snapshot installation whose intent record is already in the WAL (see `#installSnapshot`). */
-  #announced: StorageWrite | null = null;
+  #loggedIntent: StorageWrite | null = null;
   #queue: PendingWrite[] = [];
   /** The writes of the group commit in flight. */
   #group: PendingWrite[] = [];
-  /** The background work in progress: the write loop, removing old files, saving a snapshot, and `take`. */
+  /** The write loop, or null while it is idle. */
   #writing: Promise<void> | null = null;
+  /** The last queued removal of obsolete files. */
   #cleaning: Promise<void> = Promise.resolve();
+  /** The loop that saves local snapshots, or null while it is idle. */
   #saving: Promise<void> | null = null;
+  /** The last call of `take`, which streams a snapshot to a temporary file. */
   #taking: Promise<unknown> | null = null;
   #segmentBytes: number;
+  /** Whether the next append begins a new segment, even if the active one is not full. */
   #rotateSoon = false;
   /** Whether `shrink` waits for a new segment. */
   #isShrinking = false;
-  readonly #idle: IdleTimer;
-  /** Repeats the cleanup while `Directory.held` has files. */
-  readonly #heldRetry: IdleTimer;
+  readonly #sealTimer: IdleTimer;
+  /** Repeats the cleanup while another program has obsolete files open (`Directory.held`). */
+  readonly #removalRetryTimer: IdleTimer;
   #closing: Promise<void> | null = null;
-  /** The waits for disk space. */
-  readonly #pauses: Pauses;
+  /** The sleeps between retries on a full disk. `endAll` wakes the sleepers early. */
+  readonly #spaceWaits: Pauses;
   #writes = 0;
   #largestGroup = 0;
   #damagedFilesFound = 0;
@@ -102,13 +110,17 @@ export class WalStorage implements DurableStorage {
     this.#callbacks = callbacks;
     this.#loaded = state;
     this.#snapshots = recovered.snapshots;
-    this.#contents = new Contents<number>(sizeOfRow, (size) => size);
-    this.#contents.note(wholeOf(state));
-    this.#pauses = new Pauses(runtime.clock);
-    this.#idle = new IdleTimer(runtime.clock, limits.sealAfterMs, () => this.#tidy());
-    if (!this.#wal.isSealed) this.#idle.touch();
-    this.#heldRetry = new IdleTimer(runtime.clock, HELD_RETRY_MS, () => this.#cleanUpInBackground());
-    if (this.#directory.held.size > 0) this.#heldRetry.touch();
+
+    // Keep only the size of each entry. The second function measures what is kept, which here is that size itself.
+    this.#entrySizes = new Contents<number>(sizeOfRow, (size) => size);
+    this.#entrySizes.note(wholeOf(state));
+
+    this.#spaceWaits = new Pauses(runtime.clock);
+    this.#sealTimer = new IdleTimer(runtime.clock, limits.sealAfterMs, () => this.#sealIfIdle());
+    if (!this.#wal.isSealed) this.#sealTimer.touch();
+    this.#removalRetryTimer = new IdleTimer(runtime.clock, HELD_RETRY_MS, () => this.#cleanUpInBackground());
+    if (this.#directory.held.size > 0) this.#removalRetryTimer.touch();
+
     this.#directory.onDamage = (error) => {
       this.#damagedFilesFound++;
       // Only a closed segment can be replaced.
@@ -132,7 +144,7 @@ export class WalStorage implements DurableStorage {
   }
 
   stateSize(): number {
-    return this.#contents.bytes;
+    return this.#entrySizes.bytes;
   }
 
   stats(): StorageStats {
@@ -160,9 +172,9 @@ export class WalStorage implements DurableStorage {
 
   async scrub(pace: Pace): Promise<void> {
     if (this.#closing !== null || this.#health.state === "failed") return;
-    // A scrub verifies the files that the next start will need. It skips the segments that the snapshot covers,
-    // although a start reads them. Such a segment remains if it was closed after the snapshot was saved, so remove it
-    // first.
+
+    // A segment that was closed after the snapshot was saved may still exist, although the snapshot covers it. The
+    // scrub would skip that segment, but the next start would read it. So remove it first.
     await this.#cleanUp().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
@@ -178,10 +190,12 @@ export class WalStorage implements DurableStorage {
 
   shrink(): void {
     this.#isShrinking ||= this.#wal.active.bytes >= MIN_SHRINK_BYTES;
+    // Space is short, so stop keeping old entries for lagging followers.
     this.#wal.endRetention();
-    this.#pauses.endAll();
-    this.#tidy();
-    // The snapshot may already cover segments that were kept only for lagging followers, which `endRetention` gives up.
+    // The write loop does the rotation. Wake it if it waits for space, or start it if it is idle.
+    this.#spaceWaits.endAll();
+    this.#sealIfIdle();
+    // The snapshot may already cover the segments that were kept only for those followers.
     this.#cleanUpInBackground();
   }
 
@@ -203,17 +217,23 @@ export class WalStorage implements DurableStorage {
   }
 
   get isBusy(): boolean {
-    return (this.#writing ?? this.#saving) !== null && this.#health.state !== "failed" && !this.#pauses.isWaiting;
+    const hasWork = (this.#writing ?? this.#saving) !== null;
+    return hasWork && this.#health.state !== "failed" && !this.#spaceWaits.isWaiting;
   }
 
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     if (this.#health.state === "failed") return done(this.#health.error);
     if (this.#closing !== null) return done(new StorageClosedError(this.#directory.path));
-    const bytes = this.#contents.note(write) + (chunkOf(write)?.bytes.length ?? 0);
+
+    // `note` applies the write to the sizes, and returns the bytes of its new entries. A write may also carry a chunk
+    // of a snapshot that is arriving from another server.
+    const bytes = this.#entrySizes.note(write) + (chunkOf(write)?.bytes.length ?? 0);
     this.#loaded = null;
     this.#queue.push({ write, done, bytes, since: this.#runtime.clock.now() });
     this.#writing ??= this.#tickEnd().then(() => this.#writeAll());
-    if (write.snapshot !== null && this.#health.state === "full") this.#pauses.endAll();
+
+    // A snapshot lets compaction free space, so on a full disk retry at once.
+    if (write.snapshot !== null && this.#health.state === "full") this.#spaceWaits.endAll();
   }
 
   close(): Promise<void> {
@@ -236,14 +256,19 @@ export class WalStorage implements DurableStorage {
     return atTurnEnd === undefined ? Promise.resolve() : new Promise((resolve) => atTurnEnd(resolve));
   }
 
-  /** Runs group commits until the queue is empty. Writes that arrive while one group is in flight form the next. */
+  /**
+   * Runs group commits until the queue is empty. Writes that arrive while one group is in flight form the next. It
+   * returns early only if the storage has failed or is closing. `#writing` then stays set, and no new loop starts.
+   */
   async #writeAll(): Promise<void> {
     while (this.#queue.length > 0) {
-      this.#takeGroup();
+      this.#formNextGroup();
       try {
         await this.#writeGroup();
       } catch (error) {
         if (!(error instanceof DiskFullError)) return this.#fail(error);
+
+        // The disk is full. Put the group back, wait, and try again.
         this.#queue = [...this.#group, ...this.#queue];
         this.#group = [];
         this.#setHealth({ state: "full", error });
@@ -251,6 +276,7 @@ export class WalStorage implements DurableStorage {
         await this.#cleanUp();
         continue;
       }
+
       if (this.#health.state === "failed") return this.#rejectPending(this.#health.error);
       if (this.#health.state === "full") this.#setHealth({ state: "ok" });
       const group = this.#group;
@@ -259,16 +285,24 @@ export class WalStorage implements DurableStorage {
       if (group.length > this.#largestGroup) this.#largestGroup = group.length;
       for (const { done } of group) done(null);
     }
+
     this.#writing = null;
-    if (!this.#wal.isSealed || this.#isShrinking) this.#idle.touch();
+    if (!this.#wal.isSealed || this.#isShrinking) this.#sealTimer.touch();
   }
 
-  #takeGroup(): void {
-    // An installation whose snapshot is saved can no longer be revoked.
-    const isHalfDone = this.#announced !== null && this.#announced.snapshot === this.#snapshots.newest;
-    // Folding merges the writes up to the last snapshot into one installation, without the entries that it covers.
-    const mustFold = this.#health.state === "full" || hasTwoInstallations(this.#queue);
-    const queue = mustFold && !isHalfDone ? foldIntoSnapshot(advanceSnapshot(this.#queue)) : this.#queue;
+  /**
+   * Moves the writes of the next group commit from `#queue` to `#group`.
+   *
+   * If the disk is full, or too slow for the snapshots that arrive, it first shortens the way to the last snapshot
+   * (log/write-queue.ts). `advanceSnapshot` moves that snapshot ahead of the entries that it does not cover, and
+   * `foldIntoSnapshot` merges all writes up to it into one installation, without the entries that it covers.
+   */
+  #formNextGroup(): void {
+    // An unfinished installation whose snapshot is saved can no longer be revoked, so it must be finished unchanged.
+    const mustKeepQueue = this.#loggedIntent !== null && this.#loggedIntent.snapshot === this.#snapshots.newest;
+    const wantsFold = this.#health.state === "full" || hasTwoInstallations(this.#queue);
+    const queue = wantsFold && !mustKeepQueue ? foldIntoSnapshot(advanceSnapshot(this.#queue)) : this.#queue;
+
     const count = groupLength(queue, this.#limits.groupBytes);
     this.#group = count === queue.length ? queue : queue.slice(0, count);
     this.#queue = count === queue.length ? [] : queue.slice(count);
@@ -278,12 +312,12 @@ export class WalStorage implements DurableStorage {
    * Begins a new segment if `shrink` has asked for one, and seals the log. A seal is an empty record, which proves that
    * the records before it were durable. This method does nothing while writes are in progress.
    */
-  #tidy(): void {
+  #sealIfIdle(): void {
     if (this.#writing !== null || this.#closing !== null || this.#health.state !== "ok") return;
-    this.#writing = this.#seal().then(() => this.#writeAll());
+    this.#writing = this.#rotateIfShrinkingAndSeal().then(() => this.#writeAll());
   }
 
-  async #seal(): Promise<void> {
+  async #rotateIfShrinkingAndSeal(): Promise<void> {
     try {
       if (this.#isShrinking) await this.#rotate();
       await this.#wal.seal();
@@ -305,10 +339,13 @@ export class WalStorage implements DurableStorage {
 
   async #writeGroup(): Promise<void> {
     const writes = this.#group.map(({ write }) => write);
+    // A group is never empty. `folded` has the earlier writes that were merged into its first write, if any were.
     const [{ write: first, folded = [] }] = this.#group as [PendingWrite];
     for (const chunk of chunksIn(this.#group)) await this.#snapshots.receive(chunk);
-    // `isForeign` marks a snapshot from another server. `folded` has the earlier writes that were merged into this one.
+
+    // The installation of a snapshot from another server (`isForeign`) is always alone in its group.
     if (first.isForeign && first.snapshot !== null) return this.#installSnapshot(first, first.snapshot, folded);
+
     // Any other snapshot is a local one, which is saved in the background.
     await this.#append(writes, this.#limits.recordBytes);
     this.#wal.note(writes);
@@ -316,11 +353,14 @@ export class WalStorage implements DurableStorage {
     if (snapshot) this.#saveLater(snapshot);
   }
 
-  async #append(writes: readonly StorageWrite[], recordBytes: number, needs = 0): Promise<void> {
-    const payloads = [...encodeWrites(writes, recordBytes, needs)];
+  /**
+   * If `neededSnapshotIndex` is not 0, the records take effect only if the snapshot with that index reaches the disk.
+   */
+  async #append(writes: readonly StorageWrite[], maxRecordBytes: number, neededSnapshotIndex = 0): Promise<void> {
+    const payloads = [...encodeWrites(writes, maxRecordBytes, neededSnapshotIndex)];
     if (payloads.length === 0) return;
-    const isDue = this.#rotateSoon || this.#isShrinking || this.#wal.active.bytes >= this.#segmentBytes;
-    if (isDue) await this.#rotate();
+    const mustRotate = this.#rotateSoon || this.#isShrinking || this.#wal.active.bytes >= this.#segmentBytes;
+    if (mustRotate) await this.#rotate();
     const extent = await this.#wal.append(payloads);
     this.#wal.reader?.note(extent, writes);
   }
@@ -328,8 +368,9 @@ export class WalStorage implements DurableStorage {
   // ---- snapshots ----------------------------------------------------------------------------------------------------
 
   /**
-   * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log a
-   * confirmation. After a crash before the snapshot is saved, the intent record has no effect.
+   * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log an
+   * arrival record, which confirms that the snapshot is on the disk. After a crash before the snapshot is saved, the
+   * intent record has no effect.
    */
   async #installSnapshot(
     write: StorageWrite,
@@ -340,47 +381,55 @@ export class WalStorage implements DurableStorage {
     this.#nextSnapshot = null;
     await this.#saving;
     if (this.#health.state === "failed") throw this.#health.error;
-    // An earlier installation was left unfinished, so cancel its intent record.
-    if (this.#announced !== null && this.#announced !== write) {
+
+    // An earlier installation was left unfinished, so revoke its intent record.
+    if (this.#loggedIntent !== null && this.#loggedIntent !== write) {
       await this.#wal.append([encodeRevocation()]);
-      this.#announced = null;
+      this.#loggedIntent = null;
     }
-    // On a retry after a full disk, the intent record may already be in the log.
-    if (this.#announced !== write) await this.#append(writes, Infinity, snapshot.index);
-    this.#announced = write;
-    // On a retry after a full disk, the snapshot may already be saved.
+
+    // Step 1: log the writes as the intent record, which depends on the snapshot. Its size is unlimited, because only a
+    // single record is atomic. On a retry after a full disk, it may already be in the log.
+    if (this.#loggedIntent !== write) await this.#append(writes, Infinity, snapshot.index);
+    this.#loggedIntent = write;
+
+    // Step 2: save the snapshot, unless an earlier attempt has done so.
     if (this.#snapshots.newest !== snapshot) await this.#snapshots.save(snapshot);
-    // Do not rotate here: the base record, with which a new segment begins, would not include the snapshot yet. The
-    // "arrival" record is the confirmation.
+
+    // Step 3: log the arrival record. This bypasses `#append`, which might rotate: the base record, with which a new
+    // segment begins, would not include the snapshot yet.
     await this.#wal.append([encodeArrival()]);
     this.#wal.note(writes);
     await this.#compact();
-    this.#announced = null;
+    this.#loggedIntent = null;
   }
 
+  /** Takes a snapshot: streams its chunks to a temporary file, which a later `write` commits. See `Storage.take`. */
   take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch = false): Promise<SnapshotBlob> {
-    const taken = this.#take(index, chunks, isScratch);
+    const taken = this.#streamSnapshot(index, chunks, isScratch);
     this.#taking = taken.catch(() => {});
     return taken;
   }
 
-  async #take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch: boolean): Promise<SnapshotBlob> {
+  async #streamSnapshot(index: number, chunks: AsyncIterable<Uint8Array>, isScratch: boolean): Promise<SnapshotBlob> {
     await this.#taking;
-    const source: { error?: unknown } = {};
+
+    // `#whileOpen` stores here an error that came from reading `chunks`. Only an error of the disk fails the storage.
+    const chunkFailure: { error?: unknown } = {};
     try {
-      return await this.#snapshots.take(index, this.#whileOpen(chunks, source), isScratch);
+      return await this.#snapshots.take(index, this.#whileOpen(chunks, chunkFailure), isScratch);
     } catch (error) {
-      if (error instanceof DiskFullError || error === source.error) throw error;
+      if (error instanceof DiskFullError || error === chunkFailure.error) throw error;
       this.#fail(error);
       throw (this.#health as { error: DiskFailedError }).error;
     }
   }
 
   /**
-   * Yields a snapshot's chunks until the storage closes or fails. Notes any error in `source`, to tell it from a disk
-   * error.
+   * Yields a snapshot's chunks until the storage closes or fails. If it throws, it also stores the error in
+   * `chunkFailure`.
    */
-  async *#whileOpen(chunks: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
+  async *#whileOpen(chunks: AsyncIterable<Uint8Array>, chunkFailure: { error?: unknown }): AsyncGenerator<Uint8Array> {
     try {
       for await (const chunk of chunks) {
         if (this.#closing !== null) throw new StorageClosedError(this.#directory.path);
@@ -388,7 +437,7 @@ export class WalStorage implements DurableStorage {
         yield chunk;
       }
     } catch (error) {
-      source.error = error;
+      chunkFailure.error = error;
       throw error;
     }
   }
@@ -452,7 +501,7 @@ export class WalStorage implements DurableStorage {
       // Some file systems need space to remove a file. No data is at risk, and the next cleanup retries.
       if (!(error instanceof DiskFullError)) throw error;
     }
-    if (held.size > 0) this.#heldRetry.touch();
+    if (held.size > 0) this.#removalRetryTimer.touch();
   }
 
   // ---- errors and shutdown ------------------------------------------------------------------------------------------
@@ -462,7 +511,7 @@ export class WalStorage implements DurableStorage {
    */
   async #waitForSpace(): Promise<boolean> {
     if (this.#closing === null && this.#health.state !== "failed") {
-      await this.#pauses.wait(this.#limits.diskFullRetryMs);
+      await this.#spaceWaits.wait(this.#limits.diskFullRetryMs);
     }
     return this.#closing === null && this.#health.state !== "failed";
   }
@@ -477,7 +526,7 @@ export class WalStorage implements DurableStorage {
     const error = new DiskFailedError(this.#directory.path, cause);
     this.#setHealth({ state: "failed", error });
     // Wake the operations that wait for disk space. Other work in flight ends when its disk operations do.
-    this.#pauses.endAll();
+    this.#spaceWaits.endAll();
     this.#rejectPending((this.#health as { error: DiskFailedError }).error);
   }
 
@@ -491,29 +540,38 @@ export class WalStorage implements DurableStorage {
   async #close(): Promise<void> {
     // Yield one microtask, so that `close()` has assigned `#closing` before the code below depends on it.
     await Promise.resolve();
-    this.#idle.stop();
-    this.#heldRetry.stop();
-    this.#pauses.endAll();
+    this.#sealTimer.stop();
+    this.#removalRetryTimer.stop();
+
+    // Let the background work finish. Before awaiting each of the two loops, wake whatever still waits for disk space,
+    // which then gives up.
+    this.#spaceWaits.endAll();
     await this.#writing;
-    this.#pauses.endAll();
+    this.#spaceWaits.endAll();
     await this.#saving;
     await Promise.allSettled([this.#taking, this.#cleaning]);
-    if (this.#health.state === "ok") await this.#seal();
-    if (this.#health.state !== "failed") await this.#markClosed();
+
+    if (this.#health.state === "ok") await this.#rotateIfShrinkingAndSeal();
+    if (this.#health.state !== "failed") await this.#recordCleanStop();
     await this.#snapshots.close();
     await this.#wal.close();
     await this.#lock.release();
   }
 
-  /** Guards the log against incomplete copies. The log is whole without these steps, so they may fail. */
-  async #markClosed(): Promise<void> {
+  /**
+   * Guards against incomplete copies of the log, in two steps. It stores where the log ends, so that a start notices a
+   * copy that is shorter. And it changes the segment's size, so that rsync does not skip the file (`Wal.trim`). The log
+   * is complete without these steps, so they may fail.
+   */
+  async #recordCleanStop(): Promise<void> {
     if (this.#wal.lastSyncMs > SLOW_SYNC_MS) return;
     try {
       await this.#callbacks.noteClosedEnd?.(this.#wal.closedEnd);
     } catch (error) {
-      // The end that an earlier stop has stored stays valid, because a segment only grows. If the files were moved or
-      // taken over, the segment may be another process's, and must not be trimmed.
+      // Any error but a full disk may mean that the files were moved or taken over. The segment may then be another
+      // process's, and must not be trimmed.
       if (!(error instanceof DiskFullError)) return;
+      // On a full disk, go on. The end that an earlier stop has stored stays valid, because a segment only grows.
     }
     await this.#wal.trim().catch(() => {});
   }

@@ -1,6 +1,10 @@
 // The interface between a consensus engine (Raft or Paxos) and its stable storage, in memory (persister.ts) or on disk
-// (storage.ts). In the names here, `head` is the hard state, a row is a stored log entry, a cut is a truncation, and a
-// foreign snapshot is one from another server.
+// (storage.ts).
+//
+//   head      the hard state, such as term and vote
+//   row       a stored tuple, usually a log entry
+//   cut       a truncation of the log's end
+//   foreign   said of a snapshot that is not built from the stored entries, usually because another server sent it
 
 import { Internal, type SnapshotBlob } from "../runtime/index.js";
 
@@ -20,7 +24,7 @@ export const fieldsOf = (row: Row | Packed): Row => ("toRow" in row ? row.toRow(
 /** A snapshot that replaces all entries up to `index`. */
 export interface StoredSnapshot {
   readonly index: number;
-  /** The metadata that the engine needs before it reads the data. */
+  /** The metadata about the snapshot, such as its last term, which the engine needs before it reads the data. */
   readonly about: Row;
   readonly data: SnapshotBlob;
 }
@@ -47,8 +51,10 @@ export interface StorageWrite {
   readonly snapshot: StoredSnapshot | null;
   /**
    * Whether the snapshot comes from another server, so that the stored entries do not cover it. The write then
-   * completes only when the snapshot is durable too. A local snapshot may be lost in a crash, which loses no data. It
-   * may also be stored before earlier writes, if those change no entry that it covers.
+   * completes only when the snapshot is durable too.
+   *
+   * A local snapshot may be lost in a crash, which loses no data. It may also overtake queued writes on its way to the
+   * disk, if those writes change no entry that it covers.
    */
   readonly isForeign: boolean;
   /** If not 0, the entries from this index on are truncated. */
@@ -71,7 +77,10 @@ export const NO_CHANGE: StorageWrite = {
   rows: [],
 };
 
-/** Returns one write that recreates the whole stored state. */
+/**
+ * Returns one write that recreates the whole stored state in an empty storage. The write is `isForeign`, because that
+ * storage does not hold the entries that the snapshot covers.
+ */
 export function wholeOf({ head, snapshot, rows }: StoredState): StorageWrite {
   return { ...NO_CHANGE, head, snapshot, isForeign: true, firstIndex: (snapshot?.index ?? 0) + 1, rows };
 }
@@ -88,17 +97,19 @@ export interface Storage {
   /** Returns the stored size of the hard state and the entries in bytes, without the snapshot. */
   stateSize(): number;
   /**
-   * Optional. Streams the snapshot up to `index` to disk, so that it need not be held in memory. A `write` with the
-   * returned blob commits it; a later call or a restart discards it. With `isScratch`, the blob is only read, and stays
-   * until it is released.
+   * Optional. Takes a snapshot up to `index` by streaming `chunks` to a temporary file, so that it need not be held in
+   * memory. A `write` with the returned blob commits it; a later call or a restart discards it.
+   *
+   * With `isScratch`, the snapshot is never committed. The caller only reads the blob, and the file stays until the
+   * caller has called the blob's `release`.
    * @throws DiskFullError after discarding the partial snapshot.
    */
   take?(index: number, chunks: AsyncIterable<Uint8Array>, isScratch?: boolean): Promise<SnapshotBlob>;
-  /** @internal Present if the storage was opened with this option. See paging.ts. */
+  /** @internal Reads back the entries that were left on disk. It is present if the storage was opened with paging. */
   readonly [Internal.paging]?: Paging | undefined;
 }
 
-/** @internal */
+/** @internal The options of paging, which leaves old entries and large snapshots on disk to save memory (paging.ts). */
 export interface PagingOptions {
   /** The most bytes of entries, and the largest snapshot, to keep in memory. */
   readonly memoryBytes: number;
@@ -106,7 +117,10 @@ export interface PagingOptions {
   readonly checkHeap?: (() => void) | undefined;
   /** Whether `load` may return a larger snapshot that is only in its file. */
   readonly streamsSnapshot: boolean;
-  /** Whether `load` may return this row with `PagedBytes` in place of its last field. */
+  /**
+   * Whether this row's payload, which is its last field, may stay on disk. `load` then returns a placeholder there, a
+   * `PagedBytes`, which has only the payload's length.
+   */
   readonly isPageable: (row: Row) => boolean;
   /** Returns the index from which `load` must return whole rows, given the hard state. */
   readonly residentFrom: (head: Row | null) => number;
@@ -114,7 +128,7 @@ export interface PagingOptions {
 
 /** @internal */
 export interface Paging extends Pick<PagingOptions, "memoryBytes"> {
-  /** See `LogReader.read`. */
+  /** Reads the rows from `from` to `to` inclusive from disk. A row that is not stored is undefined. */
   read(from: number, to: number): Promise<(Row | undefined)[]>;
   /**
    * Keeps the entries after `index` readable even if a snapshot covers them, unless the disk is short of space or
@@ -122,6 +136,8 @@ export interface Paging extends Pick<PagingOptions, "memoryBytes"> {
    */
   retainAfter(index: number): void;
 }
+
+// ---- helpers for the users and the implementations of `Storage` -----------------------------------------------------
 
 /** Wraps a storage and replaces its `write` method. */
 export function withWrite(inner: Storage, write: Storage["write"]): Storage {

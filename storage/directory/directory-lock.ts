@@ -1,5 +1,20 @@
 // The lock that keeps two processes from opening the same data directory. The real disk (node-disk.ts) takes it with
 // `lockDirectory`, and a reader of a stopped node's files only probes it.
+//
+// The lock is built on Unix sockets. Each contender listens on its own socket in the directory, and only then probes
+// the others. If one of them accepts a connection, the contender gives up. Of two simultaneous contenders at least one
+// sees the other, so there are never two owners, although both may give up.
+//
+// The kernel closes a listening socket when its process dies, and the leftover file refuses connections. Unlike a pid
+// file, this stays correct when pids are reused or the processes run in different containers. A stale socket file can
+// be removed without a race, because no two processes use the same name.
+//
+// On Windows a contender listens on a named pipe, and an empty file in the directory gives that pipe's name.
+//
+// Sockets do not cross kernels, sandboxes or FUSE layers, so an owner behind one of those looks dead. A record file
+// beside each lock therefore says where its owner runs. If the owner may be out of reach, its lock is "doubtful". The
+// contender then asks the owner through a file, and waits a few seconds. If no answer comes, the lock is "silent", and
+// the contender removes it. lock-record.ts implements that exchange.
 
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs/promises";
@@ -13,26 +28,16 @@ import { diagnosisOf, DiskFullError, isDiskFull } from "../errors.js";
 import { inheritOwner } from "./file-owner.js";
 import { BESIDE_LOCK, doubtfulLocksIn, LockRecord, ownNames, removeSilentLocks, type OnWait } from "./lock-record.js";
 
-/**
- * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the
- * directory, and only then probes the others. If one of them accepts a connection, the contender gives up. Of two
- * simultaneous contenders at least one sees the other, so there are never two owners, although both may give up.
- *
- * The kernel closes a listening socket when its process dies, and the leftover file refuses connections. Unlike a pid
- * file, this stays correct when pids are reused or the processes run in different containers. A stale socket file can
- * be removed without a race, because no two processes use the same name.
- *
- * On Windows a contender listens on a named pipe, and an empty file in the directory gives that pipe's name.
- *
- * Sockets do not cross kernels, sandboxes or FUSE layers. lock-record.ts covers an owner behind one of those.
- */
-const NAME = /^lock-(\d+)-[0-9a-f]{12}\.sock$/;
+/** Matches the name of a lock's file, and captures its owner's pid. */
+const LOCK_NAME = /^lock-(\d+)-[0-9a-f]{12}\.sock$/;
 /** macOS allows 103 bytes for a socket's path, of which a contender's name takes up to 35. */
 const MAX_PREFIX_BYTES = 68;
 /** The bytes that a symbolic link adds to the path of the temporary directory. */
 const LINK_BYTES = "/kvraft-XXXXXX/d/".length;
 
-/** The real disk says when its `lock` waits for an earlier owner's answer. */
+/**
+ * A disk whose `lock` calls `onWait` if it must wait for the owner of a doubtful lock to answer, as the real disk does.
+ */
 export interface WaitingDisk extends Disk {
   lock(directory: string, onWait?: OnWait): Promise<DiskLock>;
 }
@@ -52,6 +57,7 @@ export async function lockDirectory(directory: string, onWait?: OnWait): Promise
     // The name appears in the directory only once the server listens. Before that, other processes would take it for
     // stale.
     const server = await listen(directory, isPipe ? prefix + name : `${prefix}${name}.new`);
+    // Register the lock as this process's own, and write the record file that says where this process runs.
     ownNames().add(name);
     const record = new LockRecord(path, name);
     const release = async (): Promise<void> => {
@@ -60,7 +66,9 @@ export async function lockDirectory(directory: string, onWait?: OnWait): Promise
       await new Promise<void>((resolve) => server.close(() => resolve()));
       ownNames().delete(name);
     };
+
     try {
+      // Publish the lock under its final name. A pipe has no `.new` file, and `inheritOwner` then does nothing.
       inheritOwner(`${path}/${name}.new`);
       if (isPipe) {
         await fs.writeFile(`${path}/${name}`, "");
@@ -68,9 +76,16 @@ export async function lockDirectory(directory: string, onWait?: OnWait): Promise
         await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
       }
       record.start();
+
+      // Look for another owner. Both steps throw if they find one that is alive.
       const others = (await fs.readdir(path)).filter((other) => !other.startsWith(name));
-      if (await probe(directory, prefix, others)) await removeSilentLocks(path, accepts, onWait);
-      for (const other of others) if (NAME.test(other) || BESIDE_LOCK.test(other)) await removeName(`${path}/${other}`);
+      const hasDoubtfulLocks = await probe(directory, prefix, others);
+      if (hasDoubtfulLocks) await removeSilentLocks(path, accepts, onWait);
+
+      // The other locks are stale. Remove them, with the records, questions and answers beside them.
+      for (const other of others) {
+        if (LOCK_NAME.test(other) || BESIDE_LOCK.test(other)) await removeName(`${path}/${other}`);
+      }
     } catch (error) {
       await diagnose(error as Error);
       await release();
@@ -153,22 +168,24 @@ function lockError(directory: string, cause: NodeJS.ErrnoException): Error {
 const PIPE_EXISTS = new Set(["EACCES", "EBUSY", "EPERM", "ETIMEDOUT"]);
 
 /**
- * Probes the locks among a directory's names. Resolves to whether the owner of one of them may be alive although its
- * socket refuses or is missing.
+ * Probes the locks among a directory's names. Resolves to whether one of them is doubtful: its owner may be alive
+ * although its socket refuses or is missing.
  * @throws DirectoryLockedError if a lock accepts a connection; the socket's error if it belongs to another user
  */
 async function probe(directory: string, prefix: string, names: readonly string[]): Promise<boolean> {
   const doubtful = await doubtfulLocksIn(directory, names);
   for (const name of names) {
-    const [, pid] = NAME.exec(name) ?? [];
+    const [, pid] = LOCK_NAME.exec(name) ?? [];
     if (pid === undefined) continue;
     const isOwn = ownNames().has(name);
-    const lock = doubtful.find((each) => each.name === name);
+    const doubtfulLock = doubtful.find((each) => each.name === name);
     const isHeld = await isAlive(prefix + name).catch(async (error: NodeJS.ErrnoException) => {
-      // Another user's process may only be paused, and its socket would show that if this process could connect.
-      const isOfOtherUser = lock?.isOfThisKernel === true && error.code === "EACCES";
-      // A socket from elsewhere may fail in any way, for example with ENOTSOCK on macOS.
-      if (lock !== undefined && !isOfOtherUser) return false;
+      // The connection was neither accepted nor refused. That is expected of a doubtful lock, whose socket may fail in
+      // any way, such as ENOTSOCK on macOS, and whose owner is asked later. The exception is another user's socket on
+      // this kernel. Its owner may only be paused, which a connection would have shown, so that error is thrown.
+      const isOfOtherUser = doubtfulLock?.isOfThisKernel === true && error.code === "EACCES";
+      if (doubtfulLock !== undefined && !isOfOtherUser) return false;
+
       await diagnose(error, `${directory}/${name}`);
       throw error;
     });
@@ -177,7 +194,7 @@ async function probe(directory: string, prefix: string, names: readonly string[]
   return doubtful.length > 0;
 }
 
-/** Probes a doubtful lock in any directory. */
+/** Whether the socket of a doubtful lock, in any directory, accepts a connection. An error counts as a refusal. */
 async function accepts({ directory, name }: { readonly directory: string; readonly name: string }): Promise<boolean> {
   const { prefix, close } = await socketAddressesIn(directory);
   return isAlive(prefix + name)
@@ -208,8 +225,9 @@ function isAlive(path: string): Promise<boolean> {
 }
 
 /**
- * Probes the lock without taking it. It writes only to ask an owner that may be out of reach, and to remove that
- * owner's lock if there is no answer. It skips both on a full or read-only disk.
+ * Checks that no process holds the lock, without taking it. It changes the directory only if it finds a doubtful lock:
+ * it then writes a question for the owner, and removes the lock if no answer comes. On a full or read-only disk it
+ * skips those two steps.
  * @throws DirectoryLockedError if a running process holds the lock
  */
 export async function checkUnlocked(directory: string, onWait?: OnWait): Promise<void> {
@@ -245,6 +263,6 @@ export async function untilHoldersRun(directory: string, signal: AbortSignal): P
     await new Promise((resolve) => socket.once("close", resolve));
     stopListening();
   };
-  await Promise.all(names.filter((name) => NAME.test(name)).map(untilRuns));
+  await Promise.all(names.filter((name) => LOCK_NAME.test(name)).map(untilRuns));
   await addresses.close();
 }

@@ -1,22 +1,24 @@
 // Notices that a node's files were deleted, moved or replaced. A write to an open file succeeds even then, and is lost.
 //
 // All of a node's I/O passes through `FileWatch.disk`, so the watch knows the log segments that are open for writing.
-// It periodically checks that each one's real path still names that file. A write to an open file does not wait for
-// that check. An operation on names, such as creating a snapshot, is checked first and waits while the files are
-// missing: it would otherwise fail the storage for good, or change the files of whatever has taken their place.
+// The node calls `check` every second, which verifies that each segment's path still names the open file.
 //
-// On the real file system, it also watches the segments' last writes (write-samples.ts), the locks (watched-lock.ts)
-// and the other files that a start needs (inventory.ts). A write to a segment does wait while a directory's lock is
-// lost. After a pause of the process, it also waits until the locks have been checked, because another process may have
-// opened the directory meanwhile.
+// On the real file system the watch also verifies three more things:
 //
-// The watch keeps the real path that the directory had at the start, so an operator may switch a symbolic link. On a
-// custom `Disk`, it notices only a missing open segment, and leaves the rest to the next scrub, which reads all files
-// back.
+//   write-samples.ts   the last writes are still in their segment
+//   watched-lock.ts    the lock of each directory still exists
+//   inventory.ts       the other files that a start needs are unchanged
 //
-// A lost lock is taken again, even if a snapshot was deleted with it. If a data file has appeared meanwhile, or a
-// length or a last record has changed, the watch assumes that another process has written, even if that process has
-// exited.
+// On a custom `Disk` it notices only a missing open segment. The rest is left to the next scrub, which reads all files.
+//
+// While something is wrong, the watch delays operations:
+//
+//   an operation on names,    waits while a segment or a lock is missing. It would otherwise fail the storage for good,
+//   such as a rename          or change the files of whatever has taken their place.
+//   a write to an open file   waits only while a lock is lost, because another process may have opened the directory.
+//
+// The watch takes a lost lock again, unless another process has written meanwhile, even one that has since exited. A
+// new data file, a changed length or a changed last record counts as such a write. A deleted snapshot does not.
 
 import { basename, dirname } from "node:path";
 
@@ -71,28 +73,39 @@ interface OpenFile {
   isDetached?: boolean;
 }
 
+/** The result of a search: the path of a missing file, null if none is missing, or undefined if the search failed. */
+type MissingPath = string | null | undefined;
+
 export class FileWatch {
-  /** The disk for all of the node's files. It follows no symbolic link that has changed since the start. */
+  /**
+   * The disk for all of the node's files. It keeps using the real paths that the directories had at the start, so an
+   * operator may switch a symbolic link.
+   */
   readonly disk: Disk;
   /** Set once two checks in a row have found a file missing, and until a check finds all of them. */
   error: FilesGoneError | null = null;
-  /** Undefined on any disk but the real one. */
+  /** It exists only on the real file system, so this class also tests it to learn whether it runs there. */
   readonly inventory: Inventory | undefined;
+  /**
+   * Called when a lost lock was taken again while `error` was null. Otherwise the change of `error` shows the recovery.
+   */
   onRelock: (directory: string) => void = () => {};
   onLockWait: OnWait | undefined;
   readonly #inner: WaitingDisk;
   readonly #clock: Pick<Clock, "now">;
+  /** Tells whether a path still names an open file. Only on the real file system does it have an `inspector`. */
   readonly #probe: FileProbe;
   readonly #realDirectories = new Map<string, string>();
-  readonly #open = new Set<OpenFile>();
+  readonly #openFiles = new Set<OpenFile>();
   /** Resumes each operation that waits for the files to return. */
-  readonly #held: (() => void)[] = [];
+  readonly #waiters: (() => void)[] = [];
   readonly #locks = new Set<WatchedLock>();
   /** The operations in flight, and the number of those that have ever begun. */
   readonly #running = new Set<Promise<unknown>>();
-  #begun = 0;
-  /** When the last completed check of the locks began. */
+  #begunCount = 0;
+  /** When the last completed check of the locks began. It is Infinity before `start`, so that no check is overdue. */
   #checkedAtMs = Infinity;
+  /** Whether the previous `check` found a file missing. */
   #wasMissing = false;
   #isWatching = false;
   #isClosed = false;
@@ -102,6 +115,7 @@ export class FileWatch {
     this.#inner = inner;
     this.#probe = probeOf(inner);
     this.inventory = this.#probe.inspector && new Inventory(inner, this.#probe.inspector);
+
     const { freeBytes } = inner;
     this.disk = {
       makeDirectory: (path, isPrivate) => this.#whilePresent(() => this.#makeDirectory(path, isPrivate)),
@@ -127,12 +141,14 @@ export class FileWatch {
     const missing = await (this.inventory ? this.relock() : this.findMissing());
     if (missing === null) {
       this.error = null;
-      this.#releaseHeld();
+      this.#wakeWaiters();
     } else if (missing !== undefined) {
-      // A lock that could not be taken again needs no second check.
+      // Only a lock that could not be taken again has a remedy. Report such a lock at once, and again whenever its
+      // remedy, which is part of the message, changes. Report any other file when the second check in a row misses one.
       const remedy = [...this.#locks].find(({ file }) => file === missing)?.remedy;
       const error = new FilesGoneError(missing, remedy);
-      if (remedy !== undefined && error.message !== this.error?.message) {
+      const hasNewRemedy = remedy !== undefined && error.message !== this.error?.message;
+      if (hasNewRemedy) {
         this.error = error;
       } else if (this.#wasMissing) {
         this.error ??= error;
@@ -142,30 +158,31 @@ export class FileWatch {
   }
 
   /** Takes the lost locks again, if all open segments are in place. Returns what `findMissing` finds after that. */
-  async relock(): Promise<string | null | undefined> {
+  async relock(): Promise<MissingPath> {
     const missing = await this.findMissing();
     const lost = [...this.#locks].filter(({ isLost }) => isLost);
-    if (!lost.some(({ file }) => file === missing)) return missing;
+    // `findMissing` reports a segment's path before a lock's. So if it reports a lock, it has found no segment missing.
+    const isLockMissing = lost.some(({ file }) => file === missing);
+    if (!isLockMissing) return missing;
+
     for (const lock of lost) {
       await lock.retake(() => this.#isUntouched(lock.directory));
       if (lock.isLost) return lock.file;
       if (this.error === null) this.onRelock(lock.directory);
     }
-    this.#releaseHeld();
+    this.#wakeWaiters();
     return this.findMissing();
   }
 
-  /**
-   * Returns the path of an open segment or a lock that is lost now, null if none is, and undefined if that is unknown.
-   */
-  async findMissing(): Promise<string | null | undefined> {
-    const missing = await this.#findMissingName();
+  /** Searches for a lost lock, and for an open segment that is missing or whose recent writes were overwritten. */
+  async findMissing(): Promise<MissingPath> {
+    const missing = await this.#findMissingPathOrLock();
     if (missing !== null || this.inventory === undefined) return missing;
     return this.#findSegment(async ({ samples }) => samples?.areIntact().catch(() => undefined));
   }
 
   /** Like `findMissing`, but it checks only the paths and the locks, and reads no writes back. */
-  async #findMissingName(): Promise<string | null | undefined> {
+  async #findMissingPathOrLock(): Promise<MissingPath> {
     const detached = await this.#findSegment(async (open) => {
       const isThere = await this.#probe
         .names(open.path, open.file)
@@ -174,41 +191,44 @@ export class FileWatch {
       return isThere;
     });
     if (this.inventory === undefined) return detached;
+
     const beganAtMs = this.#clock.now();
     await Promise.all(Array.from(this.#locks, (lock) => lock.check()));
     this.#checkedAtMs = beganAtMs;
-    return detached ?? this.#lostLock()?.file ?? detached;
+
+    // Prefer a missing segment, then a lost lock. With neither, `detached` still tells null from undefined.
+    return detached ?? this.#detectLostLock()?.file ?? detached;
   }
 
   /**
-   * Returns the data files, other than the open segments, that have changed. It leaves out those that this node was
-   * changing itself.
+   * Returns the data files, other than the open segments, that another program has changed. The node then scrubs them.
    */
   async findChanged(retries = 1): Promise<ChangedFile[]> {
     const changed = (await this.inventory?.findChanged()) ?? [];
+
+    // This node may have been replacing or removing such a file itself. Wait for its operations in flight, and leave
+    // out the files that they have replaced or removed. If there were any, search once more.
     if (changed.length > 0) await Promise.allSettled(this.#running);
     const current = changed.filter((file) => file.isCurrent());
     return current.length < changed.length && retries > 0 ? this.findChanged(retries - 1) : current;
   }
 
-  /**
-   * Returns the path of the first open segment that fails `isSound`, null if all pass, and undefined if that is
-   * unknown.
-   */
-  async #findSegment(isSound: (open: OpenFile) => Promise<boolean | undefined>): Promise<string | null | undefined> {
+  /** Searches for the first open segment that fails `isSound`, which resolves to undefined if it cannot tell. */
+  async #findSegment(isSound: (open: OpenFile) => Promise<boolean | undefined>): Promise<MissingPath> {
     let isKnown = true;
-    for (const open of this.#open) {
+    for (const open of this.#openFiles) {
       if (!isSegment(open.path)) continue;
       const verdict = await isSound(open);
       // Compaction may have closed and removed the segment meanwhile.
-      if (!this.#open.has(open)) continue;
+      if (!this.#openFiles.has(open)) continue;
       if (verdict === false) return open.path;
       if (verdict === undefined) isKnown = false;
     }
     return isKnown ? null : undefined;
   }
 
-  #lostLock(): WatchedLock | undefined {
+  /** Returns the first lost lock. On the way, it marks a lock as lost if another process has taken it over. */
+  #detectLostLock(): WatchedLock | undefined {
     for (const lock of this.#locks) {
       lock.isLost ||= isTakenOver(lock.directory);
       if (lock.isLost) return lock;
@@ -219,9 +239,12 @@ export class FileWatch {
   /** Whether a directory is as this node has left it, or undefined if the node itself was busy there. */
   async #isUntouched(directory: string): Promise<boolean | undefined> {
     while (this.#running.size > 0) await Promise.allSettled(this.#running);
-    const begun = this.#begun;
+    const begun = this.#begunCount;
+
+    // Each comparison runs only if all earlier ones have passed. The inventory and the inspector always exist here,
+    // because only locks on the real file system are taken again, so `isSame` is never undefined.
     let isSame = await this.inventory?.matches(directory);
-    for (const { file, path, samples } of this.#open) {
+    for (const { file, path, samples } of this.#openFiles) {
       if (samples === undefined || !isSegment(path) || dirname(joinPath(path)) !== directory) continue;
       isSame &&= await this.#probe.inspector?.hasOwnLength(file);
       // This node's recent writes must still be there, and no record may follow the last of them.
@@ -229,17 +252,19 @@ export class FileWatch {
       // The directory may have been moved during the comparison.
       if (!(await this.#probe.names(path, file))) return undefined;
     }
-    return begun === this.#begun ? isSame : undefined;
+
+    // The comparison proves nothing if this node has begun an operation meanwhile.
+    return begun === this.#begunCount ? isSame : undefined;
   }
 
   /** From now on, an operation fails instead of waiting for the files. */
   close(): void {
     this.#isClosed = true;
-    this.#releaseHeld();
+    this.#wakeWaiters();
   }
 
-  #releaseHeld(): void {
-    for (const release of this.#held.splice(0)) release();
+  #wakeWaiters(): void {
+    for (const release of this.#waiters.splice(0)) release();
   }
 
   /**
@@ -252,40 +277,51 @@ export class FileWatch {
       try {
         return await this.#track(operation());
       } catch (error) {
-        if (!isAbsence(error) || !(await this.#awaitFiles())) throw error;
+        if (!isAbsence(error)) throw error;
+        // If the node's files have vanished, wait for them and repeat. If there is nothing to wait for, the error
+        // stands.
+        if (!(await this.#awaitFiles())) throw error;
       }
     }
   }
 
   #track<T>(operation: Promise<T>): Promise<T> {
     const end = (): boolean => this.#running.delete(operation);
-    this.#begun++;
+    this.#begunCount++;
     this.#running.add(operation);
     operation.then(end, end);
     return operation;
   }
 
-  #write<T>(open: OpenFile, write: () => Promise<T>): Promise<T> {
+  /**
+   * Like `#whileLocked`, but after a pause of the process it first checks the locks, which may have been taken over.
+   */
+  #writeSegment<T>(open: OpenFile, write: () => Promise<T>): Promise<T> {
     if (this.#clock.now() - this.#checkedAtMs < OVERDUE_MS) return this.#whileLocked(open, write);
-    return this.#findMissingName().then(() => this.#whileLocked(open, write));
+    return this.#findMissingPathOrLock().then(() => this.#whileLocked(open, write));
   }
 
   /** Delays a write while another process may own the file. @throws FilesGoneError if the node closes first */
   #whileLocked<T>(open: OpenFile, write: () => Promise<T>): Promise<T> {
-    const lost = this.#lostLock();
+    const lost = this.#detectLostLock();
+    // A detached file may be written without the lock, because it is no longer the file that its path leads to.
     if (lost === undefined || open.isDetached) return this.#track(write());
+
     // Nothing takes a lock again before the node has started.
     if (this.#isClosed || !this.#isWatching) return Promise.reject(new FilesGoneError(lost.file, lost.remedy));
-    return new Promise<void>((release) => this.#held.push(release)).then(() => this.#whileLocked(open, write));
+    return new Promise<void>((release) => this.#waiters.push(release)).then(() => this.#whileLocked(open, write));
   }
 
-  /** Resolves to whether it had to wait. @throws FilesGoneError if the node closes first */
+  /**
+   * Waits until no segment or lock is missing, and resolves to whether it had to wait.
+   * @throws FilesGoneError if the node closes first
+   */
   async #awaitFiles(): Promise<boolean> {
     for (let hasWaited = false; ; hasWaited = true) {
-      const missing = this.error?.file ?? (await this.#findMissingName());
+      const missing = this.error?.file ?? (await this.#findMissingPathOrLock());
       if (typeof missing !== "string") return hasWaited;
       if (this.#isClosed) throw (this.error ??= new FilesGoneError(missing));
-      await new Promise<void>((release) => this.#held.push(release));
+      await new Promise<void>((release) => this.#waiters.push(release));
     }
   }
 
@@ -303,6 +339,8 @@ export class FileWatch {
     await this.#inner.makeDirectory(target, isPrivate);
     const real = await this.#probe.realPath?.(target).catch(() => undefined);
     if (real !== undefined) this.#realDirectories.set(path, real);
+
+    // During the start, this may be the node's own directory. Add its node.json, which a start needs, to the inventory.
     if (!this.#isWatching) await this.inventory?.note(joinPath(this.realPath(path), "node.json"));
   }
 
@@ -310,6 +348,8 @@ export class FileWatch {
     const { inspector } = this.#probe;
     const take = (directory: string): Promise<DiskLock> => this.#inner.lock(directory, this.onLockWait);
     if (inspector === undefined) return take(path);
+
+    // With one argument, `joinPath` only normalizes the path, so that it can be compared with others.
     const realPath = joinPath(this.realPath(path));
     const lock = new WatchedLock(realPath, () => take(realPath), inspector);
     await lock.adopt(await take(path));
@@ -328,58 +368,63 @@ export class FileWatch {
     if (mode === "read") return file;
     const samples = this.inventory && basename(path).startsWith("wal-") ? new WriteSamples(file) : undefined;
     const open: OpenFile = { file, path, samples };
-    this.#open.add(open);
+    this.#openFiles.add(open);
     if (samples !== undefined) {
-      await this.inventory?.note(path, true);
-      return this.#sampled(open, samples);
+      await this.inventory?.note(path, /* isGrowing */ true);
+      return this.#wrapSegment(open, samples);
     }
-    // A snapshot that is being written waits too, because the disk would refuse it for good after a takeover.
-    const isGuarded = this.inventory !== undefined && basename(path).startsWith("snapshot-");
-    const guarded =
+
+    // Any other file needs no samples. The writes of a snapshot still wait while a lock is lost, because after a
+    // takeover the real disk would refuse them, and that would fail the storage for good.
+    const needsLock = this.inventory !== undefined && basename(path).startsWith("snapshot-");
+    /** Wraps either of the file's two write methods. */
+    const withLockWait =
       (write: DiskFile["write"]): DiskFile["write"] =>
       (bytes, position) => {
         const run = (): Promise<number> => write.call(file, bytes, position);
-        return isGuarded ? this.#whileLocked(open, run) : run();
+        return needsLock ? this.#whileLocked(open, run) : run();
       };
     return {
       size: () => file.size(),
       read: (position, length) => file.read(position, length),
-      write: guarded((bytes, position) => file.write(bytes, position)),
-      ...(file.writeSynced && { writeSynced: guarded(file.writeSynced) }),
+      write: withLockWait((bytes, position) => file.write(bytes, position)),
+      ...(file.writeSynced && { writeSynced: withLockWait(file.writeSynced) }),
       sync: () => file.sync(),
       truncate: (size) => file.truncate(size),
       close: () => {
-        this.#open.delete(open);
+        this.#openFiles.delete(open);
         return file.close();
       },
     };
   }
 
   /** Wraps a segment's file, so that its writes wait while a lock is lost, and are recorded in `samples`. */
-  #sampled(open: OpenFile, samples: WriteSamples): DiskFile {
+  #wrapSegment(open: OpenFile, samples: WriteSamples): DiskFile {
     const { file } = open;
-    const sampling =
+    const withSampling =
       (write: DiskFile["write"]): DiskFile["write"] =>
       (bytes, position) =>
-        this.#write(open, async () => {
+        this.#writeSegment(open, async () => {
           const count = await write.call(file, bytes, position);
           samples.add(bytes.subarray(0, count), position);
           return count;
         });
+
     const close = async (): Promise<void> => {
-      const hasName = this.#open.delete(open);
+      // `#forget` has already dropped the file from the set if this node has removed or replaced it.
+      const wasWatched = this.#openFiles.delete(open);
       const isIntact = await samples.areIntact().catch(() => true);
       await file.close();
-      if (hasName) await this.inventory?.settle(open.path, isIntact);
+      if (wasWatched) await this.inventory?.settle(open.path, isIntact);
     };
     return {
       size: () => file.size(),
       read: (position, length) => file.read(position, length),
-      write: sampling(file.write),
-      ...(file.writeSynced && { writeSynced: sampling(file.writeSynced) }),
+      write: withSampling(file.write),
+      ...(file.writeSynced && { writeSynced: withSampling(file.writeSynced) }),
       sync: () => file.sync(),
       truncate: (size) =>
-        this.#write(open, () => {
+        this.#writeSegment(open, () => {
           samples.truncate(size);
           return file.truncate(size);
         }),
@@ -387,12 +432,15 @@ export class FileWatch {
     };
   }
 
-  /** A new segment is open under a temporary name before it gets its own. */
+  /**
+   * Renames a file, and follows it if it is open: a new segment is open under a temporary name before it gets its own.
+   */
   async #rename(from: string, to: string): Promise<void> {
     this.#forget(to);
     const rename = (): Promise<void> => this.#inner.rename(from, to);
+    // An inventory runs the rename itself, because it must inspect the file first. Without one, rename directly.
     await (this.inventory?.move(from, to, isSegment(to), rename) ?? rename());
-    for (const open of this.#open) if (open.path === from) open.path = to;
+    for (const open of this.#openFiles) if (open.path === from) open.path = to;
   }
 
   async #remove(path: string): Promise<void> {
@@ -402,14 +450,18 @@ export class FileWatch {
   }
 
   #forget(path: string): void {
-    for (const open of this.#open) if (open.path === path) this.#open.delete(open);
+    for (const open of this.#openFiles) if (open.path === path) this.#openFiles.delete(open);
   }
 }
 
-/** A user's disk has only the documented methods. They show that a file is missing, but not that it was replaced. */
+/**
+ * Returns the probe of a built-in disk. For a custom disk it builds one from `list`, which shows that a file is
+ * missing, but not that it was replaced.
+ */
 function probeOf(disk: Disk): FileProbe {
   const probe = Object.getOwnPropertyDescriptor(disk, Internal.probe)?.value as FileProbe | undefined;
-  // A user's copy of a built-in disk may map its paths to others.
+  // A custom disk such as `{ ...builtInDisk, open }` has copied the probe, but may map paths differently. So use a
+  // probe only with the disk that it was made for.
   if (probe?.disk === disk) return probe;
   return { disk, names: async (path) => (await disk.list(dirname(path))).includes(basename(path)) };
 }

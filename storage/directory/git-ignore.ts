@@ -5,8 +5,12 @@
 // A new directory gets the full ignore file, which lists all of kvraft's names. An existing store without an ignore
 // file gets the minimal one, which hides only the lock and the secret. A user's own ignore file is never changed.
 //
-// For example, a store that is committed as a test fixture gets the minimal file. A later run may replace its log with
-// a snapshot. With the full file, the next commit would delete the log but lack the snapshot, and break the fixture.
+// The minimal file exists because git may already track an existing store, for example as a test fixture. A later run
+// may replace that store's log with a snapshot. The full file would hide the new snapshot from git, so the next commit
+// would only delete the log, and break the fixture.
+//
+// Release 0.5.0 wrote a third kind of ignore file, which hides everything with `*`. It is replaced when it is found,
+// with a warning about the files that git then sees.
 //
 // Nothing here throws, because a node must also start on a full disk.
 
@@ -21,24 +25,31 @@ import { parseNames } from "../format.js";
 /** A data directory that has only this file counts as empty. */
 export const IGNORE_FILE = ".gitignore";
 
-const LOCK = "lock-[0-9]*-*.sock*";
-const IN_GROUP = ["wal-*.log*", "snapshot-*.data*", "snapshot-*.snap*", "copy-of-*", "diverged*", "damaged-*"];
-const IN_NODE = [IGNORE_FILE, "node.json*", "_reserve*", "damaged-*", ...IN_GROUP.map((name) => `*/${name}`)];
+const LOCK_PATTERN = "lock-[0-9]*-*.sock*";
+/** A data directory has a `node-N` directory for each node, and that has a directory for each consensus group's log. */
+const GROUP_PATTERNS = ["wal-*.log*", "snapshot-*.data*", "snapshot-*.snap*", "copy-of-*", "diverged*", "damaged-*"];
+const NODE_PATTERNS = [
+  IGNORE_FILE,
+  "node.json*",
+  "_reserve*",
+  "damaged-*",
+  ...GROUP_PATTERNS.map((name) => `*/${name}`),
+];
 
 // A file is recognized by its exact text, so a release that changes a list must still know the earlier one.
-/** The patterns of the minimal file. The next two lists make the full files of a store and of `kvraft cluster`. */
-const SHORT_NAMES = [LOCK, "/secret"];
-const STORE_NAMES = [...SHORT_NAMES, `/${IGNORE_FILE}`, ...IN_NODE.map((name) => `/node-[0-9]*/${name}`)];
-const CLUSTER_NAMES = [...STORE_NAMES, "/cluster.json", "/members.json", "/node-[0-9]*.json", "/node-[0-9]*.log"];
+// The full file has two variants: one for a store, and a longer one for the directory of `kvraft cluster`.
+const MINIMAL_PATTERNS = [LOCK_PATTERN, "/secret"];
+const STORE_PATTERNS = [...MINIMAL_PATTERNS, `/${IGNORE_FILE}`, ...NODE_PATTERNS.map((name) => `/node-[0-9]*/${name}`)];
+const CLUSTER_PATTERNS = [...STORE_PATTERNS, "/cluster.json", "/members.json", "/node-[0-9]*.json", "/node-[0-9]*.log"];
 
 const HEADING = "# kvraft wrote this file. To commit the store, delete this file, and open the store once.";
-const MINIMAL_IGNORE_TEXT = ignoreFileText(
+const MINIMAL_TEXT = ignoreFileText(
   "# kvraft wrote this file. It hides no data, so commit it with the store.",
-  SHORT_NAMES,
+  MINIMAL_PATTERNS,
 );
-const OF_STORE = ignoreFileText(HEADING, STORE_NAMES);
-const OF_CLUSTER = ignoreFileText(HEADING, CLUSTER_NAMES);
-const OF_RELEASE_0_5 = ignoreFileText("# kvraft wrote this file, because its data does not belong in git.", ["*"]);
+const STORE_TEXT = ignoreFileText(HEADING, STORE_PATTERNS);
+const CLUSTER_TEXT = ignoreFileText(HEADING, CLUSTER_PATTERNS);
+const RELEASE_0_5_TEXT = ignoreFileText("# kvraft wrote this file, because its data does not belong in git.", ["*"]);
 
 const NODE_DIRECTORY = /^node-\d+$/;
 const SHARD_GROUP_DIRECTORY = /^g\d$/;
@@ -66,54 +77,72 @@ export function holdsNodeLog(nodeDirectory: string): boolean {
 export function hideNodeFromGit(nodeDirectory: string, { warn = emitWarning, created = [] }: IgnoreOptions = {}): void {
   const dataDir = dirname(nodeDirectory);
   const isNew = (store: string): boolean => created.some((path) => join(path) === store);
-  const mayBeTracked = storesIn(dataDir).some((store) => !isNew(store) && isExposed(store));
-  const isOfCluster = read(dataDir) === OF_RELEASE_0_5 && existsSync(`${nodeDirectory}.json`);
-  const text = update(dataDir, isOfCluster ? OF_CLUSTER : OF_STORE, mayBeTracked, warn);
-  if (text === undefined || text === OF_RELEASE_0_5) return;
+  const mayBeTracked = storesIn(dataDir).some((store) => !isNew(store) && lacksRelease05File(store));
 
-  // Release 0.5.0 hides a node's whole directory unless it has an ignore file, so write the minimal one there too.
-  const inner = read(nodeDirectory);
-  if (inner === undefined && !hidesData(text)) create(nodeDirectory, MINIMAL_IGNORE_TEXT);
-  if (inner === OF_RELEASE_0_5 && replace(nodeDirectory, MINIMAL_IGNORE_TEXT)) {
-    const visible = visibleIn(dataDir, hidesData(text) ? text : MINIMAL_IGNORE_TEXT, `/${basename(nodeDirectory)}`);
+  // Release 0.5.0's text does not tell a cluster from a store, but only `kvraft cluster` keeps a `node-N.json`.
+  const isOfCluster = readIgnoreFile(dataDir) === RELEASE_0_5_TEXT && existsSync(`${nodeDirectory}.json`);
+  const text = updateIgnoreFile(dataDir, isOfCluster ? CLUSTER_TEXT : STORE_TEXT, mayBeTracked, warn);
+  if (text === undefined || text === RELEASE_0_5_TEXT) return;
+
+  // The rest concerns release 0.5.0, which writes its ignore file into each node's directory that has none. If the data
+  // are meant to be visible, put the minimal file there, in case that release opens the store later.
+  const nodeText = readIgnoreFile(nodeDirectory);
+  if (nodeText === undefined && !isFullText(text)) createIgnoreFile(nodeDirectory, MINIMAL_TEXT);
+
+  // If that release has written its file already, replace it, and warn of what git now sees in the node's directory.
+  if (nodeText === RELEASE_0_5_TEXT && replaceIgnoreFile(nodeDirectory, MINIMAL_TEXT)) {
+    const effectiveText = isFullText(text) ? text : MINIMAL_TEXT;
+    const visible = visibleIn(dataDir, effectiveText, `/${basename(nodeDirectory)}`);
     warnOfVisible(nodeDirectory, visible, warn);
   }
 }
 
 /** Writes the ignore files for `kvraft cluster`: in its directory, and in those of its shard groups. */
 export function hideClusterFromGit(dataDir: string, groupDirectories: readonly string[]): void {
-  const holdsStore = (directory: string): boolean => isExposed(directory) && storesIn(directory).some(isExposed);
-  const text = update(dataDir, OF_CLUSTER, [dataDir, ...groupDirectories].some(holdsStore), emitWarning);
-  if (text === undefined || text === OF_RELEASE_0_5) return;
+  // Git cannot be tracking a store if release 0.5.0 has hidden either the directory or the node's directory in it.
+  const mayHoldTrackedStore = (directory: string): boolean =>
+    lacksRelease05File(directory) && storesIn(directory).some(lacksRelease05File);
+  const text = updateIgnoreFile(
+    dataDir,
+    CLUSTER_TEXT,
+    [dataDir, ...groupDirectories].some(mayHoldTrackedStore),
+    emitWarning,
+  );
+  if (text === undefined || text === RELEASE_0_5_TEXT) return;
   for (const directory of groupDirectories) {
-    update(directory, hidesData(text) ? OF_CLUSTER : MINIMAL_IGNORE_TEXT, holdsStore(directory), emitWarning);
+    updateIgnoreFile(
+      directory,
+      isFullText(text) ? CLUSTER_TEXT : MINIMAL_TEXT,
+      mayHoldTrackedStore(directory),
+      emitWarning,
+    );
   }
 }
 
 /** Creates a directory's ignore file, or replaces an outdated one of kvraft's. Returns its text afterwards. */
-function update(
+function updateIgnoreFile(
   directory: string,
   wanted: string,
   mayBeTracked: boolean,
   warn: (message: string) => void,
 ): string | undefined {
-  const found = read(directory);
+  const found = readIgnoreFile(directory);
   if (found === undefined) {
-    create(directory, mayBeTracked ? MINIMAL_IGNORE_TEXT : wanted);
-  } else if (found === OF_RELEASE_0_5) {
-    if (replace(directory, wanted)) warnOfVisible(directory, visibleIn(directory, wanted), warn);
-  } else if (hidesData(found) && wanted !== found && wanted !== OF_STORE) {
-    replace(directory, wanted);
+    createIgnoreFile(directory, mayBeTracked ? MINIMAL_TEXT : wanted);
+  } else if (found === RELEASE_0_5_TEXT) {
+    if (replaceIgnoreFile(directory, wanted)) warnOfVisible(directory, visibleIn(directory, wanted), warn);
+  } else if (isFullText(found) && wanted !== found && wanted !== STORE_TEXT) {
+    // A full file may change from a store's text to a cluster's, or to the minimal text. A cluster's text never becomes
+    // a store's, which hides less.
+    replaceIgnoreFile(directory, wanted);
   }
-  return read(directory);
+  return readIgnoreFile(directory);
 }
 
-const hidesData = (text: string): boolean => text === OF_STORE || text === OF_CLUSTER;
-/**
- * Whether git may see files in the directory, because it lacks the ignore file of release 0.5.0, which hides
- * everything.
- */
-const isExposed = (directory: string): boolean => read(directory) !== OF_RELEASE_0_5;
+const isFullText = (text: string): boolean => text === STORE_TEXT || text === CLUSTER_TEXT;
+
+/** Whether the directory lacks the ignore file of release 0.5.0, which would have hidden all its files from git. */
+const lacksRelease05File = (directory: string): boolean => readIgnoreFile(directory) !== RELEASE_0_5_TEXT;
 
 function ignoreFileText(heading: string, patterns: readonly string[]): string {
   return `${[heading, ...patterns].join("\n")}\n`;
@@ -121,15 +150,18 @@ function ignoreFileText(heading: string, patterns: readonly string[]): string {
 
 /** Returns the paths below `start` that one of kvraft's texts does not hide. A user's directory counts as one path. */
 function visibleIn(dataDir: string, text: string, start = ""): string[] {
+  // The first line is the heading, and the final newline leaves an empty last line.
   const patterns = text.split("\n").slice(1, -1).map(regExpOf);
   const visibleBelow = (parent: string): string[] =>
     namesIn(join(dataDir, parent)).flatMap((name) => {
       const path = `${parent}/${name}`;
       if (name === IGNORE_FILE || name === "lost+found" || patterns.some((pattern) => pattern.test(path))) return [];
       // A shard group has an ignore file of its own.
-      if (text === OF_CLUSTER && parent === "" && SHARD_GROUP_DIRECTORY.test(name)) return [];
-      const isOfNode = /^\/node-\d+(\/[^/]+)?$/.test(path) && namesIn(join(dataDir, path)).length > 0;
-      return isOfNode ? visibleBelow(path) : [path.slice(start.length + 1)];
+      if (text === CLUSTER_TEXT && parent === "" && SHARD_GROUP_DIRECTORY.test(name)) return [];
+
+      // Descend only into `/node-N` and `/node-N/GROUP`, and only if that is a directory with files in it.
+      const mustDescend = /^\/node-\d+(\/[^/]+)?$/.test(path) && namesIn(join(dataDir, path)).length > 0;
+      return mustDescend ? visibleBelow(path) : [path.slice(start.length + 1)];
     });
   return visibleBelow(start);
 }
@@ -162,7 +194,7 @@ function pathsIn(directory: string, pattern = /./): string[] {
   return namesIn(directory).flatMap((name) => (pattern.test(name) ? [join(directory, name)] : []));
 }
 
-function read(directory: string): string | undefined {
+function readIgnoreFile(directory: string): string | undefined {
   try {
     // Git may convert line endings at a checkout.
     return retrying.readFileSync(join(directory, IGNORE_FILE)).toString().replaceAll("\r\n", "\n");
@@ -171,7 +203,7 @@ function read(directory: string): string | undefined {
   }
 }
 
-function create(directory: string, text: string): void {
+function createIgnoreFile(directory: string, text: string): void {
   const file = join(directory, IGNORE_FILE);
   try {
     retrying.writeFileSync(file, text, { flag: "wx", mode: 0o600 });
@@ -183,7 +215,7 @@ function create(directory: string, text: string): void {
 }
 
 /** Replaces the file atomically, so that a full disk cannot expose the secret. Returns whether it did. */
-function replace(directory: string, text: string): boolean {
+function replaceIgnoreFile(directory: string, text: string): boolean {
   const temporary = join(directory, `${IGNORE_FILE}.${process.pid}.tmp`);
   try {
     discard(temporary);
