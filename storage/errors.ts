@@ -6,17 +6,17 @@ import { KvraftError, visible } from "../runtime/index.js";
 // ---- damaged, missing or too new files ------------------------------------------------------------------------------
 
 /** In the message of an error about damaged or missing files, the advice begins with this sentence. */
-const ADVICE_START =
+const LOST =
   "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
 /**
- * Returns an error's advice on how to restore a node that lost data. `survivingFolder` is null if none of the log's
+ * Returns an error's advice on how to restore a node that lost data. `folder` is null if none of the log's
  * files is left, which changes only the wording.
  */
-function restoreAdvice(survivingFolder: string | null): string {
+function restoreAdvice(folder: string | null): string {
   return (
     `To bring it back, while all other nodes are running, start this node once with --replace-lost-data: it ` +
-    `gets a copy of everything. Or restore ${survivingFolder === null ? "what is missing" : "that directory"} from a copy that was ` +
+    `gets a copy of everything. Or restore ${folder === null ? "what is missing" : "that directory"} from a copy that was ` +
     `made while the node was stopped, if it has not run since. ` +
     `If no other node has the data, keep all files, and see "A damaged only copy" in docs/operate/recovery.md`
   );
@@ -24,12 +24,12 @@ function restoreAdvice(survivingFolder: string | null): string {
 
 /**
  * Replaces the advice in an error about damaged or missing files, and returns the error. `advise` gets the usual
- * advice, which is the message from `ADVICE_START` on. Any other error stays as it is.
+ * advice, which is the message from `LOST` on. Any other error stays as it is.
  */
 export function withAdvice(error: unknown, advise: (usual: string) => string): unknown {
   if (!isDamage(error)) return error;
   const { message, stack = "" } = error;
-  const start = message.lastIndexOf(ADVICE_START);
+  const start = message.lastIndexOf(LOST);
   error.message = message.slice(0, start) + visible(advise(message.slice(start)));
   error.stack = stack.replace(message, () => error.message);
   return error;
@@ -62,7 +62,7 @@ export class CorruptLogError extends KvraftError {
   constructor(file: string, offset: number, what: string, options?: { cause?: unknown }) {
     super(
       "CORRUPT_LOG",
-      `${file} is damaged at byte ${offset}: ${what}. ${ADVICE_START}. Check the disk, and keep a copy of ${folderOf(file)}. ` +
+      `${file} is damaged at byte ${offset}: ${what}. ${LOST}. Check the disk, and keep a copy of ${folderOf(file)}. ` +
         restoreAdvice(folderOf(file)),
       options,
     );
@@ -83,7 +83,7 @@ export class MissingLogError extends KvraftError {
     const causes = isAll
       ? ""
       : " Either it was lost, as in an interrupted copy, or its folder was copied before the node had stopped.";
-    super("DATA_LOST", `${file} is missing.${causes} ${ADVICE_START}. ${restoreAdvice(isAll ? null : folderOf(file))}`);
+    super("DATA_LOST", `${file} is missing.${causes} ${LOST}. ${restoreAdvice(isAll ? null : folderOf(file))}`);
     this.file = file;
     this.isAll = isAll;
   }
@@ -106,7 +106,7 @@ export class FormatTooNewError extends KvraftError {
   }
 }
 
-// ---- diagnoses: the cause and the remedy of a file system error, for the messages of the next section -----------------
+// ---- diagnoses: the cause and the remedy of a file system error, for the messages of the next section ---------------
 
 export const NO_INODES = "the file system has no free inodes (df -i); remove files from it, however small";
 

@@ -53,6 +53,9 @@ export class Inventory {
   async settle(path: string, isIntact: boolean): Promise<void> {
     const entry = this.#entries.get(joinPath(path));
     if (entry === undefined) return;
+
+    // The segment should exist and hold this node's last writes. If it is missing (a null stamp) or was overwritten,
+    // record `SUSPECT`, so that the next check reports it.
     const stamp = isIntact ? await this.#inspector.stamp(path).catch(() => undefined) : null;
     entry.stamp = stamp === null ? SUSPECT : stamp;
   }
@@ -74,6 +77,8 @@ export class Inventory {
     for (const [path, entry] of Array.from(this.#entries)) {
       if (entry.stamp === undefined) continue;
       const stamp = await this.#inspector.stamp(path).catch(() => entry.stamp);
+      // A missing file has a null stamp. So a file that stays missing is unchanged, and one that appears or vanishes is
+      // not.
       if (stamp?.version === entry.stamp?.version) continue;
       changed.push({
         path,
@@ -85,8 +90,9 @@ export class Inventory {
   }
 
   /**
-   * Whether each file in a directory has a recorded name and length. A missing file is no mismatch, because it does not
-   * prove that another process has written there; `findChanged` reports it. Call it between writes.
+   * Whether the directory shows no sign of another writer: each data file in it is recorded here, with its present
+   * length. file-watch.ts asks this before it keeps a lock that it has taken again. A missing file is no mismatch,
+   * because it does not prove that another process has written there; `findChanged` reports it. Call it between writes.
    * @throws the disk's error
    */
   async matches(directory: string): Promise<boolean> {

@@ -10,7 +10,7 @@
 //   lock-7-3fa1.sock.yes-<random>          the answer
 //
 // Without an answer the contender removes the lock and its record. The owner may only have been blocked, so after a
-// pause it looks at both before it writes again (`isTakenOver`).
+// pause it checks both before it writes again (`isTakenOver`).
 
 import { randomBytes } from "node:crypto";
 import {
@@ -43,15 +43,15 @@ import { DiskFailedError, isAbsence, isDiskFull, noteDiagnosis } from "../errors
 import { inheritOwner } from "./file-owner.js";
 import { formatMount, mustAsk, parseMount, placeOf } from "./lock-rule.js";
 
-/** An owner looks for questions this often. */
+/** An owner checks for questions this often. */
 const POLL_MS = 1000;
-/** If an owner has not looked for this long, it was paused, and must look before it writes. */
+/** If an owner has not checked for this long, it was paused, and must check before it writes. */
 const OVERDUE_MS = 2000;
-/** A contender waits this long for an answer. Up to `POLL_MS` of that may pass before an owner's pause begins. */
+/** A contender waits this long for an answer. */
 const ANSWER_MS = 4000;
 const ANSWER_POLL_MS = 50;
 
-/** Like `create`, an access with these flags follows no link. It also waits for no FIFO. */
+/** With these flags, opening a file fails if it is a symbolic link, and does not block if it is a named pipe. */
 const PLAIN_FILE = constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 const RECORD = /^(lock-(\d+)-[0-9a-f]{12}\.sock)\.on-([\w-]+)$/;
@@ -85,7 +85,9 @@ interface Moment {
   readonly wallMs: number;
 }
 
-/** The owner's side. It keeps the record of one lock in place, and answers questions until `close` is called. */
+// ---- the owner's side -----------------------------------------------------------------------------------------------
+
+/** Keeps the record of one lock in place, and answers questions until `close` is called. */
 export class LockRecord {
   readonly #directory: string;
   /** The directory's path with and without symbolic links. */
@@ -99,8 +101,9 @@ export class LockRecord {
   #hasWrittenContent = false;
   readonly #runtime: Runtime = backgroundRuntime();
   #timer: TimerHandle | undefined;
-  /** When the last look began that left no question unanswered. */
-  #lookedAt: Moment;
+  /** The start time of the last complete check, which is one that answered all questions or found none. */
+  #checkedAt: Moment;
+  /** "ended" means that the lock was released, or has vanished without a takeover. Only a "held" lock is checked. */
   #state: "new" | "held" | "taken over" | "ended" = "new";
 
   /** Writes the record. Create the lock's file after that, so that no contender finds it without its record. */
@@ -111,7 +114,7 @@ export class LockRecord {
     const { kernel, mount } = placeOf(directory);
     this.#record = `${lock}.on-${kernel}`;
     this.#content = formatMount(mount);
-    this.#lookedAt = this.#now();
+    this.#checkedAt = this.#now();
     this.#writeRecord();
   }
 
@@ -125,7 +128,7 @@ export class LockRecord {
 
   /** Whether the lock or its record has vanished during a pause that was long enough for a contender to take over. */
   isTakenOver(): boolean {
-    if (this.#msSinceLook() >= OVERDUE_MS) this.#answer();
+    if (this.#msSinceCheck() >= OVERDUE_MS) this.#answerAndCheck();
     return this.#state === "taken over";
   }
 
@@ -145,12 +148,12 @@ export class LockRecord {
     return { monotonicMs: this.#runtime.clock.now(), wallMs: timeOfDay(this.#runtime) };
   }
 
-  #msSinceLook(): number {
+  #msSinceCheck(): number {
     const { monotonicMs, wallMs } = this.#now();
-    return Math.max(monotonicMs - this.#lookedAt.monotonicMs, wallMs - this.#lookedAt.wallMs);
+    return Math.max(monotonicMs - this.#checkedAt.monotonicMs, wallMs - this.#checkedAt.wallMs);
   }
 
-  /** The next look does not wait for this one, which may be queued behind the program's jobs in the thread pool. */
+  /** The next check does not wait for this one, which may be queued behind the program's jobs in the thread pool. */
   #schedule(): void {
     if (this.#state !== "held") return;
     this.#timer = this.#runtime.clock.setTimeout(() => {
@@ -160,16 +163,16 @@ export class LockRecord {
     }, POLL_MS);
   }
 
-  /** The usual look is asynchronous, so that a slow disk does not block the event loop. */
+  /** The usual check is asynchronous, so that a slow disk does not block the event loop. */
   async #poll(): Promise<void> {
-    if (this.#msSinceLook() >= OVERDUE_MS) return this.#answer();
+    if (this.#msSinceCheck() >= OVERDUE_MS) return this.#answerAndCheck();
     const beganAt = this.#now();
     const names = await namesIn(this.#directory);
     const isQuiet = names.includes(this.#lock) && names.includes(this.#record) && this.#questionsIn(names).length === 0;
     if (!isQuiet) {
-      this.#answer();
-    } else if (beganAt.monotonicMs > this.#lookedAt.monotonicMs) {
-      this.#lookedAt = beganAt;
+      this.#answerAndCheck();
+    } else if (beganAt.monotonicMs > this.#checkedAt.monotonicMs) {
+      this.#checkedAt = beganAt;
     }
   }
 
@@ -177,7 +180,7 @@ export class LockRecord {
    * Answers the questions, and only then checks the lock. A contender removes the lock, and only then checks for an
    * answer. So at least one of the two notices the other. It is synchronous, so that no callback can block in between.
    */
-  #answer(): void {
+  #answerAndCheck(): void {
     if (this.#state !== "held") return;
     const beganAt = this.#now();
     try {
@@ -189,15 +192,15 @@ export class LockRecord {
         this.#onRecordGone();
       }
     } catch (error) {
-      // file-watch.ts reports a directory that is gone. After another error, such as EMFILE, the next write looks
-      // again.
-      if (!isAbsence(error)) return this.#lookWithoutListing();
+      // After an error such as EMFILE, questions may be unanswered. `#checkedAt` stays, so the next write checks again.
+      if (!isAbsence(error)) return this.#checkWithoutListing();
+      // Otherwise the whole directory is gone, which file-watch.ts reports.
     }
-    this.#lookedAt = beganAt;
+    this.#checkedAt = beganAt;
   }
 
   /** Unlike a listing, this needs no file descriptor. */
-  #lookWithoutListing(): void {
+  #checkWithoutListing(): void {
     if (isMissing(join(this.#directory, this.#lock))) {
       this.#onLockGone();
     } else if (isMissing(join(this.#directory, this.#record))) {
@@ -205,11 +208,18 @@ export class LockRecord {
     }
   }
 
+  /**
+   * Whether a contender may have given up waiting for an answer. Up to `POLL_MS` of its wait may have passed before
+   * this process was paused.
+   */
   #wasPausedForLong(): boolean {
-    return this.#msSinceLook() > ANSWER_MS - POLL_MS;
+    return this.#msSinceCheck() > ANSWER_MS - POLL_MS;
   }
 
-  /** After a short pause, a cleaner of temporary files has removed the lock, and file-watch.ts takes it again. */
+  /**
+   * Without a long pause, no contender can have removed the lock, because this owner would have answered. Another
+   * program has, such as a cleaner of temporary files. This record then ends, and file-watch.ts takes a new lock.
+   */
   #onLockGone(): void {
     this.#state = this.#wasPausedForLong() ? "taken over" : "ended";
   }
@@ -219,7 +229,8 @@ export class LockRecord {
     if (!this.#hasWrittenRecord || !this.#wasPausedForLong()) return this.#writeRecord();
     this.#state = "taken over";
     try {
-      // The owner of a shared store takes its lock again only if the socket is missing.
+      // Remove the socket's file too. A process that serves its store to other processes (server/shared/) tries to get
+      // a new lock only if that file is missing.
       unlinkSync(join(this.#directory, this.#lock));
     } catch {
       // The state alone stops the writes.
@@ -234,7 +245,7 @@ export class LockRecord {
     try {
       renameSync(join(this.#directory, question), join(this.#directory, question.replace(".ask-", ".yes-")));
     } catch {
-      // The contender has withdrawn its question, or else the next look tries again.
+      // The contender has withdrawn its question, or else the next check tries again.
     }
   }
 
@@ -244,7 +255,7 @@ export class LockRecord {
       create(file, this.#content);
       this.#hasWrittenContent = true;
     } catch {
-      // A full disk must not prevent a start. The next look tries again.
+      // A full disk must not prevent a start. The next check tries again.
       this.#hasWrittenContent = false;
     }
     this.#hasWrittenRecord = existsSync(file);
@@ -256,10 +267,12 @@ export class LockRecord {
       await fs.writeFile(join(this.#directory, this.#record), this.#content, { flag: constants.O_WRONLY | PLAIN_FILE });
       this.#hasWrittenContent = true;
     } catch {
-      // The next look tries again.
+      // The next check tries again.
     }
   }
 }
+
+// ---- the contender's side -------------------------------------------------------------------------------------------
 
 /** A lock whose owner may be alive even if its socket accepts no connection. */
 interface DoubtfulLock {
@@ -292,6 +305,7 @@ function readRecord(file: string): Promise<string | null> {
   return fs.readFile(file, { encoding: "utf8", flag }).catch((error: unknown) => (isAbsence(error) ? "" : null));
 }
 
+/** A doubtful lock with the file names of this contender's question (`ask`) and of the owner's answer (`yes`). */
 interface Question extends DoubtfulLock {
   readonly ask: string;
   readonly yes: string;
@@ -304,7 +318,7 @@ export type OnWait = (message: string) => void;
 type Accepts = (lock: DoubtfulLock) => Promise<boolean>;
 
 /**
- * The contender's side. It asks the owners of the doubtful locks, and removes those locks if none answers in time. It
+ * Asks the owners of the doubtful locks, and removes those locks if none answers in time. It
  * asks in all directories of a node at once, so that a start waits only once.
  * @throws DirectoryLockedError if an owner answers; DiskFailedError if a lock cannot be removed; the disk's error if
  * a question cannot be written
@@ -316,40 +330,51 @@ export async function removeSilentLocks(
 ): Promise<void> {
   const { clock } = realRuntime();
   const questions = await questionsFor(directory, accepts);
-  const checkUnanswered = async (): Promise<void> => {
-    const answered = await findWith(questions, ["yes"]);
-    // A record precedes its socket, so an owner that was only starting may be within reach by now.
+  const throwIfOwnerIsAlive = async (): Promise<void> => {
+    const answered = await findQuestionWithFile(questions, ["yes"]);
+    // An owner writes its record before it publishes its socket, so one that was only starting may accept connections
+    // by now. Test that before reporting an answer, whose error would wrongly say that the owner is out of reach.
     for (const question of questions) {
       if (await accepts(question)) throw new DirectoryLockedError(directory, question.pid);
     }
     if (answered !== undefined) throw lockedElsewhere(directory, answered);
   };
+
   try {
     for (const question of questions) create(join(question.directory, question.ask));
     if (questions[0] !== undefined) onWait(reasonToWait(directory, questions[0]));
+
+    // Wait until the deadline, or until all owners have released their locks. An owner that does so removes its socket
+    // ("name"), its record and the question. A missing record alone may be the work of a cleaner of temporary files.
     const deadlineMs = clock.now() + ANSWER_MS;
-    // An owner that closes removes the question too. A missing record alone may be the work of a cleaner.
-    while (clock.now() < deadlineMs && (await findWith(questions, ["name", "record", "ask"])) !== undefined) {
+    while (
+      clock.now() < deadlineMs &&
+      (await findQuestionWithFile(questions, ["name", "record", "ask"])) !== undefined
+    ) {
       await clock.sleep(ANSWER_POLL_MS);
-      await checkUnanswered();
+      await throwIfOwnerIsAlive();
     }
+
+    // Remove the locks, and only then check for an answer once more; `LockRecord` does the two in the opposite order.
     for (const question of questions) {
       await removeFileOf(question, question.name);
       await removeFileOf(question, question.record);
     }
-    await checkUnanswered();
+    await throwIfOwnerIsAlive();
   } finally {
     await removeAll(questions.flatMap((each) => [join(each.directory, each.ask), join(each.directory, each.yes)]));
   }
 }
 
+/** Returns a question for each doubtful lock, in any directory of the node, whose socket accepts no connection. */
 async function questionsFor(directory: string, accepts: Accepts): Promise<Question[]> {
   const id = randomBytes(6).toString("hex");
   const questions: Question[] = [];
   for (const each of await directoriesOfNode(directory)) {
     for (const lock of await doubtfulLocksIn(each, await namesIn(each))) {
       const isHeld = await accepts(lock);
-      // The caller's own probe of this lock may have failed by accident, as with EMFILE.
+      // directory-lock.ts has already tried the sockets in `directory`, but may have failed by accident, as with
+      // EMFILE. A held lock in another directory needs no question, and is reported when that directory is locked.
       if (isHeld && each === directory) throw new DirectoryLockedError(directory, lock.pid);
       if (!isHeld) questions.push({ ...lock, ask: `${lock.name}.ask-${id}`, yes: `${lock.name}.yes-${id}` });
     }
@@ -358,7 +383,7 @@ async function questionsFor(directory: string, accepts: Accepts): Promise<Questi
 }
 
 /** Returns the first question of which one of these files exists. It lists names, because a mount may cache lookups. */
-async function findWith(
+async function findQuestionWithFile(
   questions: readonly Question[],
   files: readonly ("name" | "record" | "ask" | "yes")[],
 ): Promise<Question | undefined> {
@@ -399,6 +424,7 @@ function lockedElsewhere(directory: string, { pid, platform }: DoubtfulLock): Di
     `the data directory ${directory} is in use by process ${pid} on ${platform}, which ${ELSEWHERE}; ` +
     'not even a shared store can be opened from both sides, so run this beside that process, as with "docker exec", ' +
     "or stop it first; never delete the lock file, because two writers destroy the data";
+  // Replace the usual message, also in the stack trace, which repeats it.
   return Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
 }
 
@@ -427,7 +453,10 @@ function isMissing(file: string): boolean {
   }
 }
 
-/** It follows no symbolic link, which root might otherwise find in another user's directory. */
+/**
+ * Creates a file, and fails if the name exists. So it follows no symbolic link, by which the directory's owner could
+ * make a process that runs as root overwrite any file.
+ */
 function create(file: string, content = ""): void {
   try {
     writeFileSync(file, content, { flag: "wx", mode: 0o600 });

@@ -21,7 +21,10 @@ export interface Mount {
 export interface Place {
   /** The platform, and on Linux the boot id. Docker's containers share their host's, but LXC gives each its own. */
   readonly kernel: string;
-  /** Undefined on other platforms, and for an empty record, which 0.10.0 or a full disk leaves. */
+  /**
+   * Undefined on other platforms, and for an empty record, which a full disk can leave. Release 0.10.0 of kvraft wrote
+   * only empty records.
+   */
   readonly mount: Mount | undefined;
 }
 
@@ -29,7 +32,10 @@ const WITHOUT_BOOT_ID = "linux-";
 const UNKNOWN_MOUNT: Mount = { device: "", type: "", host: "" };
 /** Only one kernel at a time mounts these file systems. */
 const LOCAL_TYPES: ReadonlySet<string> = new Set(["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs"]);
-/** These file systems pass their files on from no other kernel, so they show a socket wherever they show its record. */
+/**
+ * Unlike a network or shared folder, these file systems never show the files of another kernel. So if a live owner's
+ * record is visible on one of them, its socket is too.
+ */
 const TYPES_THAT_SHOW_SOCKETS: ReadonlySet<string> = new Set([...LOCAL_TYPES, "tmpfs", "overlay"]);
 
 /** Whether the owner of a lock that accepts no connection may still be alive. */
@@ -37,6 +43,9 @@ export function mustAsk(owner: Place, contender: Place, hasSocket: boolean): boo
   const isSameBoot = owner.kernel === contender.kernel && owner.kernel !== WITHOUT_BOOT_ID;
   const theirs = owner.mount;
   const ours = contender.mount;
+
+  // Without both mounts, only the kernels can be compared, and the contender asks if they differ. If the socket is
+  // missing, it also asks if neither side knows its boot id, so that the kernels only look equal.
   if (theirs === undefined || ours === undefined) return hasSocket ? owner.kernel !== contender.kernel : !isSameBoot;
 
   // A copy by tar, git or an image build keeps the record and drops the socket. The copy has no owner to ask.
@@ -61,7 +70,8 @@ function mountOf(directory: string): Mount {
     const { dev } = statSync(directory, { bigint: true });
     // `statfs` cannot tell the type, because 9p passes on that of its server.
     const type = mountTypeIn(readOrEmpty("/proc/self/mountinfo"), realpathSync(directory), dev);
-    // Without a type the host decides nothing, and a Deno that may not read /proc would prompt for the host's name.
+    // `mustAsk` uses the host only with a known type, so do not read it otherwise. The type is unknown under Deno
+    // without access to /proc, and there `hostname()` would prompt the user for a permission.
     return { device: String(dev), type, host: type === "" ? "" : hostname() };
   } catch {
     return UNKNOWN_MOUNT;
@@ -110,7 +120,10 @@ export function formatMount(mount: Mount | undefined): string {
   return mount === undefined ? "" : `${JSON.stringify(mount)}\n`;
 }
 
-/** Parses the content of a record, which is null if it could not be read. A damaged record matches no mount. */
+/**
+ * Parses the content of a record. An empty record names no mount, and gives undefined. A record that is damaged, or
+ * could not be read (`text` is null), gives a mount with empty fields, which matches no other.
+ */
 export function parseMount(text: string | null): Mount | undefined {
   if (text === "") return undefined;
   try {

@@ -6,6 +6,9 @@
 // For example, the disk is full, the reserve has 100 MB, and `logFloor` is 80 MB. An append of 1 MB fails, draws 1 MB
 // from the reserve, and succeeds. After 20 MB of those, appends get the disk's error. The other 80 MB are left for a
 // snapshot, and for the small log record that commits it.
+//
+// To draw is to shorten the reserve, and to fill is to grow it. A write's floor is the size that it must leave to the
+// reserve.
 
 import type { Disk, DiskFile } from "../../runtime/index.js";
 import { DiskFullError, isDiskFull } from "../errors.js";
@@ -40,8 +43,8 @@ export class Reserve {
   readonly #path: string;
   readonly #inner: Disk;
   #file: DiskFile | undefined;
-  /** Counts the shortages and the draws. A running `fill` stops when it changes. */
-  #draws = 0;
+  /** Incrementing this cancels each running `fill`, which would compete with a write for the free space. */
+  #fillGeneration = 0;
   /** The bytes that unfinished snapshots have written, and so no longer need. */
   #snapshotBytes = 0;
   /**
@@ -52,7 +55,7 @@ export class Reserve {
   readonly #drawingWrites = new Set<Promise<number>>();
   #isClosed = false;
   /** Serializes the operations on the file. */
-  #last: Promise<unknown> = Promise.resolve();
+  #lastOperation: Promise<unknown> = Promise.resolve();
 
   constructor(directory: string, inner: Disk) {
     this.directory = directory;
@@ -82,7 +85,7 @@ export class Reserve {
 
   /** Finds the reserve of an earlier run. One that is missing or cannot be opened counts as empty. */
   load(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       this.#file = await this.#inner.open(this.#path, "existing").catch(() => undefined);
       this.bytes = (await this.#file?.size().catch(() => 0)) ?? 0;
     });
@@ -98,10 +101,11 @@ export class Reserve {
    * disk
    */
   async fill(bytes: number): Promise<void> {
-    const draws = this.#draws;
-    const isDue = (): boolean => this.bytes < bytes && this.#draws === draws && !this.#isClosed;
+    const generation = this.#fillGeneration;
+    const shouldGrow = (): boolean => this.bytes < bytes && this.#fillGeneration === generation && !this.#isClosed;
     try {
-      while (isDue()) await this.#inTurn(async () => isDue() && this.#grow(bytes));
+      // Each step waits in the queue of file operations, so it tests again whether it is still wanted.
+      while (shouldGrow()) await this.#enqueue(async () => shouldGrow() && this.#grow(bytes));
     } catch (error) {
       if (!isDiskFull(error)) throw error;
     }
@@ -109,13 +113,13 @@ export class Reserve {
 
   /** Shortens the file to `bytes`. @throws the disk's error */
   trim(bytes: number): Promise<void> {
-    return this.#inTurn(() => this.#truncate(bytes));
+    return this.#enqueue(() => this.#truncate(bytes));
   }
 
   /** The file stays, so that the node can start on a full disk. */
   close(): Promise<void> {
     this.#isClosed = true;
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       await this.#file?.close();
       this.#file = undefined;
     });
@@ -135,25 +139,26 @@ export class Reserve {
     await this.#file.sync();
   }
 
-  #inTurn<T>(step: () => Promise<T>): Promise<T> {
-    const done = this.#last.then(step);
-    this.#last = done.catch(() => {});
+  #enqueue<T>(step: () => Promise<T>): Promise<T> {
+    const done = this.#lastOperation.then(step);
+    this.#lastOperation = done.catch(() => {});
     return done;
   }
 
   /**
    * Runs `step`, and repeats it after a draw from the reserve while it finds no space. `floor` returns the size that
-   * the reserve must keep. `bytes` is the size of the write, or 0 for an operation on a directory.
+   * the reserve must keep. `bytes` is the size of the write, or 0 for an operation on a directory. `drawCount` counts
+   * the draws that this step has made so far.
    */
-  #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0, draws = 0): Promise<T> {
+  #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0, drawCount = 0): Promise<T> {
     return step().catch(async (error: unknown) => {
       if (!lacksSpace(error)) throw error;
-      this.#draws++;
+      this.#fillGeneration++;
       this.onShortage();
-      if (bytes === 0 && draws === MAX_DIRECTORY_DRAWS) throw error;
-      const hasDrawn = await this.#inTurn(() => this.#draw(floor(), bytes)).catch(() => false);
+      if (bytes === 0 && drawCount === MAX_DIRECTORY_DRAWS) throw error;
+      const hasDrawn = await this.#enqueue(() => this.#draw(floor(), bytes)).catch(() => false);
       if (!hasDrawn) throw error;
-      return this.#withRoom(step, floor, bytes, draws + 1);
+      return this.#withRoom(step, floor, bytes, drawCount + 1);
     });
   }
 
@@ -162,64 +167,79 @@ export class Reserve {
     if (bytes <= 0 || this.#file === undefined) return false;
     await this.#truncate(this.bytes - bytes);
     // This stops the fills that began meanwhile. They would take the space back before the write gets it.
-    this.#draws++;
+    this.#fillGeneration++;
     return true;
   }
 
   /** Wraps a file, so that its writes draw from the reserve when they find no space. */
   #guarded(file: DiskFile, path: string, isExisting: boolean): DiskFile {
     const name = path.slice(path.lastIndexOf("/") + 1);
-    // Until its first sync, a new segment may draw below `logFloor`, because freeing a log needs a new segment.
-    let isLog = isExisting && SEGMENT.test(name);
+    // Appends to a segment must leave `logFloor` to the reserve. A new segment is exempt until its first sync, because
+    // freeing a log needs a new segment.
+    let obeysLogFloor = isExisting && SEGMENT.test(name);
     const isOwnSnapshot = OWN_SNAPSHOT.test(name);
-    let counted = 0;
-    const count = (bytes: number): void => {
-      this.#snapshotBytes += bytes - counted;
-      counted = bytes;
+
+    // This file's share of `#snapshotBytes`, which is the sum over all unfinished snapshots.
+    let share = 0;
+    const setShare = (bytes: number): void => {
+      this.#snapshotBytes += bytes - share;
+      share = bytes;
     };
-    const guard =
+
+    /** Wraps either of the file's two write methods. */
+    const withDraws =
       (write: DiskFile["write"]): DiskFile["write"] =>
       (bytes, position) => {
         const step = (): Promise<number> => write.call(file, bytes, position);
-        if (isLog) return this.#append(step, path, bytes.length);
-        if (isOwnSnapshot) count(position);
+        if (obeysLogFloor) return this.#append(step, path, bytes.length);
+
+        // Any other write may use the whole reserve, so its floor is 0. A snapshot that has grown too large gets
+        // nothing, which an infinite floor ensures.
+        if (isOwnSnapshot) setShare(position);
         const isTooLarge = (): boolean => isOwnSnapshot && position + bytes.length > this.maxSnapshotBytes();
         const retry = (): Promise<number> => this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
+
+        // Try without the reserve first. Before drawing, wait for the appends in flight, which could take the space.
         return step().catch((error: unknown) => {
           if (!lacksSpace(error)) throw error;
           return track(this.#drawingWrites, Promise.allSettled(this.#appends).then(retry));
         });
       };
+
     return {
       size: () => file.size(),
       read: (position, length) => file.read(position, length),
-      write: guard(file.write),
-      ...(file.writeSynced && { writeSynced: guard(file.writeSynced) }),
+      write: withDraws(file.write),
+      ...(file.writeSynced && { writeSynced: withDraws(file.writeSynced) }),
       sync: () => {
-        isLog = SEGMENT.test(name);
-        count(0);
+        // A sync completes a new file. A segment loses its exemption, and a snapshot no longer counts as unfinished.
+        obeysLogFloor = SEGMENT.test(name);
+        setShare(0);
         return file.sync();
       },
       truncate: (size) => file.truncate(size),
       close: () => {
-        count(0);
+        setShare(0);
         return file.close();
       },
     };
   }
 
+  /** Runs an append to a segment, which must leave the space that the next snapshots still need. */
   #append(step: () => Promise<number>, path: string, bytes: number): Promise<number> {
     const floor = (): number => Math.max(0, this.logFloor(path, bytes) - this.#snapshotBytes);
     const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
     this.onLogWrite(bytes);
     if (floor() === 0) return append();
-    const appendInTurn = (): Promise<number> => {
-      if (this.#drawingWrites.size > 0) return Promise.allSettled(this.#drawingWrites).then(appendInTurn);
+
+    // Wait until no other write is drawing. Another may begin during the wait, so test again after it.
+    const appendAfterDrawingWrites = (): Promise<number> => {
+      if (this.#drawingWrites.size > 0) return Promise.allSettled(this.#drawingWrites).then(appendAfterDrawingWrites);
       // First refill the reserve up to the floor, so that the append cannot take that space. An error of the refill is
       // no error of the log, so the append goes ahead either way.
       return track(this.#appends, this.fill(floor()).then(append, append));
     };
-    return appendInTurn();
+    return appendAfterDrawingWrites();
   }
 }
 

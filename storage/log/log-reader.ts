@@ -65,9 +65,11 @@ export class LogReader {
     } else {
       extent = this.#newest = written;
     }
+
     // A snapshot from another server (`isForeign`) replaces the entries that it covers.
     for (const { snapshot, isForeign } of writes) if (isForeign && snapshot !== null) this.forget(snapshot.index);
     for (const { firstIndex, rows } of writes) {
+      // Skip the entries up to `base`, which have been compacted.
       for (let i = Math.max(0, this.#extents.base + 1 - firstIndex); i < rows.length; i++) {
         if (rows[i] !== undefined) this.#extents.set(firstIndex + i, extent);
       }
@@ -88,25 +90,32 @@ export class LogReader {
    */
   async read(from: number, to: number): Promise<(Row | undefined)[]> {
     const rows: (Row | undefined)[] = [];
-    let found: Loaded | undefined;
+    let loaded: Loaded | undefined;
     for (let index = from; index <= to; index++) {
       const extent = this.#extents.at(index);
-      if (extent !== undefined && (found?.extent !== extent || found.end !== extent.end)) {
+
+      // Consecutive entries usually share an extent. Load again only if this entry lies in another extent than the
+      // previous one, or if the extent has grown since it was loaded.
+      if (extent !== undefined && (loaded?.extent !== extent || loaded.end !== extent.end)) {
         const { end } = extent;
         const cached = this.#cache.find((each) => each.extent === extent && each.end === end);
-        found = cached ?? { extent, end, rows: await this.#load(extent, index) };
+        loaded = cached ?? { extent, end, rows: await this.#load(extent, index) };
       }
-      rows.push(extent && found?.rows.get(index));
+
+      // An entry without an extent is not stored, and becomes undefined.
+      rows.push(extent && loaded?.rows.get(index));
     }
-    if (found !== undefined) this.#remember(found);
+    if (loaded !== undefined) this.#remember(loaded);
     return rows;
   }
 
+  /** Puts an extent first in the cache, and keeps the older ones until their total exceeds `CACHE_BYTES`. */
   #remember(newest: Loaded): void {
     let bytes = 0;
-    const fits = ({ extent, end }: Loaded): boolean =>
+    /** Adds an extent to the running total, and returns whether that total is still within the limit. */
+    const chargeToCache = ({ extent, end }: Loaded): boolean =>
       (bytes += Math.max(end - extent.start, MIN_CACHED_BYTES)) <= CACHE_BYTES;
-    this.#cache = [newest, ...this.#cache.filter((each) => each.extent !== newest.extent && fits(each))];
+    this.#cache = [newest, ...this.#cache.filter((each) => each.extent !== newest.extent && chargeToCache(each))];
   }
 
   async #load(extent: Extent, index: number): Promise<Map<number, Row>> {

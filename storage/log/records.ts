@@ -1,7 +1,11 @@
-// Encodes and decodes the records of the write-ahead log (WAL), which are the payloads of the frames in format.ts. A
-// segment starts with a base record: [last index, size of the previous segment, hard state]. Each later record is
-// [needs, change, change, ...], and a change is a write without its snapshot: [hard state, truncate from, first index,
-// entries]. `needs` is the index of a snapshot that is being installed, or 0; see replay.ts.
+// Encodes and decodes the records of the write-ahead log (WAL), which are the payloads of the frames in format.ts.
+//
+//   base record   [last index, size of the previous segment, hard state]   the first record of each segment
+//   record        [needs, change, change, ...]                             each later record
+//   change        [hard state, truncate from, first index, entries]        a write without its snapshot
+//
+// `needs` is the index of a snapshot that is being installed, or 0; see replay.ts. As everywhere in the storage
+// (../types.ts), the hard state is called `head`, and the entries `rows`.
 
 import { decodePooled, encode, isCount } from "../../runtime/index.js";
 import { sizeOfRow } from "../contents.js";
@@ -47,7 +51,10 @@ export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
  */
 export const encodeArrival = (): Uint8Array => encode([0], "record");
 
-/** Encodes an empty record, whose frame proves that all earlier records were durable. */
+/**
+ * Encodes a seal, which is appended to an idle log because its frame proves that all earlier records were durable. An
+ * empty record serves both purposes, so a seal and an arrival have the same bytes.
+ */
 export const encodeSeal = encodeArrival;
 
 export const isSeal = (payload: Uint8Array): boolean => Buffer.compare(payload, encodeSeal()) === 0;
@@ -63,31 +70,36 @@ export function* encodeWrites(
 ): Generator<Uint8Array> {
   let record: unknown[] = [needs];
   let bytes = 0;
+
+  // A change holds a run of consecutive entries. `run` is the array inside the record's last change, so pushing to it
+  // extends that change. `nextIndex` is the index that continues the run, or -1 if the record has no change yet.
   let run: Row[] = [];
-  /** The index that follows the current run of consecutive entries. */
-  let next = -1;
-  const begin = (head: Row | null, cutFrom: number, firstIndex: number): void => {
+  let nextIndex = -1;
+  const beginChange = (head: Row | null, cutFrom: number, firstIndex: number): void => {
     run = [];
-    next = firstIndex;
+    nextIndex = firstIndex;
     record.push([head, cutFrom, firstIndex, run]);
   };
+
   for (const { head, cutFrom, firstIndex, rows } of writes) {
     // `cutFrom` is the index from which the write truncates the log, or 0 if it does not.
-    if (head !== null || cutFrom > 0) begin(head, cutFrom, firstIndex);
+    if (head !== null || cutFrom > 0) beginChange(head, cutFrom, firstIndex);
     let index = firstIndex;
     for (const row of rows) {
+      // An undefined row leaves the entry at its index unchanged. It is not encoded, and so ends the run.
       if (row !== undefined) {
         const size = sizeOfRow(row);
         if (bytes > 0 && bytes + size > maxRecordBytes) {
           yield encode(record, "record");
           record = [needs];
           bytes = 0;
-          next = -1;
+          nextIndex = -1;
         }
-        if (index !== next) begin(null, 0, index);
+
+        if (index !== nextIndex) beginChange(null, 0, index);
         run.push(fieldsOf(row));
         bytes += size;
-        next++;
+        nextIndex++;
       }
       index++;
     }
@@ -114,7 +126,7 @@ export function decodeRecord(payload: Uint8Array): LogRecord | null {
 
 function parseChange(change: unknown): StorageWrite {
   const [head, cutFrom, firstIndex, rows] = listIn(change);
-  if (isHead(head) && isCount(cutFrom) && isCount(firstIndex) && isRow(rows) && rows.every(isRow)) {
+  if (isHead(head) && isCount(cutFrom) && isCount(firstIndex) && isArray(rows) && rows.every(isArray)) {
     return { ...NO_CHANGE, head, cutFrom, firstIndex, rows };
   }
   throw new Error("the record holds a change of an unknown shape");
@@ -125,5 +137,5 @@ function listIn(value: unknown): readonly unknown[] {
   throw new Error("the record is not a list");
 }
 
-const isRow = (value: unknown): value is Row => Array.isArray(value);
-const isHead = (value: unknown): value is Row | null => value === null || isRow(value);
+const isArray = (value: unknown): value is Row => Array.isArray(value);
+const isHead = (value: unknown): value is Row | null => value === null || isArray(value);

@@ -83,6 +83,7 @@ export function unsealedFrom({ frames, syncedEnd }: ScannedSegment): number | nu
   const [, second] = frames;
   const last = frames.at(-1);
   if (second === undefined || last === undefined || isSeal(last.payload)) return null;
+  // Damage in the base record is never taken for a torn tail, so the result is at least the second record's offset.
   return Math.max(syncedEnd, second.offset);
 }
 
@@ -117,24 +118,27 @@ export class Replay {
   readonly #paged: PagedReplay | undefined;
   #previous: ScannedSegment | null = null;
   /** A record that depends on a snapshot. The next record, or the end of the log, decides whether it takes effect. */
-  #held: PlacedRecord | null = null;
+  #pending: PlacedRecord | null = null;
 
   /** `snapshotIndex` is the index of the newest snapshot, or 0 if there is none. */
   constructor(snapshotIndex: number, paged?: PagedReplay) {
     this.#snapshotIndex = snapshotIndex;
     this.#paged = paged;
+    // With paging, `keep` may replace an entry's payload by a placeholder to save memory. Otherwise entries stay whole.
     this.contents = new Contents<Row>((row) => paged?.keep(fieldsOf(row)) ?? fieldsOf(row), sizeOf, snapshotIndex);
   }
 
   /**
-   * Replays a segment and returns the last index before it. @throws CorruptLogError if it does not continue the log.
+   * Replays a segment. Returns the highest index in all earlier segments, which its base record holds, and which
+   * compaction needs as `Segment.start`.
+   * @throws CorruptLogError if the segment does not continue the log.
    */
   add(segment: ScannedSegment): number {
     const { file, frames, sequence, salt } = segment;
     const [first, ...records] = frames as [ScannedFrame, ...ScannedFrame[]];
     const { head, lastIndex, previousEnd } = parseFrame(file, first.offset, () => decodeBase(first.payload));
     if (this.#previous === null) {
-      this.#needSnapshot(lastIndex, file, first.offset);
+      this.#requireSnapshot(lastIndex, file, first.offset);
       this.contents.head = head;
       this.contents.lastIndex = lastIndex;
     } else if (this.#previous.end !== previousEnd) {
@@ -143,13 +147,18 @@ export class Replay {
       throw new CorruptLogError(before, end, reason);
     }
     this.#previous = segment;
+
     for (const { offset, payload } of records) {
       const extent = { sequence, salt, start: offset, end: offset + frameBytes(payload.length) };
       const record = parseFrame(file, offset, () => decodeRecord(payload));
-      // Null is a revocation, which cancels the held record. Any other record makes the held one take effect.
-      if (record !== null) this.#settle();
-      this.#held = record?.needs ? { ...record, file, extent } : null;
-      if (record?.needs === 0) this.#take(record, extent);
+
+      // There are three kinds of record:
+      //   a revocation (null)         drops the pending record
+      //   one that needs a snapshot   applies the pending record, and becomes pending itself
+      //   an ordinary one             applies the pending record, and is applied itself
+      if (record !== null) this.#applyPending();
+      this.#pending = record?.needs ? { ...record, file, extent } : null;
+      if (record?.needs === 0) this.#apply(record, extent);
     }
     return lastIndex;
   }
@@ -161,11 +170,14 @@ export class Replay {
    * @throws CorruptLogError
    */
   finish(): "arrived" | "never came" | null {
-    const last = this.#held;
+    const last = this.#pending;
     const isRevoked = last !== null && last.needs > this.#snapshotIndex;
-    if (!isRevoked) this.#settle();
+    if (!isRevoked) this.#applyPending();
+
+    // The log must reach its snapshot. If it does, return the outcome, which is null if no record was pending.
     const { lastIndex } = this.contents;
     if (lastIndex >= this.#snapshotIndex) return last && (isRevoked ? "never came" : "arrived");
+
     const { file, end } = this.#previous as ScannedSegment;
     throw new CorruptLogError(
       file,
@@ -174,21 +186,21 @@ export class Replay {
     );
   }
 
-  #settle(): void {
-    if (this.#held === null) return;
-    const { needs, file, extent } = this.#held;
-    this.#needSnapshot(needs, file, extent.start);
-    this.#take(this.#held, extent);
+  #applyPending(): void {
+    if (this.#pending === null) return;
+    const { needs, file, extent } = this.#pending;
+    this.#requireSnapshot(needs, file, extent.start);
+    this.#apply(this.#pending, extent);
     this.contents.lastIndex = Math.max(this.contents.lastIndex, needs);
-    this.#held = null;
+    this.#pending = null;
   }
 
-  #take({ changes }: LogRecord, extent: Extent): void {
+  #apply({ changes }: LogRecord, extent: Extent): void {
     this.#paged?.reader.note(extent, changes);
     for (const change of changes) this.contents.note(change);
   }
 
-  #needSnapshot(index: number, file: string, offset: number): void {
+  #requireSnapshot(index: number, file: string, offset: number): void {
     if (index <= this.#snapshotIndex) return;
     const found = this.#snapshotIndex === 0 ? "there is none" : `the newest one reaches ${this.#snapshotIndex}`;
     throw new CorruptLogError(file, offset, `the log continues after a snapshot up to ${index}, but ${found}`);

@@ -2,7 +2,7 @@
 // segment, and removes the segments that a snapshot covers. storage.ts decides when, and replay.ts reads the log at a
 // start.
 //
-// An Append's entry reaches the disk in `append`, which writes and syncs it. storage.ts then calls back
+// A new log entry reaches the disk in `append`, which writes and syncs it. storage.ts then calls back
 // consensus/core-loop.ts, which tells the core that the entry is durable.
 
 import type { DiskFile } from "../../runtime/index.js";
@@ -114,7 +114,7 @@ export class Wal {
 
   /**
    * Appends an empty record, unless the log is sealed. A bad record counts as damage only if a later one proves that it
-   * was durable (format.ts). Every release reads a seal as a record without changes.
+   * was durable (format.ts). A seal is an ordinary record without changes, so older releases can read it too.
    * @throws The same errors as `append`.
    */
   async seal(): Promise<void> {
@@ -161,6 +161,7 @@ export class Wal {
 
   /** Returns the index up to which compaction may remove entries, given that of the newest snapshot. */
   droppableTo(snapshotIndex: number): number {
+    // An entry may go if the snapshot covers it, and it is either not retained for a follower or was released since.
     return Math.min(snapshotIndex, Math.max(this.retainedAfter, this.#releasedTo));
   }
 
@@ -179,9 +180,14 @@ export class Wal {
   }
 
   /**
-   * Trims one byte of the preallocated space, so that a closed segment never has a size that it had while it was open.
-   * rsync would otherwise skip the last writes, because it compares only sizes, and times in whole seconds. The rest of
-   * that space stays: if the disk fills up before the store has a reserve, the next start and its deletes need it.
+   * Shortens the active segment by one byte at a clean stop, so that a backup with rsync copies it again.
+   *
+   * A segment is preallocated with zeros (../node-disk.ts), so most appends do not change its size. rsync compares only
+   * sizes, and times in whole seconds, and could therefore skip the last writes. After the trim, the file has a size
+   * that it never had while it was open.
+   *
+   * The other zeros stay. If the disk fills up before the node has set space aside (../directory/reserve.ts), the next
+   * start needs that room, and so do the deletes that free space.
    */
   async trim(): Promise<void> {
     const size = await this.#file.size();

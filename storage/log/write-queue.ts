@@ -1,6 +1,8 @@
 // Functions on the queue of writes that wait for the disk (storage.ts). They choose the next group commit, and
-// rearrange the queue around a snapshot if the disk is full or slow. An installation is a write whose snapshot replaces
-// entries that are not stored, as after Raft's InstallSnapshot.
+// rearrange the queue around a snapshot if the disk is full or slow.
+//
+// An installation is a write with a snapshot that covers entries which the log on disk does not hold, as after Raft's
+// InstallSnapshot. It is marked `isForeign`, and completes only once the snapshot itself is durable.
 
 import { chunkOf, joinIncoming, type IncomingChunk } from "../paging.js";
 import { NO_CHANGE, type StorageWrite } from "../types.js";
@@ -20,6 +22,7 @@ export const hasSnapshot = (writes: readonly PendingWrite[]): boolean =>
 
 const isInstallation = ({ write }: PendingWrite): boolean => write.isForeign && write.snapshot !== null;
 
+/** Whether there are at least two installations, which is so if the first is not also the last. */
 export const hasTwoInstallations = (writes: readonly PendingWrite[]): boolean =>
   writes.findIndex(isInstallation) !== writes.findLastIndex(isInstallation);
 
@@ -47,6 +50,7 @@ export function groupLength(queue: readonly PendingWrite[], groupBytes: number):
   for (let bytes = 0; count < queue.length && bytes < groupBytes; count++) {
     const next = queue[count] as PendingWrite;
     if (isInstallation(next) && count > 0) break;
+    // An installation counts as infinitely large, so that no write joins the group after it.
     bytes = isInstallation(next) ? Infinity : bytes + next.bytes;
   }
   return count;
@@ -64,38 +68,51 @@ export function advanceSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const last = queue[at];
   if (last === undefined || last.write.snapshot === null || last.write.isForeign) return queue;
   const { snapshot } = last.write;
+
+  // Take the snapshot off its write, and find the last write that must stay before it: one that has another snapshot,
+  // or that changes an entry which this snapshot covers. If there is none, use the first write.
   const isCovered = (index: number): boolean => index > 0 && index <= snapshot.index;
   const mustPrecede = ({ write }: PendingWrite): boolean =>
     write.snapshot !== null || isCovered(write.cutFrom) || (write.rows.length > 0 && isCovered(write.firstIndex));
-  const others = queue.with(at, { ...last, write: { ...last.write, snapshot: null } });
-  const splitAt = Math.max(0, others.slice(0, at + 1).findLastIndex(mustPrecede));
-  const split = others[splitAt] as PendingWrite;
-  const { firstIndex, rows } = split.write;
-  const count = Math.max(0, snapshot.index + 1 - firstIndex);
-  const covered = { ...split.write, rows: rows.slice(0, count), snapshot, isForeign: false };
-  const later = { ...NO_CHANGE, firstIndex: firstIndex + count, rows: rows.slice(count) };
-  const first = { ...split, write: covered, done: (): void => {} };
-  return others.toSpliced(splitAt, 1, first, { ...split, write: later, folded: [] });
+  const withoutSnapshot = queue.with(at, { ...last, write: { ...last.write, snapshot: null } });
+  const splitAt = Math.max(0, withoutSnapshot.slice(0, at + 1).findLastIndex(mustPrecede));
+  const toSplit = withoutSnapshot[splitAt] as PendingWrite;
+
+  // Split that write in two: the covered entries with the snapshot, and then the remaining entries.
+  const { firstIndex, rows } = toSplit.write;
+  const coveredCount = Math.max(0, snapshot.index + 1 - firstIndex);
+  const coveredPart = { ...toSplit.write, rows: rows.slice(0, coveredCount), snapshot, isForeign: false };
+  const remainingPart = { ...NO_CHANGE, firstIndex: firstIndex + coveredCount, rows: rows.slice(coveredCount) };
+
+  // Only the second half calls the caller's `done`, and only the first half keeps the `folded` writes.
+  const firstHalf = { ...toSplit, write: coveredPart, done: (): void => {} };
+  return withoutSnapshot.toSpliced(splitAt, 1, firstHalf, { ...toSplit, write: remainingPart, folded: [] });
 }
 
 /**
- * Turns the writes up to the last snapshot into one installation, without the entries and snapshots that it covers. A
- * follower applies entries before it has stored them. On a full disk, the snapshot that would free space would
- * otherwise wait behind writes for which there is none. On a slow disk, snapshots from other servers can arrive faster
- * than they could be saved one by one.
+ * Turns the writes up to the last snapshot into one installation, without the entries and snapshots that it covers.
+ *
+ * This helps on a full disk. A follower applies entries before it has stored them, so its own snapshot can cover
+ * entries that still wait in the queue. That snapshot would free space, but would wait behind entries for which there
+ * is none. It also helps on a slow disk, where snapshots from other servers can arrive faster than they could be saved
+ * one by one.
  */
 export function foldIntoSnapshot(queue: PendingWrite[]): PendingWrite[] {
   const at = queue.findLastIndex(({ write }) => write.snapshot !== null);
   const last = queue[at];
   if (last === undefined || last.write.snapshot === null || (last.write.isForeign && at === 0)) return queue;
   const { snapshot } = last.write;
-  const uncovered = (write: StorageWrite): StorageWrite => ({
+
+  const withoutCovered = (write: StorageWrite): StorageWrite => ({
     ...write,
     snapshot: null,
     rows: write.rows.map((row, i) => (write.firstIndex + i > snapshot.index ? row : undefined)),
   });
   const all = queue.slice(0, at + 1);
-  const writes = all.flatMap(({ folded = [], write }) => [...folded, write]).map(uncovered);
+  const writes = all.flatMap(({ folded = [], write }) => [...folded, write]).map(withoutCovered);
+
+  // The covered entries will never reach the log. So even this server's own snapshot must be installed like one from
+  // another server, and is marked `isForeign`.
   const installation: PendingWrite = {
     write: { ...(writes.at(-1) as StorageWrite), snapshot, isForeign: true },
     folded: writes.slice(0, -1),

@@ -1,12 +1,13 @@
 // A placeholder for the storage of a node that has started with damaged files. It lets the node run as an empty one
-// while the files stay untouched, and passes all calls on to a real storage once that has been opened.
+// while the files stay untouched, and passes all calls on to a real storage once that has been opened. The
+// methods are described in ../durable-storage.ts and ../types.ts.
 
 import { assert, Internal, SnapshotBlob, type DiskLock } from "../../runtime/index.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "../durable-storage.js";
 import { StorageClosedError, type CorruptLogError } from "../errors.js";
 import { EMPTY, type Paging, type PagingOptions, type StorageWrite, type StoredState } from "../types.js";
 
-const NOTHING: StorageStats = {
+const EMPTY_STATS: StorageStats = {
   health: "ok",
   logBytes: 0,
   segments: 0,
@@ -85,13 +86,14 @@ export class DeferredStorage implements DurableStorage {
   }
 
   stats(): StorageStats {
-    return this.#inner?.stats() ?? NOTHING;
+    return this.#inner?.stats() ?? EMPTY_STATS;
   }
 
   async scrub(pace: (bytes: number) => Promise<void>): Promise<void> {
     await this.#inner?.scrub?.(pace);
   }
 
+  /** Marks all files of the real storage as damaged, so that they are moved aside once they are replaced. */
   condemn(): void {
     this.#inner?.condemn?.();
   }
@@ -104,6 +106,10 @@ export class DeferredStorage implements DurableStorage {
     this.#inner?.limitSegments?.(bytes);
   }
 
+  /**
+   * The index that a snapshot must reach to replace all closed segments. It is 0 while there is no log, and null while
+   * the real storage has yet to close its active segment after `shrink`.
+   */
   get closedIndex(): number | null {
     return this.#inner === null ? 0 : (this.#inner.closedIndex ?? null);
   }
@@ -130,6 +136,7 @@ export class DeferredStorage implements DurableStorage {
     return this.#inner?.hasIntactSnapshot === true;
   }
 
+  /** Takes a snapshot. Until the real storage is open, its chunks are collected in memory. */
   async take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch?: boolean): Promise<SnapshotBlob> {
     if (this.#inner?.take !== undefined) return this.#inner.take(index, chunks, isScratch);
     const parts: Uint8Array[] = [];

@@ -19,7 +19,9 @@ type Range = readonly [first: number, last: number];
 const NO_PAYLOADS: PagingOptions = {
   memoryBytes: 0,
   streamsSnapshot: true,
+  // Every entry that ends with a payload of bytes leaves that payload on disk.
   isPageable: (row) => row.at(-1) instanceof Uint8Array,
+  // There is no index from which the entries must be whole in memory.
   residentFrom: () => Infinity,
 };
 
@@ -90,6 +92,7 @@ interface Findings {
 
 /**
  * Reads a data directory without changing or locking it. A running server's current write may look like a torn tail.
+ * `witness` is the node's separate record of the newest segment, which reveals a log that has lost its end.
  */
 export async function inspect(
   dir: string,
@@ -102,10 +105,12 @@ export async function inspect(
   } catch (cause) {
     throw new InvalidArgumentError(`${dir} cannot be read as a data directory: ${(cause as Error).message}`);
   }
+
   const inspected: InspectedSegment[] = [];
   const directory = new Directory(dir, disk);
   const found = await survey(directory, checksum, NO_PAYLOADS, (each) => inspected.push(inspectSegment(each)));
   await found.close();
+
   const { names, snapshots, oldSegments, segments } = found;
   const problem = problemOf(directory, found, witness);
   const log = problem === null ? found.log : null;
@@ -142,6 +147,7 @@ function inspectSnapshot({ name, number, content, problem }: Omit<Found<StoredSn
 function inspectSegment({ name, bytes, content, problem }: Found<ScannedSegment>): InspectedSegment {
   const indices: number[] = [];
   const terms: number[] = [];
+  // Skip the first frame, which is the base record. A segment that is unreadable, or of format 1, shows no entries.
   for (const { payload } of content?.version === 1 ? [] : (content?.frames.slice(1) ?? [])) {
     for (const { firstIndex, rows } of decodeRecord(payload)?.changes ?? []) {
       for (const [i, row] of rows.entries()) {
@@ -150,6 +156,7 @@ function inspectSegment({ name, bytes, content, problem }: Found<ScannedSegment>
       }
     }
   }
+
   const torn = content?.tail ? { offset: content.end, bytes: bytes.length - content.end, reason: content.tail } : null;
   return {
     file: name,
@@ -172,17 +179,21 @@ const formatRange = ([first, last]: Range): string => (first === last ? `${first
 
 /** Formats an inspection as human-readable lines. */
 export function formatInspection(inspection: Findings): string {
-  const { dir, engine, term: of, segments, snapshots, temporary, state, isOld: wasOld, problem } = inspection;
+  // `termWord` is the engine's word for a term: "term" or "ballot".
+  const { dir, engine, term: termWord, segments, snapshots, temporary, state, isOld, problem } = inspection;
   const lines = [`data directory ${dir}${engine === null ? "" : `, engine ${engine}`}`];
-  for (const { file, index, term, bytes, problem: bad } of snapshots) {
+
+  for (const { file, index, term, bytes, problem: damage } of snapshots) {
     lines.push(
-      `${file}  ${bad ? `BAD: ${bad.message}` : `up to entry ${index} of ${of} ${term}, ${bytes} bytes of data`}`,
+      `${file}  ${damage ? `BAD: ${damage.message}` : `up to entry ${index} of ${termWord} ${term}, ${bytes} bytes of data`}`,
     );
   }
-  for (const { file, bytes, records, entries, indices, terms, torn, isLeftover, problem: bad } of segments) {
-    const log =
-      indices && terms && `entries ${formatRange(indices)} of ${of}s ${formatRange(terms)} (${entries} written)`;
-    const content = bad ? `  BAD: ${bad.message}` : `, ${records} records, ${log ?? "no entries"}`;
+
+  for (const { file, bytes, records, entries, indices, terms, torn, isLeftover, problem: damage } of segments) {
+    // For example "entries 5-9 of terms 1-2 (5 written)". It is null if the segment has no entries.
+    const entriesText =
+      indices && terms && `entries ${formatRange(indices)} of ${termWord}s ${formatRange(terms)} (${entries} written)`;
+    const content = damage ? `  BAD: ${damage.message}` : `, ${records} records, ${entriesText ?? "no entries"}`;
     lines.push(`${file}  ${bytes} bytes${content}`);
     if (isLeftover) {
       lines.push("  not needed, will be set aside");
@@ -191,7 +202,9 @@ export function formatInspection(inspection: Findings): string {
     }
   }
   for (const name of temporary) lines.push(`${name}  unfinished, will be removed`);
-  if (wasOld) {
+
+  // Two releases had the version number 0.1.0. The changelog tells them apart by their data format, as these lines do.
+  if (isOld) {
     lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");
   } else if (state !== null) {
     lines.push("data format 2, written by release 0.1.0 (format 2) or a later one");

@@ -18,12 +18,22 @@ import { NO_WITNESS, problemOf } from "./witness.js";
 /** A stopped server's state, whose large parts are still on disk. */
 export interface OpenedState {
   readonly state: StoredState;
-  /** Returns whole rows in place of paged ones. See `LogReader.read`. */
+  /**
+   * Reads the entries from `from` to `to` inclusive from disk, with their payloads, which `state` may lack. An entry
+   * that is not stored is undefined.
+   */
   read(from: number, to: number): Promise<(Row | undefined)[]>;
   close(): Promise<void>;
 }
 
-/** Like `readStored` without salvaging, but large data stay on disk. Close the result. @throws the same errors */
+/**
+ * Opens what recovery would find in a stopped server's directory, and leaves large data on disk. Close the result.
+ *
+ * `upgrade` converts a state of data format 1 to the engine's present layout. `witness` is the node's separate record
+ * of the newest segment, which reveals a log that has lost its end.
+ * @throws DirectoryLockedError if the server is running; CorruptLogError; MissingLogError; FormatTooNewError;
+ * DiskFailedError
+ */
 export async function openStored(
   dir: string,
   upgrade: (old: StoredState) => StoredState,
@@ -60,10 +70,10 @@ async function stateOf(
 
 /**
  * Loads what recovery would find in a stopped server's directory. It changes no data and takes no lock, so it works on
- * a full or read-only disk. `upgrade` is as in `openStorage`. With `onDamage`, it salvages: it reports damage there,
- * and returns what is intact.
- * @throws DirectoryLockedError if the server is running; CorruptLogError; MissingLogError; FormatTooNewError;
- * DiskFailedError
+ * a full or read-only disk. `upgrade` and `witness` are as in `openStored`. With `onDamage`, it salvages: it reports
+ * damage there, and returns what is intact.
+ * @throws DirectoryLockedError if the server is running; CorruptLogError, also for a missing segment;
+ * FormatTooNewError; DiskFailedError
  */
 export async function readStored(
   dir: string,
@@ -83,6 +93,8 @@ export async function readStored(
     await checkUnlocked(dir);
 
     const problem = problemOf(directory, found, witness);
+    // Turn missing segments into a CorruptLogError, which is the kind of error that can be salvaged. If the survey has
+    // found a problem in the remaining files, report that problem instead.
     const damage =
       problem instanceof MissingLogError
         ? (found.problem ?? new CorruptLogError(problem.file, 0, "the file is missing"))

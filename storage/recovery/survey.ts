@@ -35,7 +35,8 @@ export interface FoundLog extends LogEnd {
   readonly state: StoredState;
   readonly segments: Segment[];
   /**
-   * If the last WAL record began a snapshot installation, whether that snapshot reached the disk. See `Replay.finish`.
+   * The fate of the snapshot that the last WAL record was waiting for: "arrived" if it reached the disk, or else "never
+   * came". It is null unless that record began a snapshot installation. See `Replay.finish`.
    */
   readonly awaited: ReturnType<Replay["finish"]>;
   /** Reads the entries back. It exists only with paging. */
@@ -71,22 +72,26 @@ export async function survey(
   onSegment?: (segment: Found<ScannedSegment>) => void,
 ): Promise<Survey> {
   const names = parseNames(await directory.disk.list(directory.path));
+
+  // Verify each snapshot, oldest first.
   const snapshots: Omit<Found<StoredSnapshot>, "bytes">[] = [];
   const files: DataFile[] = [];
   let newest: FoundSnapshot | null = null;
   for (const index of names.snapshots) {
-    const of = { name: snapshotName(index), number: index };
+    const identity = { name: snapshotName(index), number: index };
     newest = null;
     try {
       newest = await openSnapshot(directory, index, paging?.streamsSnapshot ? paging.memoryBytes : Infinity);
       files.push(newest.file);
-      snapshots.push({ ...of, content: newest.snapshot, problem: null });
+      snapshots.push({ ...identity, content: newest.snapshot, problem: null });
     } catch (error) {
-      // A superseded snapshot is not needed, so another program may keep it to itself.
+      // On Windows, another program can have a file open exclusively. Skip such a snapshot, unless it is the newest.
       if (retrying.isInUse(error) && index !== names.snapshots.at(-1)) continue;
-      snapshots.push({ ...of, content: null, problem: asProblem(error, directory.pathOf(of.name)) });
+      snapshots.push({ ...identity, content: null, problem: asProblem(error, directory.pathOf(identity.name)) });
     }
   }
+
+  // Scan the segments, oldest first, and replay each on top of the newest snapshot.
   const oldSegments: Found<ScannedSegment>[] = [];
   const segments: Found<ScannedSegment>[] = [];
   const beginReplay = (): SegmentReplay => new SegmentReplay(directory, check, newest?.snapshot ?? null, paging);
@@ -94,6 +99,8 @@ export async function survey(
   const leftovers: number[] = [];
   const snapshotIndex = newest?.snapshot.index;
   for (const sequence of names.segments) {
+    // A segment should have the number after its predecessor's. The first has no predecessor, so its own number is
+    // right.
     const expected = ((segments.at(-1) ?? oldSegments.at(-1))?.number ?? sequence - 1) + 1;
     const parse = (file: string, bytes: Buffer): ScannedSegment => {
       const scanned = scanSegment(file, bytes, sequence, check, paging?.checkHeap);
@@ -102,11 +109,17 @@ export async function survey(
     };
     const segment = await examine(directory, segmentName(sequence), sequence, parse);
     onSegment?.(segment);
+
+    // version-1.ts replays the segments of format 1. All earlier segments count as old too, including unreadable ones,
+    // whose format is unknown. The replay of the current format begins after them.
     if (segment.content?.version === 1) {
       oldSegments.push(...segments.splice(0), segment);
       replay = beginReplay();
       continue;
     }
+
+    // Try to continue the log with this segment. That reveals a break: a gap in the numbers, or a failed replay. If the
+    // segment can begin the log by itself, all earlier segments become leftovers, and a new replay starts with it.
     replay.add(segment);
     const followsBreak = sequence !== expected || replay.hasFailed;
     if (followsBreak && replay.mayRestart && segment.content !== null && canBeginLog(segment.content, snapshotIndex)) {
@@ -114,20 +127,25 @@ export async function survey(
       replay = beginReplay();
       replay.add(segment);
     }
+
+    // With paging, bound the memory: only this segment and the one before it keep their bytes.
     const older = segments.at(-2);
     if (paging !== undefined && older !== undefined) segments[segments.length - 2] = withoutBytes(older);
     segments.push(segment);
   }
+
   const close = async (): Promise<void> => {
     for (const file of files) await file.close();
   };
   const found = { names, snapshots, newest, oldSegments, segments, leftovers, close };
-  const isUnused = names.snapshots.length + names.oldSnapshots.length === 0;
+  const hasNoSnapshots = names.snapshots.length + names.oldSnapshots.length === 0;
   try {
     const snapshot = snapshots.at(-1);
     if (snapshot?.problem) throw snapshot.problem;
-    const isNone = segments.length === 0 && (isUnused || oldSegments.length > 0);
-    return { ...found, log: isNone ? null : await replay.finish(), problem: null };
+    // A new directory has no log yet, and neither has one of format 1. A snapshot without any segment is damage, which
+    // `finish` reports.
+    const hasNoLog = segments.length === 0 && (hasNoSnapshots || oldSegments.length > 0);
+    return { ...found, log: hasNoLog ? null : await replay.finish(), problem: null };
   } catch (error) {
     return { ...found, log: null, problem: asProblem(error, directory.path) };
   }
@@ -182,6 +200,7 @@ class SegmentReplay {
     this.#error ??= problem;
     if (this.#error !== null || content === null) return;
     try {
+      // `Replay.add` replays the segment's records, and returns the highest index before the segment.
       this.#segments.push({ sequence: number, salt: content.salt, bytes: content.end, start: this.#log.add(content) });
     } catch (error) {
       this.#error = error;

@@ -10,25 +10,23 @@ import type { Survey } from "./survey.js";
 import type { Row, StoredSnapshot, StoredState } from "../types.js";
 
 /**
- * A record is a list of steps, each a tuple that starts with one of these tags. Entries are flattened: term, type,
- * data, ...
+ * A record is a list of steps, each a tuple that starts with a tag:
+ *
+ *     [base, term, vote, last index]   the state at the start of a segment
+ *     [hardState, term, vote]
+ *     [entries, first index, entries]  the entries are flattened: term, type, data, term, type, data, ...
+ *     [reset, index]                   a snapshot up to that index was installed
  */
 const Tag = { base: 0, hardState: 1, entries: 2, reset: 3 } as const;
-/**
- * After the tag come [term, vote, last index] for `base`, [term, vote] for `hardState`, [first index, entries] for
- * `entries`, and [index] for `reset`.
- */
-type Step = readonly [tag: number, a: number, b: unknown, c: number];
+type Step = readonly [tag: number, termOrIndex: number, voteOrEntries: unknown, baseLastIndex: number];
 
 /** Replays a log of format version 1, which has no holes and is reset when a snapshot is installed. */
 class OldLog {
   head: Row | null = null;
   rows: Row[] = [];
-  /**
-   * The index of the first entry. The snapshot must cover all earlier entries, and the index at which the log was last
-   * reset.
-   */
+  /** The index of the first entry. The snapshot must cover all earlier entries. */
   firstIndex = 1;
+  /** The index at which the log was last reset, or 0 if it never was. The snapshot must reach this index too. */
   resetIndex = 0;
 
   get lastIndex(): number {
@@ -36,18 +34,22 @@ class OldLog {
   }
 
   /** Applies one step. @throws Error if the step does not continue the log. */
-  take([tag, a, b, c]: Step): void {
-    if (tag === Tag.entries) return this.#store(a, b as Row);
+  take([tag, termOrIndex, voteOrEntries, baseLastIndex]: Step): void {
+    if (tag === Tag.entries) return this.#store(termOrIndex, voteOrEntries as Row);
     if (tag === Tag.reset) {
-      this.resetIndex = a;
-      return this.#begin(a + 1);
+      this.resetIndex = termOrIndex;
+      return this.#begin(termOrIndex + 1);
     }
+
+    // The first base step says where the log begins, and each later one must continue it.
     if (tag === Tag.base && this.head === null) {
-      this.#begin(c + 1);
-    } else if (tag === Tag.base && c !== this.lastIndex) {
-      throw new Error(`it continues after ${c}, not ${this.lastIndex}`);
+      this.#begin(baseLastIndex + 1);
+    } else if (tag === Tag.base && baseLastIndex !== this.lastIndex) {
+      throw new Error(`it continues after ${baseLastIndex}, not ${this.lastIndex}`);
     }
-    this.head = [a, b as number | null];
+
+    // Both `base` and `hardState` set the term and the vote.
+    this.head = [termOrIndex, voteOrEntries as number | null];
   }
 
   #begin(index: number): void {
@@ -78,18 +80,25 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
       parseFrame(content.file, offset, () => (decode(payload) as Step[]).forEach((step) => log.take(step)));
     }
   }
+
   const { head, rows, firstIndex, resetIndex } = log;
   const index = snapshot?.index ?? 0;
   if (index < Math.max(resetIndex, firstIndex - 1)) {
     throw new CorruptLogError(directory.path, 0, "the log begins after a snapshot that is missing");
   }
+
+  // If the log holds the snapshot's last entry with the same term, keep the entries after it. Otherwise discard the
+  // whole log. The term is field 0, both of an entry and of the snapshot's metadata (`about`).
   const covered = index - firstIndex + 1;
-  // If the log holds the snapshot's last entry, keep the entries after it. Otherwise discard the whole log.
   const isContinued = covered === 0 || rows[covered - 1]?.[0] === snapshot?.about[0];
   return { head, snapshot, rows: isContinued ? rows.slice(covered) : [] };
 }
 
-// magic 8 | version 4 | index 6 | term 6 | 0 4 | crc 4 | length 6 | 0 2    then data, then crc of the data 4
+// The layout of a snapshot file:
+//
+//   offset 0   magic         18   term                32   length of the data
+//          8   version       24   zeros               38   zeros
+//         12   index         28   CRC of the header   40   data, then 4 bytes with the CRC of the data
 const SNAPSHOT_HEADER_BYTES = 40;
 
 async function readSnapshot(directory: Directory, index: number): Promise<StoredSnapshot> {
@@ -98,6 +107,9 @@ async function readSnapshot(directory: Directory, index: number): Promise<Stored
   const { buffer, byteOffset, length } = await directory.read(name);
   const bytes = Buffer.from(buffer, byteOffset, length);
   versionOf("snapshot", file, bytes);
+
+  // The header's CRC covers the bytes before its own field (0 to 28), and then those after it (`HEADER_BYTES`, 32, to
+  // 40).
   const crc = checksum(bytes.subarray(HEADER_BYTES, SNAPSHOT_HEADER_BYTES), checksum(bytes.subarray(0, 28), 0));
   const data = bytes.subarray(SNAPSHOT_HEADER_BYTES, -4);
   const isWhole =

@@ -7,6 +7,9 @@
 //
 // The frame is a trailer because the data is streamed to disk before its length is known.
 //
+// A file is pinned while a reader on this server needs it, such as a state machine that restores itself from it. A
+// pinned file stays open, even if a newer snapshot supersedes it. The reader unpins it with `SnapshotBlob.release`.
+//
 // The temporary file of an interrupted transfer is removed by the next transfer, a later snapshot or the next start.
 
 import { assert, SnapshotBlob, decode, encode, type DiskFile } from "../../runtime/index.js";
@@ -25,7 +28,10 @@ import type { IncomingChunk } from "../paging.js";
 import { BlockChecksums, DataFile, readAt } from "./snapshot-file.js";
 import type { Row, StoredSnapshot } from "../types.js";
 
-/** The trailer is encoded like a frame of the log (../format.ts), but with 0 for all that locates such a frame. */
+/**
+ * The trailer is encoded like a frame of the log (../format.ts). Such a frame depends on its position, its segment's
+ * durable length and a salt. A snapshot needs none of these, so they are 0.
+ */
 const TRAILER_LOCATION = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;
 
@@ -95,14 +101,14 @@ class NewSnapshot {
 
 /** Manages a directory's snapshots: the newest, those being written, and older ones still being sent to a follower. */
 export class Snapshots {
-  /** Stores whatever must be durable before a snapshot is. See `StorageOptions.lineageBarrier`. */
+  /** Awaited before each save. The node uses it to record durably from which replicas its state was copied. */
   beforeSave: (() => Promise<void>) | undefined;
   newest: StoredSnapshot | null;
   readonly #directory: Directory;
   /** The files open for reading, newest last. Older ones may already be unlinked. */
   #files: DataFile[];
-  /** Snapshots that `take` has streamed to temporary files, and that `save` has not committed yet. */
-  #taken: NewSnapshot[] = [];
+  /** The snapshots that `take` or `receive` has streamed to temporary files, and that `save` has not committed yet. */
+  #uncommitted: NewSnapshot[] = [];
   /** The temporary snapshot that `receive` writes, and whether it is doing so now. */
   #incoming: NewSnapshot | null = null;
   #isReceiving = false;
@@ -113,19 +119,19 @@ export class Snapshots {
   readonly #begun = new WeakSet<SnapshotBlob>();
   readonly #scratch = new WeakSet<NewSnapshot>();
   /** Counts the calls of `take`, to give each temporary file its own name. */
-  #count = 0;
+  #takeCount = 0;
   /** The file names of superseded snapshots that have yet to be removed. */
-  #old: string[] = [];
+  #namesToRemove: string[] = [];
 
   constructor(directory: Directory, found: FoundSnapshot | null) {
     this.#directory = directory;
     this.newest = found?.snapshot ?? null;
     this.#files = found === null ? [] : [found.file];
-    if (found !== null) this.#watch(found.file, found.snapshot.index);
+    if (found !== null) this.#reportDamageOf(found.file, found.snapshot.index);
   }
 
   /** Reports the damage that a read of a saved snapshot finds. */
-  #watch(file: DataFile, index: number): void {
+  #reportDamageOf(file: DataFile, index: number): void {
     file.onDamage = (damage) => {
       if (index === this.newest?.index) {
         this.#directory.noteDamage(snapshotName(index), damage);
@@ -137,25 +143,30 @@ export class Snapshots {
   }
 
   /**
-   * Streams a snapshot to a temporary file for `save` to commit. A scratch file is never saved: it is pinned, which
-   * keeps it readable, until its reader releases it. The next `take` then removes it. @throws DiskFullError after
-   * removing the file.
+   * Streams a snapshot to a temporary file for `save` to commit.
+   *
+   * With `isScratch`, the file only holds data that are too large for memory, such as the copy of the state from which
+   * a replica is rebuilt. It is never saved, and stays pinned until its reader releases it. The next `take` then
+   * removes it.
+   * @throws DiskFullError after removing the file.
    */
   async take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch = false): Promise<SnapshotBlob> {
-    const isSpent = (one: NewSnapshot): boolean => this.#scratch.has(one) && !one.file.isPinned;
-    if (this.#taken.some(isSpent)) await this.#discard(isSpent);
-    const taken = await NewSnapshot.write(this.#directory, index, chunks, `-${++this.#count}`);
+    const isSpent = (each: NewSnapshot): boolean => this.#scratch.has(each) && !each.file.isPinned;
+    if (this.#uncommitted.some(isSpent)) await this.#discard(isSpent);
+
+    const taken = await NewSnapshot.write(this.#directory, index, chunks, `-${++this.#takeCount}`);
     const data = (taken.data = SnapshotBlob.inFile(taken.file, taken.checksums.length));
     data.checksum = taken.checksums.total;
     if (isScratch) {
       this.#scratch.add(taken);
       data.pin();
     }
-    // A snapshot from another server was installed meanwhile, so this one will never be saved.
+
+    // If a snapshot from another server was installed meanwhile and reaches as far, this one will never be saved.
     if (index <= (this.newest?.index ?? 0)) {
       await taken.abandon();
     } else {
-      this.#taken.push(taken);
+      this.#uncommitted.push(taken);
     }
     return data;
   }
@@ -171,10 +182,15 @@ export class Snapshots {
       if (!this.#begun.has(data)) {
         this.#begun.add(data);
         await this.#discardIncoming();
+
+        // Create an empty temporary file, and set its `data` to the blob, by which `save` will find it.
         this.#incoming = Object.assign(await NewSnapshot.write(this.#directory, index, []), { data });
-        this.#taken.push(this.#incoming);
+        this.#uncommitted.push(this.#incoming);
         data.movedTo(this.#incoming.file);
       }
+
+      // Ignore a chunk if its transfer was cancelled, if its file was removed (`isGone`), or if it is not the next
+      // chunk. The last happens when a group commit is repeated after a full disk.
       const incoming = this.#incoming;
       if (incoming?.data === data && !data.isGone && offset === incoming.checksums.length) await incoming.append(bytes);
     } catch (error) {
@@ -189,7 +205,7 @@ export class Snapshots {
     const incoming = this.#incoming;
     this.#incoming = null;
     // A pinned snapshot has arrived completely, and is about to be saved.
-    await this.#discard((one) => one === incoming && !one.file.isPinned);
+    await this.#discard((each) => each === incoming && !each.file.isPinned);
   }
 
   /**
@@ -199,31 +215,41 @@ export class Snapshots {
   async save(snapshot: StoredSnapshot): Promise<void> {
     if (this.beforeSave !== undefined) await this.beforeSave();
     const { index, about, data } = snapshot;
-    const taken = this.#taken.find((one) => one.data === data);
-    const file = taken ?? (await NewSnapshot.write(this.#directory, index, chunksOf(data)));
-    // The state machine may unpin the file at any time, when it has restored itself from it. The next transfer must not
-    // discard the file then.
-    if (file === this.#incoming) this.#incoming = null;
+
+    // Use the temporary file that `take` or `receive` has written. A snapshot that is only in memory gets one now.
+    const streamed = this.#uncommitted.find((each) => each.data === data);
+    const newSnapshot = streamed ?? (await NewSnapshot.write(this.#directory, index, chunksOf(data)));
+    // The next transfer discards `#incoming` unless it is pinned. The pin is no protection from here on, because the
+    // state machine releases it as soon as it has restored itself from the file.
+    if (newSnapshot === this.#incoming) this.#incoming = null;
+
     try {
-      // A snapshot from another server may have waited in memory since its checksum was verified, so compare again.
-      const isIntact = (data.checksum ??= file.checksums.total) === file.checksums.total;
+      // A snapshot from another server may have waited in memory since its checksum was verified, so compare again. A
+      // blob without a checksum adopts the file's, and so passes.
+      const isIntact = (data.checksum ??= newSnapshot.checksums.total) === newSnapshot.checksums.total;
       assert(isIntact, "a snapshot has changed in memory before it was stored; check this machine's memory");
-      await file.finish(about);
+      await newSnapshot.finish(about);
     } catch (error) {
-      if (taken === undefined) await file.abandon();
+      if (streamed === undefined) await newSnapshot.abandon();
       throw error;
     }
-    if (taken === undefined) data.movedTo(file.file);
-    if (this.newest !== null) this.#old.push(snapshotName(this.newest.index));
+
+    // The snapshot is durable, and becomes the newest.
+    if (streamed === undefined) data.movedTo(newSnapshot.file);
+    if (this.newest !== null) this.#namesToRemove.push(snapshotName(this.newest.index));
     this.newest = snapshot;
-    this.#watch(file.file, index);
-    this.#taken = this.#taken.filter((one) => one !== taken);
-    // The temporary snapshots up to this one can no longer be saved, but may still be in use.
-    const isInUse = (one: NewSnapshot): boolean => one.file.isPinned || (one === this.#incoming && this.#isReceiving);
-    await this.#discard((one) => one.index <= index && !isInUse(one));
-    const before = this.#files;
-    this.#files = [file.file];
-    for (const old of before) {
+    this.#reportDamageOf(newSnapshot.file, index);
+    this.#uncommitted = this.#uncommitted.filter((each) => each !== streamed);
+
+    // The temporary snapshots up to this index can no longer be saved. Remove those that are not in use.
+    const isInUse = (each: NewSnapshot): boolean =>
+      each.file.isPinned || (each === this.#incoming && this.#isReceiving);
+    await this.#discard((each) => each.index <= index && !isInUse(each));
+
+    // Close the files of the superseded snapshots, unless they are still needed.
+    const superseded = this.#files;
+    this.#files = [newSnapshot.file];
+    for (const old of superseded) {
       // Keep a recently read snapshot open, so that a follower that is catching up can finish its transfer.
       if (old.wasRead || old.isPinned) {
         this.#files.unshift(old);
@@ -244,17 +270,17 @@ export class Snapshots {
   }
 
   /** Removes the temporary snapshots that `isObsolete` selects. */
-  async #discard(isObsolete: (one: NewSnapshot) => boolean): Promise<void> {
-    const obsolete = this.#taken.filter(isObsolete);
-    this.#taken = this.#taken.filter((one) => !obsolete.includes(one));
-    for (const one of obsolete) await one.abandon();
+  async #discard(isObsolete: (each: NewSnapshot) => boolean): Promise<void> {
+    const obsolete = this.#uncommitted.filter(isObsolete);
+    this.#uncommitted = this.#uncommitted.filter((each) => !obsolete.includes(each));
+    for (const each of obsolete) await each.abandon();
   }
 
   /** Removes the files of superseded snapshots. @throws DiskFullError if some remain; retry later. */
   async removeOld(): Promise<void> {
-    while (this.#old.length > 0) {
-      await this.#directory.remove(this.#old.slice(0, 1));
-      this.#old.shift();
+    while (this.#namesToRemove.length > 0) {
+      await this.#directory.remove(this.#namesToRemove.slice(0, 1));
+      this.#namesToRemove.shift();
     }
   }
 
@@ -274,8 +300,8 @@ export interface FoundSnapshot {
 }
 
 /**
- * Opens a snapshot and verifies its checksums. Until the owner releases it, its data also stays in memory, or is pinned
- * in the file if that is larger than `memoryBytes`.
+ * Opens a snapshot and verifies its checksums. If the file has at most `memoryBytes`, the data is also loaded into
+ * memory. Otherwise it stays on disk, and the file is pinned. Either lasts until the blob's `release` is called.
  * @throws CorruptLogError, FormatTooNewError
  */
 export async function openSnapshot(
@@ -286,6 +312,7 @@ export async function openSnapshot(
   const path = directory.pathOf(snapshotName(index));
   const file = await directory.disk.open(path, "read");
   try {
+    // `parts` collects the data in memory. It is null if the file is too large for that.
     const parts: Uint8Array[] | null = memoryBytes < Infinity && (await file.size()) > memoryBytes ? null : [];
     const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => void parts?.push(chunk));
     const data = new SnapshotBlob(parts, checksums.length);
@@ -314,20 +341,24 @@ export async function checkSnapshot(
   const read = (position: number, length: number): Promise<Buffer> => readAt(file, position, length);
   const size = await file.size();
   decodeHeader("snapshot", path, await read(0, HEADER_BYTES), index);
+
+  // Find the trailer from the end of the file, whose last bytes give the frame's length. A file that is too short to
+  // have them fails the test of `dataEnd`.
   const frameEnd = size - LENGTH_BYTES;
-  const end = frameEnd - (frameEnd < HEADER_BYTES ? 0 : (await read(frameEnd, LENGTH_BYTES)).readUInt32LE());
-  if (end < HEADER_BYTES) throw new CorruptLogError(path, size, "its trailer is invalid");
+  const dataEnd = frameEnd - (frameEnd < HEADER_BYTES ? 0 : (await read(frameEnd, LENGTH_BYTES)).readUInt32LE());
+  if (dataEnd < HEADER_BYTES) throw new CorruptLogError(path, size, "its trailer is invalid");
   const frame = decodeFrame(
-    await read(end, frameEnd - end),
+    await read(dataEnd, frameEnd - dataEnd),
     TRAILER_LOCATION.position,
     TRAILER_LOCATION.salt,
     checksum,
   );
-  if (typeof frame === "string") throw new CorruptLogError(path, end, frame);
+  if (typeof frame === "string") throw new CorruptLogError(path, dataEnd, frame);
   const [about, expected] = decode(frame.payload) as [Row, number];
+
   const checksums = new BlockChecksums();
-  for (let at = HEADER_BYTES; at < end; at += CHUNK_BYTES) {
-    const chunk = await file.read(at, Math.min(CHUNK_BYTES, end - at));
+  for (let at = HEADER_BYTES; at < dataEnd; at += CHUNK_BYTES) {
+    const chunk = await file.read(at, Math.min(CHUNK_BYTES, dataEnd - at));
     checksums.add(chunk);
     await onChunk(chunk);
   }
