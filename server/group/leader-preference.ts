@@ -2,12 +2,12 @@
 //
 // If the leader's own setting does not name it, the leader transfers leadership to a preferred voter that has been
 // healthy for a while. It skips a node whose own setting would pass the leadership on, so different settings cause no
-// cycle. A node that gives up leadership for an operator or over its disk pauses the preference, and tells its peers,
-// because it may be stopped next. A successor that has missed that message learns of the pause from the others'
-// statuses.
+// cycle. A preferred leader keeps its leadership, wherever it stands in the list.
 //
-// A preferred leader keeps its leadership, wherever it stands in the list. A transfer to the present leader pauses the
-// preference too.
+// An operator's choice of leader, or a problem with the leader's disk, overrides the preference for ten minutes. Before
+// such a transfer, the leader pauses the preference. It also tells its peers, because it may be stopped next. A
+// successor that has missed that message learns of the pause from the other nodes' statuses. An operator who names the
+// present leader as the target causes the same pause, so that leadership stays where the operator wants it.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
@@ -51,10 +51,11 @@ export function prefersOthers(id: number, preferredLeaders: readonly number[] = 
 export class LeaderPreference {
   readonly #logOf: () => ReplicatedLog;
   readonly #options: PreferenceOptions;
+  /** For each voter that could lead at the last check, the time since which it has passed every check. */
   #healthySince = new Map<number, number>();
   #pausedAtMs = -Infinity;
   #pausedUntilMs = -Infinity;
-  /** A node has caught up if it has stored what was committed at the previous check. */
+  /** The commit index at the previous check. A node counts as caught up if it has stored the log up to this index. */
   #lastCommitIndex = 0;
 
   constructor(logOf: () => ReplicatedLog, options: PreferenceOptions) {
@@ -67,7 +68,7 @@ export class LeaderPreference {
     return Math.max(0, Math.floor(this.#pausedUntilMs - this.#options.clock.now()));
   }
 
-  /** Call it before this node gives up leadership for an operator, or over its disk. */
+  /** Call it before this node gives up leadership at an operator's request, or because of a disk problem. */
   pause(): void {
     if (!this.#logOf().getState().isLeader) return;
     this.followPause();
@@ -92,14 +93,18 @@ export class LeaderPreference {
     const { commitIndex, followers } = log.status();
     const voters = followers.filter(({ active, isVoter }) => active && isVoter);
     const statuses = (await Promise.all(voters.map(({ id }) => statusOf(id)))).filter((status) => status !== null);
+    // Adopt the longest pause that a peer reports.
     for (const status of statuses) this.#pauseFor(allGroups(status)[group]?.preferencePausedMs ?? 0);
 
     const now = clock.now();
     const healthy = statuses.filter((status) => this.#couldLead(status, voters));
     this.#healthySince = new Map(healthy.map(({ id }) => [id, this.#healthySince.get(id) ?? now]));
     this.#lastCommitIndex = commitIndex;
+
     const target = preferred.find((id) => now - (this.#healthySince.get(id) ?? now) >= HEALTHY_FOR_MS);
     if (target === undefined || this.pausedMs > 0) return;
+
+    // A short pause limits the rate of transfers. Like any pause, it shows in this node's status, where peers find it.
     this.#pauseFor(MIN_INTERVAL_MS);
     logger.info({ group, node: target }, `transferring leadership to the preferred node ${target}`);
     await log.transferLeadership(target);
@@ -109,12 +114,17 @@ export class LeaderPreference {
     const replica = allGroups(status)[this.#options.group];
     if (replica === undefined || replica.isChangingMembers === true) return false;
     if (replica.durableIndex < this.#lastCommitIndex || notHealthy(status).length > 0) return false;
-    // Only this group must be ready. The others move at about the same time, and briefly know no leader.
+
+    // Only this group must be ready, because the other groups move at about the same time, and briefly know no leader.
+    // So `notReady` gets a copy of the status without the system group and without the other groups.
     const { system: _, ...node } = status;
     if (notReady({ ...node, groups: { [this.#options.group]: replica } }).length > 0) return false;
+
     if (prefersOthers(status.id, status.preferredLeaders)) return false;
     // In `slow`, a null peer stands for the disk.
     if ((status.diskSpace ?? "ok") !== "ok" || status.slow?.some(({ peer }) => peer === null)) return false;
+
+    // The node must be connected to every other one of `voters`. Its connections to further nodes do not matter.
     return status.peers.every(
       ({ id, connection }) => connection === "ready" || !voters.some((voter) => voter.id === id),
     );

@@ -1,5 +1,9 @@
 // Measures a group's latencies for the node's metrics (../monitoring/metrics.ts). Wrappers around the disk, the storage
-// and the state machine take the times, and report them to a `GroupObserver`.
+// and the state machine take the times, and report them. Three types have similar names:
+//
+// - `GroupObserver` receives the measured times.
+// - `GroupWatcher` is the interface of the hooks that wrap a group's parts. Tests implement it too.
+// - `GroupWatch` is the default `GroupWatcher`, which measures the times and reports them to a `GroupObserver`.
 
 import type { KVServer } from "../../kvraft/internal.js";
 import { Internal, runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
@@ -103,7 +107,7 @@ export class GroupWatch implements GroupWatcher {
     return {
       apply: (entry, position) => runToEnd(this.#timedApply(inner, entry, position)),
       [Internal.applyInSteps]: (entry, position) => this.#timedApply(inner, entry, position),
-      snapshot: () => this.#timed(inner.snapshot()),
+      snapshot: () => this.#timedSnapshot(inner.snapshot()),
       get hasStableSnapshots() {
         return inner.hasStableSnapshots ?? false;
       },
@@ -125,26 +129,32 @@ export class GroupWatch implements GroupWatcher {
   }
 
   /** Times a snapshot until its last chunk has been consumed. */
-  *#timed(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+  *#timedSnapshot(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
     const startedAt = this.#clock.now();
     yield* chunks;
     this.#observer.snapshotTaken(this.#clock.now() - startedAt);
   }
 
   /**
-   * Starts timing the commands in a storage write. An entry's command is its last field. Trailing entries without one
-   * are left out, because they never reach the state machine.
+   * Starts timing the commands in a storage write. Trailing entries without a command are left out, because they never
+   * reach the state machine.
    */
   #trackWrite({ firstIndex, rows }: StorageWrite, startedAt: number): void {
     // A `firstIndex` of 0 means that the write has no entries.
     if (firstIndex === 0) return;
+
+    // A row is a stored log entry, whose last field holds the bytes of its command. An undefined row is an index that
+    // the write leaves unchanged.
     const hasCommand = (row: StorageWrite["rows"][0]): boolean =>
       row !== undefined && (fieldsOf(row).at(-1) as Uint8Array).length > 0;
     const lastIndex = firstIndex + rows.findLastIndex(hasCommand);
+
+    // A write at an index that was written before overwrites the log's tail. Stop timing the batches that reach there.
     while ((this.#batches.at(-1)?.lastIndex ?? 0) >= firstIndex) this.#batches.pop();
     if (lastIndex >= firstIndex) this.#batches.push({ firstIndex, lastIndex, startedAt, isCounted: false });
   }
 
+  /** Reports a batch's commit latency when its first command is applied, and drops the batch at its last command. */
   #onCommitted(index: number, now: number): void {
     while (this.#batches.length > 0) {
       const batch = this.#batches[0] as Batch;

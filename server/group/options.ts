@@ -25,7 +25,13 @@ export type AnyStateMachine = StateMachine<any, any, any, any>;
 // eslint-disable-next-line typescript/no-explicit-any -- as above
 type AnyOptions = ServiceOptions<any, any, any, any>;
 
-/** The settings of a group with a custom state machine. */
+/**
+ * The settings of a group with a custom state machine. These come from `ServiceOptions`:
+ *
+ * - `isCommand` and `isQuery` validate what clients send. `isQuestion` is the deprecated name of `isQuery`.
+ * - `rules` is the newest version of the state machine that this node supports, and `maxRules` caps the version in use.
+ * - `old` converts the entries and snapshots that release 0.1 wrote.
+ */
 export interface GroupSettings extends Pick<
   AnyOptions,
   "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules"
@@ -46,10 +52,16 @@ export interface GroupSettings extends Pick<
 export interface GroupSpaceGate {
   /** Returns the middleware step that refuses writes while the disk is full, except those that add no data. */
   stepFor<C>(group: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined;
+  /** Whether a snapshot that begins now may include this many bytes of the store's change history. */
   hasRoomForHistory(bytes: number): boolean;
-  /** Returns the compaction that replaces a plain snapshot, if there is one. A disk with room can have one too. */
+  /**
+   * Called before a snapshot. Returns a log compaction that takes the snapshot's place, or undefined if the snapshot
+   * should go ahead. The usual reason is a nearly full disk, but a compaction that is already planned is returned too.
+   */
   compactIfTight(group: string): Promise<void> | undefined;
+  /** Whether this node leads the group, and refuses its writes for lack of space. */
   refusesWrites(group: string): boolean;
+  /** Returns by how many bytes the group can still grow on the disks of a majority, or Infinity if that is unknown. */
   roomFor(group: string): number;
 }
 
@@ -73,8 +85,8 @@ export interface GroupPeerOptions {
   /** Filters the consensus messages between this node and its peers. */
   readonly admission: AdmissionFilter;
   /**
-   * Whether the group must not begin with `ids` as its members, because it was added to the cluster later; see
-   * ../membership/group-starts.ts.
+   * Whether this node must not bootstrap the group with `ids` as its first member list. That is the case if the group
+   * was added to the configuration after the cluster's members had changed; see ../membership/group-starts.ts.
    */
   readonly isFenced: () => boolean;
   /** @internal Tells the peers that this leader has paused the preference for other leaders. */
@@ -91,8 +103,8 @@ export interface GroupServiceOptions {
   readonly clusterView: ClusterView;
 }
 
-/** The state of a key/value group. */
-interface StoreOptions {
+/** The options of a group whose state machine is the built-in key/value store. */
+interface KeyValueOptions {
   readonly kind: "kv";
   /** Authorizes the requests. */
   readonly guard: Guard<WriteOp, Query> | undefined;
@@ -100,7 +112,7 @@ interface StoreOptions {
   readonly settings: ResolvedNode;
 }
 
-/** The state of a group with a custom state machine. */
+/** The options of a group with a custom state machine. */
 interface CustomOptions {
   readonly kind: "custom";
   readonly stateMachine: AnyStateMachine;
@@ -123,11 +135,15 @@ export interface GroupOptions {
   readonly peers: GroupPeerOptions;
   readonly service: GroupServiceOptions;
   readonly integrity: IntegritySettings;
-  readonly state: StoreOptions | CustomOptions;
+  /** Which state machine the group runs, with its options. */
+  readonly state: KeyValueOptions | CustomOptions;
 }
 
 export interface GroupListener {
-  /** An engine that a program has written itself gives no reason. */
+  /**
+   * Called once for each term in which this node campaigns or leads. `reason` is undefined if the group runs a custom
+   * consensus engine.
+   */
   onElection(group: string, term: number, reason?: ElectionReason): void;
   onLeader(group: string, leader: number | null, term: number): void;
   onSnapshot(group: string, index: number, bytes: number, isInstalled: boolean): void;

@@ -11,7 +11,7 @@ import type { Directory, DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Comparer } from "./comparer.js";
 
-/** The marker lists the nodes of the majority, separated by commas. */
+/** The name of the marker file. It holds the ids of the nodes in the majority, separated by commas. */
 export const DIVERGED_FILE = "diverged";
 const MIN_RETRY_MS = 100;
 const MAX_RETRY_MS = 5000;
@@ -19,10 +19,12 @@ const LEADER_POLL_MS = 100;
 /** A search for a majority that waits only for silent voters starts over after this time, with a new comparison. */
 const SEARCH_MS = 60_000;
 
-/** Returns the nodes that the marker in a group's directory names, or null if there is no marker. */
+/**
+ * Returns the node ids in the marker of a group's directory, or null if there is no marker. An unreadable or malformed
+ * marker gives an empty list, and the replica then finds a majority by a new comparison.
+ */
 export async function readMarker(directory: Directory, names: readonly string[]): Promise<number[] | null> {
   if (!names.includes(DIVERGED_FILE)) return null;
-  // Without these ids, the replica finds a majority by a new comparison.
   const text = await directory.read(DIVERGED_FILE).then(
     (bytes) => Buffer.from(bytes).toString(),
     () => "",
@@ -37,7 +39,7 @@ export interface RebuilderOptions {
   readonly comparer: Comparer;
   /** Null without persistence. */
   readonly storage: { readonly directory: Directory | null; readonly durable: DurableStorage } | null;
-  /** Copies the group's state from this node, if it leads. @throws KvraftError */
+  /** Copies the group's state from node `id`, which must be the leader. @throws KvraftError */
   readonly copyFrom: (id: number, signal: AbortSignal, store: CopyStore) => Promise<StateCopy>;
   /** Called when the state up to entry `index` has arrived from `node`, and before it replaces the wrong one. */
   readonly onCopied: (node: number, index: number) => void;
@@ -82,23 +84,26 @@ export class Rebuilder {
     this.#rebuild(++this.count).catch(this.#report);
   }
 
-  async #rebuild(number: number): Promise<void> {
+  /** `ordinal` is the value of `count` for this rebuild. */
+  async #rebuild(ordinal: number): Promise<void> {
     const { group, logger, replaceFiles, replica } = this.#options;
-    const rebuilt = replica.rebuild((after) => this.#fetch(after));
+    // The replica asks for a copy of the state, and names a log index that the copy must be beyond.
+    const rebuilt = replica.rebuild((afterIndex) => this.#fetch(afterIndex));
     const bytes = Buffer.from(this.#trusted.join(","));
-    this.#mark(async (directory) => (await directory.create(DIVERGED_FILE, [bytes])).close());
+    this.#changeMarker(async (directory) => (await directory.create(DIVERGED_FILE, [bytes])).close());
     await Promise.all([rebuilt, this.#avoidLeading()]);
     logger.warn(
       { group },
       "this replica has copied the state of the majority, and serves again; a comparison will check the copy",
     );
+
     await replaceFiles();
     // If another rebuild has begun meanwhile, the marker must stay.
-    if (number === this.count) this.#mark((directory) => directory.removeNow([DIVERGED_FILE]));
+    if (ordinal === this.count) this.#changeMarker((directory) => directory.removeNow([DIVERGED_FILE]));
     await this.#options.onRebuilt();
   }
 
-  #mark(change: (directory: Directory) => Promise<void>): void {
+  #changeMarker(change: (directory: Directory) => Promise<void>): void {
     const directory = this.#options.storage?.directory ?? null;
     if (directory === null || this.#stopped.signal.aborted) return;
     this.#marking = this.#marking.then(() => change(directory)).catch(this.#report);
@@ -118,40 +123,47 @@ export class Rebuilder {
     });
   }
 
-  /** Retries until it has a copy of the state at an index above `after`. Resolves to null if it is stopped. */
-  async #fetch(after: number): Promise<StateCopy | null> {
+  /** Retries until it has a copy of the state at an index above `afterIndex`. Resolves to null after `stop`. */
+  async #fetch(afterIndex: number): Promise<StateCopy | null> {
     const { signal } = this.#stopped;
     for (let pauseMs = MIN_RETRY_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, MAX_RETRY_MS)) {
-      const copy = await this.#tryLeader().catch(this.#report);
-      if (copy && copy.index > after && !copy.data.isGone && !signal.aborted) return copy;
+      const copy = await this.#copyFromLeader().catch(this.#report);
+      // A copy's data are "gone" if they were only in a temporary file, and that file has been closed since.
+      if (copy && copy.index > afterIndex && !copy.data.isGone && !signal.aborted) return copy;
+
       copy?.data.release();
       await this.#options.clock.sleep(pauseMs, signal).catch(() => {});
     }
     return null;
   }
 
-  async #tryLeader(): Promise<StateCopy | undefined> {
+  /** Copies the leader's state. Resolves to undefined if no other node leads, or if no majority confirms the leader. */
+  async #copyFromLeader(): Promise<StateCopy | undefined> {
     const { copyFrom, logNoop, myid, onCopied, replica } = this.#options;
     const leader = replica.raft.leaderHint();
     if (leader === null || leader === myid) return undefined;
     if (!this.#trusted.includes(leader)) await this.#findMajority();
     if (!this.#trusted.includes(leader)) return undefined;
+
     // The copy must have a higher index than any snapshot of the wrong state, so an idle group needs a new entry.
     await logNoop();
-    const copy = await copyFrom(leader, this.#stopped.signal, this.#store);
+    const copy = await copyFrom(leader, this.#stopped.signal, this.#holdCopy);
     onCopied(leader, copy.index);
     return copy;
   }
 
   /**
-   * A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot
-   * removes the file.
+   * Holds a copy while it arrives. A large copy goes into a temporary file, because memory may not hold it beside the
+   * wrong state. The next snapshot removes the file.
    */
-  readonly #store: CopyStore = async (index, bytes) => {
+  readonly #holdCopy: CopyStore = async (index, bytes) => {
     const durable = this.#options.storage?.durable;
+    // The size of this replica's own snapshot serves as an estimate of the copy's size. `memoryBytes` is the size of
+    // the largest snapshot that the storage keeps in memory.
     if (durable?.take && durable.stats().snapshotBytes > (durable[Internal.paging]?.memoryBytes ?? Infinity)) {
-      return durable.take(index, bytes, true);
+      return durable.take(index, bytes, /* isScratch */ true);
     }
+
     const parts: Uint8Array[] = [];
     for await (const part of bytes) parts.push(part);
     return new SnapshotBlob(parts);
@@ -159,16 +171,22 @@ export class Rebuilder {
 
   /**
    * Has the other replicas compare their states again, because the leader took no part in the last comparison, or was
-   * wrong too. A plain majority suffices, because this replica's state is already known to be wrong.
+   * wrong too. To prove a replica wrong, a majority must not depend on states that were copied from each other
+   * (lineage.ts). Here any majority suffices, because this replica's state is already known to be wrong.
    */
   async #findMajority(): Promise<void> {
     const { clock, comparer } = this.#options;
     const index = await comparer.request();
     if (index === null) return;
+
+    // `collect` polls the voters for the digests of their states until the callback returns true. Wait as long as some
+    // voter is still computing its digest (`isPending`). Wait for a voter that does not answer (`isSilent`) only while
+    // there is no majority, and only until the deadline.
     const deadlineMs = clock.now() + SEARCH_MS;
     const { majority } = await comparer.collect(index, this.#stopped.signal, (found) => {
-      const mayGrow = found.isPending || (found.isSilent && found.majority.length === 0 && clock.now() < deadlineMs);
-      return !mayGrow;
+      const keepsWaiting =
+        found.isPending || (found.isSilent && found.majority.length === 0 && clock.now() < deadlineMs);
+      return !keepsWaiting;
     });
     if (majority.length > 0) this.#trusted = majority;
   }

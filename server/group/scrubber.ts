@@ -1,5 +1,8 @@
 // Scrubbing reads a group's log and snapshot files back and verifies their checksums, so that damage is found while the
 // node still has its state in memory. integrity.ts runs it, periodically and for `kvraft verify`.
+//
+// The repair of a damaged file is a new snapshot, which makes the file unnecessary. The same repair replaces all files
+// after a replica whose state had diverged from the majority's has copied the right state (rebuilder.ts).
 
 import { MICROTASK, poll, type Clock } from "../../runtime/index.js";
 import type { CorruptLogError, DurableStorage } from "../../storage/index.js";
@@ -21,6 +24,7 @@ const POLL_MS = 50;
 
 export interface ScrubberOptions {
   readonly group: string;
+  /** `scrub` reads all files back. `condemn` marks all present files as damaged, so that a repair replaces them. */
   readonly storage: Required<Pick<DurableStorage, "scrub" | "condemn" | "stats">>;
   readonly replica: { readonly lastApplied: number; snapshot(): Promise<void> };
   /** False if the settings turn snapshots off. The state machine may then have none that works. */
@@ -53,6 +57,7 @@ export class Scrubber {
   onDamage({ file, offset, reason }: CorruptLogError): void {
     const { group, logger, storage, takesSnapshots } = this.#options;
     const what = `${file} is damaged at byte ${offset}: ${reason}`;
+    // A repair needs a snapshot. If snapshots are off and the group has never had one, it may be unable to take one.
     if (!takesSnapshots && storage.stats().snapshotIndex === 0) {
       logger.error({ group, file }, `${what}; the group takes no snapshots, so replace this node before you stop it`);
       return;
@@ -64,14 +69,17 @@ export class Scrubber {
   /** Scrubs at once and quickly. Resolves to the number of damaged files, including those that were known before. */
   async scrubNow(onRead: (bytes: number) => void): Promise<number> {
     const { storage } = this.#options;
-    const { damagedFiles: known = 0, damagedFilesFound: before = 0 } = storage.stats();
+    // `damagedFiles` falls again with each repair, whereas `damagedFilesFound` is a running total. The growth of that
+    // total is what this scrub has found.
+    const { damagedFiles: alreadyDamaged = 0, damagedFilesFound: totalBefore = 0 } = storage.stats();
     await this.#scrub(URGENT_BYTES_PER_MS, onRead);
-    return known + (storage.stats().damagedFilesFound ?? 0) - before;
+    return alreadyDamaged + (storage.stats().damagedFilesFound ?? 0) - totalBefore;
   }
 
   /**
-   * Replaces all files by a snapshot of the present state, and keeps the old files under other names. @throws the
-   * reason of `stop`
+   * Replaces all files by a snapshot of the present state, and keeps the old files under other names. It is called
+   * after a rebuild, when the files still hold the diverged state.
+   * @throws the reason of `stop`
    */
   replaceAll(): Promise<void> {
     this.#options.storage.condemn();
@@ -90,15 +98,17 @@ export class Scrubber {
     });
   }
 
-  #startRepair(files = "the damaged files"): Promise<void> {
-    return (this.#repairing ??= this.#repair(files));
+  /** Starts a repair, unless one is running. `description` names the files in the log message. */
+  #startRepair(description = "the damaged files"): Promise<void> {
+    return (this.#repairing ??= this.#repair(description));
   }
 
-  async #repair(files: string): Promise<void> {
+  async #repair(description: string): Promise<void> {
     const { clock, group, logger, storage } = this.#options;
     const { signal } = this.#stopped;
-    // Let the caller store this promise first, because it may be over at once.
+    // Let the caller store this promise first, because the repair may finish at once and clear `#repairing`.
     await MICROTASK;
+
     const isRepaired = (): boolean => storage.stats().damagedFiles === 0;
     let noops = 1;
     for (let timeoutMs = MIN_RETRY_MS; !isRepaired(); timeoutMs = Math.min(2 * timeoutMs, MAX_RETRY_MS)) {
@@ -106,10 +116,11 @@ export class Scrubber {
       noops = Math.min(NOOP_GROWTH * noops, MAX_NOOPS);
       await poll(clock, { intervalMs: POLL_MS, timeoutMs, signal }, isRepaired);
     }
+
     this.#repairing = undefined;
     logger.warn(
       { group },
-      `${files} are replaced, and kept under names that begin with "damaged-" while there is room`,
+      `${description} are replaced, and kept under names that begin with "damaged-" while there is room`,
     );
   }
 
@@ -123,6 +134,7 @@ export class Scrubber {
     const before = replica.lastApplied;
     Promise.all(Array.from({ length: noops }, logNoop)).catch(this.#report);
     await poll(clock, { ...limits, timeoutMs: MIN_RETRY_MS }, () => replica.lastApplied >= before + noops);
+
     await replica.snapshot();
     await poll(clock, limits, () => !storage.stats().isSavingSnapshot);
   }

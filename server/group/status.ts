@@ -18,6 +18,7 @@ export function replicaStatus(
     isSettled: raft.isSettled,
     isCaughtUp: service.isCaughtUp,
     clusterVersion: service.versions.cluster,
+    // `rules` is the version of the state machine. The service has 0 until the log sets a version, which shows as 1.
     rules: Math.max(service.versions.rules, 1),
     term: raft.term,
     leader: raft.killed ? null : raft.leader,
@@ -59,22 +60,38 @@ export function storeStatus(status: KVServerStatus, capacity?: MemoryCapacity): 
   };
 }
 
+/**
+ * Returns how full the store makes this node's own memory, as a fraction. That can differ from the fullness under the
+ * store's limits, which the leader sets. Two resources can run out, and the fuller one counts: V8's heap, which holds
+ * the keys and small values, and the memory of the process, which holds the whole state.
+ */
 function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<StoreStatus, "ownMemory"> {
   if (capacity.stateBytes === Infinity) return {};
-  // The leader decides how much history every replica must keep, so any excess takes the room of keys.
+
+  // The leader decides how much change history every replica must keep. History beyond what this node has set aside
+  // for it takes the room of keys.
   const history = Math.min(status.historyBytes, status.limits.historyBytes ?? 0);
   const excess = Math.max(0, history - capacity.historyBytes);
+
   const byHeap = (status.heapBytes + excess) / capacity.heapBytes;
+  // `uncountedBytes` is the memory that long text values take beyond their size in `bytes`.
   const byMemory = (status.bytes + (status.uncountedBytes ?? 0) + excess) / capacity.stateBytes;
   return { ownMemory: { fullness: Math.max(byHeap, byMemory), kind: byHeap >= byMemory ? "heap" : "memory" } };
 }
 
+/**
+ * Returns which node's memory sets the store's size limit. The leader records that with the limits, as their "basis"
+ * (../membership/shared-limits.ts). `keepsOldLimit` means that an upgraded store still has the limit of its leader
+ * alone, because it was too large for a majority.
+ */
 function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | "keepsOldLimit"> {
   const { [Internal.basis]: basis, heapBytes, stateBytes } = status.limits;
   if (basis === undefined) return {};
   const kept = basis.keepsOldLimit ? { keepsOldLimit: true as const } : {};
-  // Only the default limits bound the heap.
+  // Only the default limits bound the heap. Without that bound, a setting gives the limit, and no node's memory does.
   if (heapBytes === undefined) return kept;
+
+  // `maxBytesOf` is the size at which the store reaches either limit. It is below `stateBytes` if the heap fills first.
   const isByHeap = maxBytesOf(status) < stateBytes;
   return {
     ...kept,
@@ -83,14 +100,16 @@ function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | 
 }
 
 export function shardingStatus(server: NodeShardServer): ShardingStatus {
-  const { enrollment, mapOf } = server.group;
+  // A group can have two roles in a sharded store. If it serves shards, its `enrollment` has a tuple with the store's
+  // id and its own name. If it holds the shard map, `mapStoreId` is the store's id. Each is null without that role.
+  const { enrollment, mapOf: mapStoreId } = server.group;
   // A shard is "gone" once it has moved to another group.
   const held = server.shards().filter(({ state }) => state !== "gone");
   return {
-    store: enrollment?.member[ShardMemberAt.store] ?? mapOf ?? "",
+    store: enrollment?.member[ShardMemberAt.store] ?? mapStoreId ?? "",
     name: enrollment?.member[ShardMemberAt.name] ?? null,
-    hasMap: mapOf !== null,
-    ...(mapOf !== null && { blockedMoves: server.group.blockedMoves }),
+    hasMap: mapStoreId !== null,
+    ...(mapStoreId !== null && { blockedMoves: server.group.blockedMoves }),
     shards: held.map(({ shard, epoch, state, keys, bytes, revision }) => ({
       shard,
       epoch,

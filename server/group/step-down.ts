@@ -60,6 +60,8 @@ export class Resignation {
     this.#log
       .transferLeadership(undefined, { timeoutMs: this.#options.transferTimeoutMs })
       .catch(() => {
+        // The transfer has failed, perhaps because the followers' disks have the same problem. Step down only if a
+        // majority has stored more of the log than this leader has, which shows that their disks do better.
         if (this.#isReplaceable(this.#log.status().durableIndex)) this.#log.stepDown();
       })
       .finally(() => {
@@ -67,10 +69,14 @@ export class Resignation {
       });
   }
 
-  // Whether the active followers that have stored entries beyond `index` form a majority, and so could replace this
-  // leader. Being active is not always enough, because their disks may have the same problem as the leader's.
-  #isReplaceable(index = -1): boolean {
-    const candidates = this.#log.status().followers.filter(({ active, matchIndex }) => active && matchIndex > index);
+  /**
+   * Whether the active followers that have stored entries beyond `beyondIndex` form a majority, and so could replace
+   * this leader. With the default of -1, every active follower counts, whatever it has stored.
+   */
+  #isReplaceable(beyondIndex = -1): boolean {
+    const candidates = this.#log
+      .status()
+      .followers.filter(({ active, matchIndex }) => active && matchIndex > beyondIndex);
     return this.#isMajority(candidates.map(({ id }) => id));
   }
 
@@ -80,6 +86,8 @@ export class Resignation {
     return 2 * voters.filter(({ id }) => ids.includes(id)).length > voters.length;
   }
 
+  // ---- handing over before a shutdown -------------------------------------------------------------------------------
+
   /**
    * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after
    * `timeoutMs`, or as soon as too few voters are connected, as when the whole cluster shuts down. The peers then hold
@@ -87,12 +95,15 @@ export class Resignation {
    */
   handOver(timeoutMs: number, connected: () => readonly number[]): Promise<void> {
     const { myid } = this.#options;
+    // If this node is a majority by itself, it is the only voter, and no node can take over. Otherwise this node and
+    // its connected peers must be a majority, to elect the successor.
     return this.transferWhile(timeoutMs, () => !this.#isMajority([myid]) && this.#isMajority([myid, ...connected()]));
   }
 
   /** Transfers leadership, and gives up after `timeoutMs` or as soon as `hasTransferTarget` returns false. */
   async transferWhile(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
     if (!this.#isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
+
     const { clock } = this.#options;
     const noTarget = new AbortController();
     let timer: TimerHandle;
@@ -104,6 +115,7 @@ export class Resignation {
       }
     };
     timer = clock.setTimeout(check, TRANSFER_POLL_MS);
+
     try {
       await this.#log.transferLeadership(undefined, { timeoutMs, signal: noTarget.signal });
     } catch (error) {
@@ -112,6 +124,8 @@ export class Resignation {
       clock.clearTimeout(timer);
     }
   }
+
+  // ---- noticing a slow or hanging disk ------------------------------------------------------------------------------
 
   /**
    * Counts the bytes of a write until it is durable. Returns the callback that the storage must call in place of

@@ -25,11 +25,11 @@ export interface GroupStorageOptions {
   readonly group: string;
   readonly dir: string;
   /**
-   * Returns the record of the newest log file outside the group's directory, by which the loss of that file is
-   * detected.
+   * Returns the log's witness: a note of which log file is the group's newest. The note is kept in node.json, outside
+   * the group's directory, so the storage can detect that the newest file is lost.
    */
   readonly witness: () => LogWitness;
-  /** @internal Adds to that record where the log ends at a clean stop. */
+  /** @internal Notes in node.json where the log ends at a clean stop. */
   readonly noteClosedEnd: (end: ClosedEnd) => Promise<void>;
   readonly upgrade: (old: StoredState) => StoredState;
   readonly paging: PagingOptions;
@@ -39,13 +39,16 @@ export interface GroupStorageOptions {
 }
 
 /**
- * The log and the snapshots of one group on disk. It is opened before its group, because damage changes how all groups
- * start.
+ * The log and the snapshots of one group on disk. The node opens the storage first and creates the `Group` afterwards,
+ * because damage in one storage changes how all groups start.
  */
 export class GroupStorage {
   /** Called when a write finds no space. */
   onFull: () => void = () => {};
-  /** If the replica had diverged when it stopped, the nodes that were found right. Otherwise null. */
+  /**
+   * The ids of the nodes from whose state this replica had diverged when it stopped. The list is empty if those nodes
+   * are unknown, and null if the replica had not diverged.
+   */
   divergedFrom: readonly number[] | null = null;
   readonly lineage: Lineage;
   readonly #options: GroupStorageOptions;
@@ -125,6 +128,7 @@ export class GroupStorage {
       }
       if (health.state === "full") this.onFull();
     };
+
     const durable = await openStorage({
       dir,
       witness: witness(),
@@ -133,9 +137,13 @@ export class GroupStorage {
       upgrade,
       disk,
       onHealth,
+      // `paging` limits how much of the log stays in memory. The storage calls `checkHeap` while it reads the log, so
+      // that a log that is too large for the heap makes the opening fail with an error.
       paging: paging && { ...paging, checkHeap: runtime[Internal.guardHeap]?.() },
+      // The storage awaits this before it saves a snapshot, so a copied state is never durable before its sources are.
       lineageBarrier: () => this.lineage.save(),
     });
+
     const recovered = describeRecovery(durable.recovery);
     if (recovered !== null) logger.warn({ group, dir }, recovered);
     return durable;

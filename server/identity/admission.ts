@@ -2,16 +2,22 @@
 // acknowledged entry, but a wiped data directory looks exactly like a new one. So each directory has a random id, its
 // incarnation, and every node persists the incarnations of its peers (identity.ts). A node with a new directory asks
 // its peers whether they know it under another incarnation (`seekAdmission`). Until it is admitted, `AdmissionFilter`
-// drops its consensus messages. At cluster version 1, `replaceLostData` admits it once nothing depends on what it has
-// lost (`mayReplace`). Later versions replace it as a member instead (joining.ts), and from then on the member lists
-// say which incarnation may vote.
+// drops its consensus messages.
 //
 // For example, nodes 1 and 2 commit a write that node 3 lacks. Node 2 is then wiped, and starts with a new incarnation.
 // If it voted for node 3, the write could be lost. But its peers remember the old incarnation, so a reply from either
 // of them makes node 2 stop with DATA_LOST.
 //
-// A cluster's first member list, that of its founders, is written before any incarnation is known. So that list always
-// relies on admission.
+// The nodes that begin a cluster are its founders. Their member list is written before any incarnation is known, so it
+// names only ids, and always relies on admission. Once the members have changed, the member lists name incarnations
+// too, and so say themselves which directory may vote.
+//
+// An operator brings a wiped node back by starting it with `replaceLostData`. What happens then depends on the cluster
+// version, which says which features all nodes support:
+//
+// - At version 1, the members cannot change. The node waits until nothing depends on what it has lost
+//   (`isSafeToReplace`). Its peers then overwrite the incarnation that they have recorded.
+// - From version 2 on, a change of members replaces the old incarnation with the new one (../membership/joining.ts).
 
 import { Members, type Member } from "../../consensus/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../../labrpc/internal.js";
@@ -33,10 +39,12 @@ export class DataLostError extends KvraftError {
   static override kvraftName = "DataLostError";
 
   /**
-   * `hasServed` means that the node was allowed to vote with this directory. The error then says to move it aside
-   * first, and never to delete it, because the witness, the peer that knows the other directory, may be the one that is
-   * wrong. `flags` are further flags that the next start needs. `beganAlone` means that the node is its cluster's only
-   * member, so this directory may instead be the only copy of the data.
+   * @param witness The id of the peer that knows this node with another directory.
+   * @param hasServed Whether the node was allowed to vote with this directory. The message then says to move the
+   * directory aside, and never to delete it, because the peer may be the one that is wrong.
+   * @param flags Further command-line flags that the next start needs.
+   * @param beganAlone Whether the node is its cluster's only member. The directory may then be the only copy of the
+   * data.
    */
   constructor(
     directory: string,
@@ -45,24 +53,28 @@ export class DataLostError extends KvraftError {
     flags: readonly string[] = [],
     beganAlone = false,
   ) {
-    const move = hasServed ? `move ${directory} aside and ` : "";
-    const replace = `${move}start this node once with ${shell`--replace-lost-data ${flags}`}: it gets a copy of everything`;
-    const loss =
+    // Both forms of the message end with the advice on how to replace the data.
+    const moveAside = hasServed ? `move ${directory} aside and ` : "";
+    const howToReplace = `${moveAside}start this node once with ${shell`--replace-lost-data ${flags}`}: it gets a copy of everything`;
+    const lossMessage =
       `node ${witness} knows this node with different data than ${directory} holds: the data were lost or replaced, ` +
-      `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or ${replace}`;
-    super("DATA_LOST", beganAlone ? describeTwoClusters(directory, witness, replace) : loss);
+      `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or ${howToReplace}`;
+    super("DATA_LOST", beganAlone ? describeTwoClusters(directory, witness, howToReplace) : lossMessage);
   }
 }
 
-/** The node cannot tell which of the two clusters is the older one, so the advice must be reversible in both cases. */
-function describeTwoClusters(directory: string, witness: number, replace: string): string {
+/**
+ * Returns the message for a node that is a cluster by itself, while another cluster counts it as a member. The node
+ * cannot tell which of the two clusters is the older one, so the advice must be reversible in both cases.
+ */
+function describeTwoClusters(directory: string, witness: number, howToReplace: string): string {
   return (
     `${directory} holds a cluster of this node alone, but node ${witness} counts this node as a member of another cluster. ` +
     `Delete nothing, and first run "${shell`kvraft backup FILE --from-dir ${directory}`}". ` +
     `Then check whether node ${witness} serves your old keys; see docs/operate/recovery.md#two-clusters-claim-one-node. ` +
     `If it does not, the others began an empty cluster when you added them to the nodes setting, and this node has the only copy: ` +
     `stop them all, start them with --join after moving their directories aside, restart this node, and add them as members. ` +
-    `If it does, this node has lost its data: restore the right directory, or ${replace}`
+    `If it does, this node has lost its data: restore the right directory, or ${howToReplace}`
   );
 }
 
@@ -95,11 +107,16 @@ export class RemovedError extends KvraftError {
   }
 }
 
+/** The RPCs that only a leader sends: two of Raft, and two of Multi-Paxos, which is the other consensus engine. */
 const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept", "Heartbeat"];
 
 /**
- * Why a recipient may accept a sender that it has not met. `listed`: the sender's member list names the recipient's
- * incarnation. `joined`: the sender was added after the cluster was founded.
+ * Between founders, a node accepts a message only from a sender whose incarnation it has recorded. After a change of
+ * members that rule is too strict, because a node that lags may never have met its leader. So a message can carry a
+ * proof, which is a reason to accept it from an unknown sender:
+ *
+ * - `listed`: the sender's member list names the recipient's incarnation.
+ * - `joined`: the sender was added after the cluster was founded. Only a founder accepts this proof.
  */
 const Proof = { listed: 1, joined: 2 } as const;
 
@@ -111,9 +128,8 @@ type Envelope = readonly [from: string | null, to: string | null, args: unknown,
 const EnvelopeAt = { from: 0, to: 1, args: 2, proof: 3 } as const;
 
 /**
- * Passes consensus messages only between admitted nodes, and only to the incarnation that they are meant for. Under the
- * first member list, the recipient must know the sender's incarnation too. After a change of members it need not,
- * because a node that lags may never have heard of its leader.
+ * Passes consensus messages only between admitted nodes, and only to the incarnation that they are meant for. The
+ * recipient must know the sender's incarnation too, unless the message has a `Proof`.
  *
  * Every message carries both incarnations. Checking once per connection would not do, because a connection says little
  * about when the process at its other end started. A rejected message counts as lost, and with pre-vote an isolated
@@ -126,32 +142,51 @@ export class AdmissionFilter {
   rejected = 0;
   readonly #identity: Identity;
   /** The incarnation of each node that has called with a proof. */
-  readonly #callers = new Map<number, string | null>();
+  readonly #provenCallers = new Map<number, string | null>();
 
   constructor(identity: Identity) {
     this.#identity = identity;
   }
 
   /**
-   * Wraps the RPC endpoint of a member, so that outgoing messages carry the incarnations. If `member` is only an id, it
-   * is a voter of the cluster's first member list. `toCaller` leads to the node that has last called under that id: a
-   * Paxos server that lags fetches values from a leader that it does not know. Only those `Learn` requests go to
-   * `toCaller`, because the caller may be an empty node that has taken over a voter's id.
+   * Returns an RPC endpoint (a `ClientEnd`) that wraps `inner`, and puts each outgoing message into an `Envelope`.
+   *
+   * @param member The recipient. A bare id stands for a voter of the founders' list.
+   * @param toCaller An endpoint to whichever node has last called under the member's id, which may be the member's
+   * successor. Only the Paxos request `Learn` uses it, with which a server that lags fetches values from the leader.
+   * Other messages must not go there, because the caller may be an empty node that has taken over a voter's id.
    */
   end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation"> | number, toCaller = inner): ClientEnd {
     const identity = this.#identity;
-    const { id, incarnation } = typeof member === "number" ? { id: member, incarnation: "" } : member;
+    // `listedIncarnation` is what the member list says about the recipient. It is "" if the list names only the id.
+    const { id, incarnation: listedIncarnation } =
+      typeof member === "number" ? { id: member, incarnation: "" } : member;
     return {
       call: (method, args) => {
+        // A result of null means that the message was lost.
         if (!takesPart(identity.state)) return Promise.resolve(null);
+
         const from = identity.isPersistent ? identity.incarnation : null;
-        const to = incarnation || identity.incarnationOf(id);
-        const caller = method.endsWith(".Learn") ? this.#callers.get(id) : undefined;
-        if (typeof caller === "string" && caller !== incarnation) {
-          return (caller === to ? inner : toCaller).call(method, [from, caller, args, Proof.listed] satisfies Envelope);
+        // If the list names no incarnation, use the recorded one. That is null if the two nodes have never met.
+        const to = listedIncarnation || identity.incarnationOf(id);
+
+        // The member list of a Paxos server that lags may still have the leader's predecessor under the leader's id. So
+        // `Learn` is addressed to the incarnation that has called under that id, if the list does not name it. `inner`
+        // leads there only if that is the incarnation `to`.
+        const lastCaller = method.endsWith(".Learn") ? this.#provenCallers.get(id) : undefined;
+        if (typeof lastCaller === "string" && lastCaller !== listedIncarnation) {
+          return (lastCaller === to ? inner : toCaller).call(method, [
+            from,
+            lastCaller,
+            args,
+            Proof.listed,
+          ] satisfies Envelope);
         }
+
         if (identity.isPersistent && to === null) return Promise.resolve(null);
-        const proof = incarnation !== "" ? Proof.listed : addedAt(identity.state) !== null ? Proof.joined : null;
+        // Prefer the proof `listed`. Without it, a node that was added has the proof `joined`, and a founder, whose
+        // `addedAt` is null, has none.
+        const proof = listedIncarnation !== "" ? Proof.listed : addedAt(identity.state) !== null ? Proof.joined : null;
         const envelope: Envelope = proof === null ? [from, to, args] : [from, to, args, proof];
         return inner.call(method, envelope);
       },
@@ -159,9 +194,11 @@ export class AdmissionFilter {
   }
 
   /**
-   * Wraps a service, so that incoming messages are checked. While `isFenced`, the sender's member list must name this
-   * node's incarnation. The founders' list names none, so the founders cannot begin the group
-   * (../membership/group-starts.ts).
+   * Wraps a group's consensus service, so that incoming messages are checked and unwrapped.
+   *
+   * @param isFenced Whether the founders must not start this group among themselves, because it was configured after
+   * the members had changed (../membership/group-starts.ts). Only messages with the proof `listed` pass then, and a
+   * sender that uses the founders' list never has that proof.
    */
   service(inner: Service, isFenced = (): boolean => false): Service {
     const handlers = Object.fromEntries(
@@ -184,6 +221,7 @@ export class AdmissionFilter {
     return makeService(inner.name, handlers);
   }
 
+  /** Returns the arguments in an envelope. @throws KvraftError with the code `NOT_ADMITTED` if it is rejected */
   #unwrap(envelope: unknown, caller: Caller | undefined): unknown {
     if (!Array.isArray(envelope)) {
       throw new InvalidArgumentError("malformed peer message: sender and recipient are missing");
@@ -192,13 +230,18 @@ export class AdmissionFilter {
     const { state, isPersistent, incarnation } = this.#identity;
     const isFounder = addedAt(state) === null;
     const id = Number(caller?.name);
-    // A peer without persistence never announces an incarnation (the id of its data directory), so `known` is null for
-    // it.
-    const known = this.#identity.incarnationOf(id);
-    const incarnationsMatch = !isPersistent || (from === known && (from === null || to === incarnation));
-    // A node that was added answers only to lists that name it. In an older list, its id means the node that it has
-    // replaced.
+
+    // The strict rule, for founders: the sender has the incarnation that this node has recorded, and has addressed this
+    // node's incarnation. Nodes without persistence are exempt. Such a recipient checks nothing, and for such a sender
+    // both `from` and `recorded` are null.
+    const recorded = this.#identity.incarnationOf(id);
+    const incarnationsMatch = !isPersistent || (from === recorded && (from === null || to === incarnation));
+
+    // The relaxed rule: the message is addressed to this incarnation, and has a proof. A node that was added accepts
+    // only `listed`, because in a list from before its addition, its id means the node that it has replaced.
     const isProven = to === incarnation && (proof === Proof.listed || (proof === Proof.joined && isFounder));
+
+    // This node must be admitted itself, and one of the two rules must hold.
     if (!takesPart(state) || !(isProven || (incarnationsMatch && isFounder))) {
       this.rejected++;
       throw new KvraftError(
@@ -206,7 +249,8 @@ export class AdmissionFilter {
         "the sender or the recipient is not admitted, or its data directory is not the one that its peer knows",
       );
     }
-    if (isProven) this.#callers.set(id, from);
+
+    if (isProven) this.#provenCallers.set(id, from);
     return args;
   }
 }
@@ -232,9 +276,12 @@ export interface AdmissionOptions {
   readonly myid: number;
   readonly peers: readonly AdmissionPeer[];
   /**
-   * Called before each round of `Meet` calls. Resolves to the peers to meet, and to their instance id, which tells a
-   * restored cluster from the original. Resolves to null if meeting them decides nothing, because this node has to be
-   * added. The function may admit the node itself.
+   * Prepares each round of `Meet` calls, by asking the cluster about its members (../membership/joining.ts). It has
+   * three outcomes:
+   *
+   * - It resolves to the peers to meet, and to their instance id, which tells a restored cluster from the original.
+   * - It resolves to null to skip the round, because only a change of members can admit this node.
+   * - It finds that a change of members has added this node, and admits the node itself.
    */
   readonly consult?: () => Promise<{ peers: readonly AdmissionPeer[]; instanceId: string | null } | null>;
   /** Whether one of `peers` is still a member. */
@@ -258,8 +305,9 @@ const WAITING_INTERVAL_MS = 250;
 const ABSENT_MS = 1000;
 
 /**
- * Returns a function that runs a disk write and resolves to whether it succeeded. If the disk is full, that function
- * logs it once and resolves to false, and the caller retries later. After `signal` is aborted it writes nothing.
+ * Returns `tryPersist`, through which admission and joining write node.json, so that a full disk only delays them.
+ * `tryPersist` runs a write and resolves to whether it succeeded. If the disk is full, it logs that once and resolves
+ * to false, and the caller retries later. After `signal` is aborted it writes nothing.
  */
 export function diskFullGuard({
   logger,
@@ -298,12 +346,15 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
   const { identity, clock, logger, signal } = options;
   const { state } = identity;
   if (state.name === "data-lost") throw new DataLostError(identity.directory, state.by);
-  const replace = state.name === "replacing";
+
+  // Whether this node was started with `replaceLostData`, and so wants its peers to accept its new incarnation.
+  const wantsReplacement = state.name === "replacing";
   const tryPersist = diskFullGuard(options);
-  const targets = new Map<string, CatchUpTarget>();
+  const catchUpTargets = new Map<string, CatchUpTarget>();
   const absentFrom = clock.now() + ABSENT_MS;
   const logged = new Set<string>();
   while (!signal.aborted) {
+    // Find out which peers to meet. Without `consult`, they are `options.peers` in every round.
     const round = options.consult === undefined ? { ...options, instanceId: null } : await options.consult();
     if (signal.aborted || takesPart(identity.state)) return;
     if (round === null) {
@@ -312,17 +363,22 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     }
     const { peers, instanceId } = round;
     const members = new Members([options.myid, ...peers.map(({ id }) => id)], options.myid);
-    const statuses = await Promise.all(replace ? peers.map(({ id }) => options.statusOf(id)) : []);
+
+    // Meet the peers. A node that replaces lost data asks them to overwrite its old incarnation, but only once their
+    // statuses show that this is safe. Any other node fetches no statuses, and so never asks for that.
+    const statuses = await Promise.all(wantsReplacement ? peers.map(({ id }) => options.statusOf(id)) : []);
     const intact = peers.filter((_, i) => statuses[i]?.isAdmitted);
-    const hasMajority = members.isMajority(intact.length);
-    const isReplacing = hasMajority && (await mayReplace(options, statuses, targets));
-    const replies = await Promise.all(peers.map(({ meet }) => meet(isReplacing)));
+    const hasIntactMajority = members.isMajority(intact.length);
+    const asksToOverwrite = hasIntactMajority && (await isSafeToReplace(options, statuses, catchUpTargets));
+    const replies = await Promise.all(peers.map(({ meet }) => meet(asksToOverwrite)));
     if (signal.aborted) return;
+
+    // Record the peers' incarnations, and count the replies.
     let answered = 0;
     let absent = 0;
-    // `fresh` counts the peers that were new themselves when they met this node. `witness` is a peer that knows another
-    // incarnation of this node.
-    let fresh = 0;
+    // The number of peers that were new themselves when they met this node, and have not been refused.
+    let newPeers = 0;
+    // The id of a peer that knows another incarnation of this node.
     let witness: number | null = null;
     for (const [i, { id, isConnected }] of peers.entries()) {
       const reply = replies[i] ?? null;
@@ -332,25 +388,34 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
       if (reply.known.incarnation !== identity.incarnation) {
         witness = id;
       } else if (reply.known.metFresh && !reply.isRefused) {
-        fresh++;
+        newPeers++;
       }
     }
     if (signal.aborted) return;
-    if (witness !== null && !replace) {
+
+    // Refuse this node if it has lost data, and was not told to replace them.
+    if (witness !== null && !wantsReplacement) {
       const by = witness;
       await tryPersist(() => identity.advance({ type: "contradicted", by }));
       throw new DataLostError(identity.directory, by);
     }
-    // A node that replaces lost data is not new, so it needs replies from all peers.
-    const isNew = !replace && members.isMajority(1 + fresh) && answered + absent === peers.length;
-    const isSure = witness === null && (answered === peers.length || isNew);
-    const learned = { instanceId, ...(isReplacing && { clusterVersion: 1 }) };
-    if (isSure && (await tryPersist(() => identity.advance({ type: "confirmed" }, learned)))) {
-      logger.info({ answered, fresh }, "this node may vote");
+
+    // Admit this node in the two cases above. A node that replaces lost data needs replies from all peers.
+    const isNewCluster = !wantsReplacement && members.isMajority(1 + newPeers) && answered + absent === peers.length;
+    const isConfirmed = witness === null && (answered === peers.length || isNewCluster);
+    // A new node.json starts with the newest cluster version that this node supports. Overwriting an incarnation is the
+    // procedure of version 1, so in that case the node records version 1 instead.
+    const learned = { instanceId, ...(asksToOverwrite && { clusterVersion: 1 }) };
+    if (isConfirmed && (await tryPersist(() => identity.advance({ type: "confirmed" }, learned)))) {
+      logger.info({ answered, fresh: newPeers }, "this node may vote");
       return;
     }
+
+    // Otherwise log, once, what this node waits for. It is an error if waiting cannot help: every peer has answered,
+    // but too few of them still have their data.
     const what = witness === null ? "confirm that this node is new" : "accept that this node replaces its lost data";
-    const lacksMajority = witness !== null && answered === peers.length && !statuses.includes(null) && !hasMajority;
+    const lacksMajority =
+      witness !== null && answered === peers.length && !statuses.includes(null) && !hasIntactMajority;
     const text = lacksMajority ? LACKS_MAJORITY : `waiting for other nodes to ${what}`;
     if (!logged.has(text)) logger[lacksMajority ? "error" : "info"]({ answered, of: peers.length }, text);
     logged.add(text);
@@ -358,13 +423,14 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
   }
 }
 
+/** Persists the incarnation in the reply of peer `id`, unless another one is already recorded. */
 async function record(identity: Identity, id: number, { incarnation, isJoining }: Meeting): Promise<void> {
-  if (isJoining !== true) await identity.meet(id, incarnation, false);
+  if (isJoining !== true) await identity.meet(id, incarnation, /* replace */ false);
 }
 
 /**
- * Notes that peer `by` knows another incarnation of a node that has served. Returns the error with which that node
- * stops.
+ * Puts a node that has served into the state `displaced`, because peer `by` knows another incarnation of it. Returns
+ * the error that the caller throws to stop the node. `DataLostError` describes `flags` and `beganAlone`.
  */
 export function displace(
   identity: Identity,
@@ -386,7 +452,7 @@ export async function introduce(options: AdmissionOptions): Promise<void> {
   const tryPersist = diskFullGuard(options);
   const untilMet = async ({ id, meet }: AdmissionPeer): Promise<void> => {
     while (!signal.aborted && options.isMember?.(id) !== false) {
-      const reply = await meet(false);
+      const reply = await meet(/* replace */ false);
       if (reply !== null && (await tryPersist(() => record(identity, id, reply)))) {
         if (reply.known.incarnation !== identity.incarnation) throw displace(identity, id);
         return;
@@ -409,10 +475,10 @@ interface CatchUpTarget {
 /**
  * Returns whether this node, which has lost its data, can safely vote again.
  *
- * In each group, all peers must follow one leader in the same term,
- * and hold every entry that earlier leaders may have committed with this node's help. Then no node can campaign in a
- * term in which this node may have voted. That stays true while this node's messages are dropped: entries committed in
- * the meantime do not depend on it, so the peers only need to reach a fixed catch-up target.
+ * In each group, all peers must follow one leader in the same term, and hold every entry that earlier leaders may have
+ * committed with this node's help. Then no node can campaign in a term in which this node may have voted. That stays
+ * true while this node's messages are dropped: entries committed in the meantime do not depend on it, so the peers only
+ * need to reach a fixed catch-up target.
  *
  * Peers that are not admitted have lost their data too and take no part. They are ignored as long as the rest form a
  * majority, because that majority holds all new commits, whichever node is admitted first.
@@ -420,41 +486,50 @@ interface CatchUpTarget {
  * The leader must never have had an acknowledgement from this node, or it would count that towards later commits. If it
  * has had one, this function asks it to transfer leadership.
  */
-async function mayReplace(
+async function isSafeToReplace(
   options: AdmissionOptions,
   statuses: readonly (NodeStatus | null)[],
   targets: Map<string, CatchUpTarget>,
 ): Promise<boolean> {
-  const intact = statuses.filter((status) => status?.isAdmitted !== false);
-  const names = Object.keys(intact[0]?.groups ?? {});
-  const results = await Promise.all(names.map((name) => isComplete(options, name, intact, targets)));
-  return names.length > 0 && results.every((isGood) => isGood);
+  // A peer that has not answered has the status null. It may still have its data, so it stays in the list, where it
+  // fails the checks.
+  const intactOrSilent = statuses.filter((status) => status?.isAdmitted !== false);
+  const names = Object.keys(intactOrSilent[0]?.groups ?? {});
+  const results = await Promise.all(names.map((name) => prepareGroup(options, name, intactOrSilent, targets)));
+  return names.length > 0 && results.every((isReady) => isReady);
 }
 
-/** Checks the conditions of `mayReplace` for the group `name`. */
-async function isComplete(
+/**
+ * Resolves to whether the group `name` meets the conditions of `isSafeToReplace`. If only the leader stands in the way,
+ * it asks for a transfer of leadership, so that a later round can succeed.
+ */
+async function prepareGroup(
   { myid, transfer }: AdmissionOptions,
   name: string,
-  intact: readonly (NodeStatus | null)[],
+  statuses: readonly (NodeStatus | null)[],
   targets: Map<string, CatchUpTarget>,
 ): Promise<boolean> {
-  const groups = intact.map((status) => status?.groups[name]);
-  const at = groups.findIndex((group) => group?.role === "leader");
-  const leader = groups[at];
+  const replicas = statuses.map((status) => status?.groups[name]);
+  const leaderAt = replicas.findIndex((replica) => replica?.role === "leader");
+  const leader = replicas[leaderAt];
   // A leader is settled once it has committed an entry in its term.
   if (leader?.isSettled !== true) return false;
+
+  // The catch-up target stays fixed for as long as the term lasts.
   const { term } = leader;
-  const seen = targets.get(name);
-  const target = seen?.term === term ? seen : { term, index: leader.commitIndex };
+  const previous = targets.get(name);
+  const target = previous?.term === term ? previous : { term, index: leader.commitIndex };
   targets.set(name, target);
-  const others = leader.followers.filter(({ id }) => intact.some((status) => status?.id === id));
-  const isGood =
-    groups.every((group) => group?.term === term && group.failure === null) &&
+
+  const others = leader.followers.filter(({ id }) => statuses.some((status) => status?.id === id));
+  const haveCaughtUp =
+    replicas.every((replica) => replica?.term === term && replica.failure === null) &&
     others.every(({ active, matchIndex }) => active && matchIndex >= target.index);
-  if (!isGood) return false;
-  const ours = leader.followers.find(({ id }) => id === myid);
+  if (!haveCaughtUp) return false;
+
+  const thisNode = leader.followers.find(({ id }) => id === myid);
   // `hasStored` says whether the leader has had an acknowledgement from this node.
-  if (ours?.hasStored === false) return true;
-  await transfer((intact[at] as NodeStatus).id, name, (others[0] as { id: number }).id);
+  if (thisNode?.hasStored === false) return true;
+  await transfer((statuses[leaderAt] as NodeStatus).id, name, (others[0] as { id: number }).id);
   return false;
 }

@@ -1,5 +1,12 @@
 // Reads, writes and checks node.json, the file that says which cluster and node a data directory belongs to. It is JSON
-// with a checksum in its first line. identity.ts decides what goes into it.
+// with a checksum in its first line. identity.ts decides what goes into it. The file begins like this:
+//
+//   { "checksum": "1c291ca3",
+//     "ends": {"kv":…},
+//     "format": 1,
+//     "clusterId": …
+//
+// The functions at the end of this file look for the groups' logs beside node.json, and create the directory.
 
 import { crc32, errorOf, Internal, shell, type Disk } from "../../runtime/index.js";
 import {
@@ -22,13 +29,18 @@ export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {
   static kvraftName = "WrongDirectoryError";
 }
 
+/** The content of node.json. */
 export interface Content extends StoredState {
-  /** A restored cluster has format 2, because release 0.1.0 would ignore its instance. */
+  /**
+   * It is 2 if the file has an `instanceId`, and 1 otherwise. Release 0.1.0 would ignore that field, so the higher
+   * format makes it refuse the directory.
+   */
   readonly format: 1 | 2;
+  /** The cluster's name, from the setting `clusterId`. Unrelated clusters may have the same name. */
   readonly clusterId: string;
-  /** The random id that a restore gave the cluster; see transport/instance.ts. */
+  /** A random id that tells a cluster restored from a backup from the original, which has none. */
   readonly instanceId?: string;
-  /** The random identity of the cluster, from cluster version 3 on; see naming.ts. */
+  /** A random id that tells clusters of the same name apart. It exists from cluster version 3 on; see naming.ts. */
   readonly clusterIdentity?: string;
   /** The addresses that a restore was given, by node id. They count where the configuration has none. */
   readonly addresses?: Readonly<Record<string, string>>;
@@ -49,7 +61,7 @@ export interface Content extends StoredState {
   readonly clusterVersion?: number;
   /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */
   readonly groups?: Readonly<Record<string, number>>;
-  /** The salt in the header of each of those files, if this release has created it. */
+  /** The salt that seeds the checksums in each of those files. It is absent if an earlier release created the file. */
   readonly salts?: Readonly<Record<string, number>>;
   /** Where each group's log ended at the last clean stop. A shorter log has lost data. */
   readonly ends?: Readonly<Record<string, ClosedEnd>>;
@@ -61,11 +73,14 @@ export interface Content extends StoredState {
 }
 
 /** The fields that a file from an earlier release may lack. */
-type Added = "incarnation" | "admitted" | "peers";
-export type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
+type NewerField = "incarnation" | "admitted" | "peers";
+export type StoredContent = Omit<Content, NewerField> & Partial<Pick<Content, NewerField>>;
 
 export const FILE = "node.json";
-/** The `format` of node.json until a restore has finished. Older releases show this text when they refuse to start. */
+/**
+ * A restore writes this text in place of the number in `format`, until it has finished. Older releases refuse an
+ * unknown format and quote it, so their error reads: belongs to format "of an unfinished restore; run …".
+ */
 export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
 /**
@@ -75,9 +90,11 @@ export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 const CHECKSUM_LINE = /^\{ "checksum": ".*",\n/;
 
 /**
- * The field `ends` counts only if it fills one line. Releases 0.3.0 to 0.11.0 do not check the ends, so they may
- * continue a log that was cut short, and the end is then wrong. But they rewrite this file at their start if it is not
- * in their own layout, and that spreads the field over several lines.
+ * Matches the field `ends` as `encode` writes it, on a single line. `decode` drops the field in any other layout,
+ * because the layout shows that an older release has run since.
+ *
+ * Releases 0.3.0 to 0.11.0 do not check the ends, so they may continue a log that was cut short, and the recorded end
+ * is then wrong. But those releases reformat node.json when they start, which spreads the field over several lines.
  */
 const ENDS_LINE = /^ {2}"ends": \{.*\},$/m;
 
@@ -85,6 +102,7 @@ const checksumOf = (lines: string): string => crc32(lines).toString(16).padStart
 
 export function encode({ ends = {}, ...others }: StoredContent): string {
   const endsLine = Object.keys(ends).length === 0 ? "" : `  "ends": ${JSON.stringify(ends)},\n`;
+  // The checksum line opens the JSON object, so the other fields follow without an opening brace of their own.
   const lines = `${endsLine}${JSON.stringify(others, null, 2).slice("{\n".length)}\n`;
   return `{ "checksum": "${checksumOf(lines)}",\n${lines}`;
 }
@@ -101,9 +119,13 @@ export function decode(text: string): StoredContent | null {
   const hasChecksum = CHECKSUM_LINE.test(text);
   const secondLineAt = text.indexOf("\n") + 1;
   const isRestIntact = text.slice(0, secondLineAt).includes(`"${checksumOf(text.slice(secondLineAt))}"`);
-  // Two cases are damage: a checksum that does not match, and a matching checksum in a malformed first line. The second
-  // must not pass for a file of an earlier release, which has no checksum.
+  //   hasChecksum   isRestIntact
+  //   true          true           The file is intact.
+  //   false         false          An earlier release has written the file, without a checksum.
+  //   true          false          The lines after the first are damaged.
+  //   false         true           The first line is damaged, but still has the checksum's digits.
   if (hasChecksum !== isRestIntact) return null;
+
   try {
     const { checksum: _, ...content } = JSON.parse(text) as StoredContent & { checksum?: string };
     // An earlier release keeps the salts too, but does not update them.
@@ -115,7 +137,10 @@ export function decode(text: string): StoredContent | null {
   }
 }
 
-/** Returns what node.json records about a group's log. */
+/**
+ * Returns what node.json records about a group's log: its newest file, or 0 if it has none, and that file's salt and
+ * end. The storage calls this record a witness, because the record shows if the file is later lost or cut short.
+ */
 export function witnessIn(
   { groups, salts, ends }: Pick<Content, "groups" | "salts" | "ends">,
   group: string,
@@ -148,6 +173,7 @@ export function lostIdentityError(directory: string, what: string, isAlone: bool
   );
 }
 
+/** @throws WrongDirectoryError unless the node.json that was `found` matches the configuration. */
 export function check(
   directory: string,
   found: StoredContent,
@@ -158,9 +184,11 @@ export function check(
       `${directory} belongs to ${what} ${JSON.stringify(theirs)}, but the configuration says ` +
         `${JSON.stringify(ours)}; use the right directory or the right configuration`,
     );
+
   if ((found.format as unknown) === UNFINISHED) {
     throw new WrongDirectoryError(`${directory} holds the remains ${UNFINISHED}`);
   }
+  // Format 2 is valid only with an instance id. The error names the ordinary format, 1, as the expected one.
   if (found.format !== (found.instanceId === undefined ? 1 : 2)) throw differs("format", found.format, 1);
   if (found.clusterId !== expected.clusterId) throw differs("cluster", found.clusterId, expected.clusterId);
   if (found.myid !== expected.myid) throw differs("node", found.myid, expected.myid);
@@ -172,6 +200,8 @@ export function check(
 export function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {
   return engine;
 }
+
+// ---- the data directory around node.json ----------------------------------------------------------------------------
 
 /**
  * Whether any group has a log here. A node writes node.json first, so a log without that file means that the file was
@@ -193,14 +223,20 @@ export async function holdsLog(directory: string, disk: Disk): Promise<boolean> 
 
 export const isLogFile = (name: string): boolean => /^(wal|snapshot)-\d/.test(name);
 
-/** Returns the number of the oldest log file of each group. */
+/**
+ * Returns the number of the oldest log file of each group, as a first value of `Content.groups` for a node.json that
+ * lacks the field. It also syncs each group's directory, so that node.json never names a file that a crash could lose.
+ */
 export async function oldestLogs(directory: string, disk: Disk): Promise<Record<string, number>> {
   const found: Record<string, number> = {};
   for (const group of await namesIn(directory, disk)) {
     const names = await namesIn(joinPath(directory, group), disk);
+    // Any other name, such as a snapshot's, counts as 0, because `Number([])` is 0. The group's result is then 0, which
+    // means that no log file is recorded.
     const numbers = names.flatMap((name) => Number(/^wal-(?<number>\d+)/.exec(name)?.groups?.number ?? []));
     if (numbers.length === 0) continue;
-    // Sync the directory, because the previous run may have crashed before the log file's name was durable.
+
+    // The previous run may have crashed before the log file's name was durable.
     await disk.syncDirectory(joinPath(directory, group)).catch((error: unknown) => {
       throw isDiskFull(error) ? new DiskFullError(directory, error) : new DiskFailedError(directory, error);
     });

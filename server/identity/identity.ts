@@ -3,6 +3,12 @@
 // ended at the last clean stop. With these a node detects that it was started on the wrong directory, that log files
 // are missing or cut short, or that a peer has lost its data. See admission.ts. The file also holds the membership
 // state; see ../membership/README.md.
+//
+// A node that starts with `replaceLostData` and finds damaged files replaces its data in three steps:
+//
+// 1. `noteDamage` gives up the files and takes a new incarnation, but only in memory. The content is now "tentative".
+// 2. `beginRepair` persists the new incarnation, once a majority that still has its data has answered.
+// 3. `advance` moves the damaged files aside, once the cluster has accepted the new incarnation.
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION, supports } from "../../service/internal.js";
@@ -52,18 +58,19 @@ export class Identity {
   /** Called after node.json has changed. */
   onChange: () => void = () => {};
   /** The newest log file of each group, including those that node.json does not record yet. */
-  #newest: Record<string, number> = {};
+  #newestLogs: Record<string, number> = {};
   /** The salt in the header of each group's newest log file. */
   readonly #salts: Record<string, number> = {};
   /** Where each group's newest log file ended at the last clean stop, if it existed then. */
   readonly #ends: Record<string, ClosedEnd>;
+  /** The queued write of `#recordLogs`, or null if none is waiting to start. */
   #pendingRecord: Promise<void> | null = null;
   /** Serializes the changes, so that each builds on what the previous one made durable. */
   #lastChange: Promise<unknown> = Promise.resolve();
-  /** The text that node.json should have. */
-  #text: string | null = null;
+  /** The text of node.json as this node has last read or written it, or null if it has done neither. */
+  #expectedText: string | null = null;
   /** Describes what is wrong with node.json itself. It is null if nothing is, or once the file has been moved aside. */
-  #ownDamage: string | null = null;
+  #identityFileDamage: string | null = null;
   /** Whether the content is only in memory. A damaged node changes nothing on disk until its cluster can replace it. */
   #isTentative = false;
   #onRepaired: () => void = () => {};
@@ -71,7 +78,7 @@ export class Identity {
    * Resolves once the cluster has accepted the new incarnation of a damaged node, and the old files are moved aside.
    */
   readonly repaired = new Promise<void>((resolve) => (this.#onRepaired = resolve));
-  /** How often damage was found at the start, or later in node.json. */
+  /** A count of the damage that was found: in the groups' files at the start, and in node.json at any time. */
   damageFound = 0;
 
   private constructor(directory: string, disk: Disk, config: ResolvedNode, content: Content) {
@@ -102,19 +109,28 @@ export class Identity {
     const incarnation = randomIncarnation(runtime);
     const text = isPersistent ? await readText(directory, disk) : null;
     const found = text === null ? null : decode(text);
+
+    // The usual case: node.json exists and is intact.
     if (found !== null) {
-      // A directory is blank until its node is first admitted. If it belongs to no cluster yet (`isFree`), it takes the
-      // configured `nodes` as its founders. In a cluster whose members can change, that setting only says where to ask
-      // for the members, so it may differ from the founders.
+      // A directory is blank until its node is first admitted.
       const isBlank = found.blank === true && found.admitted === false;
-      const isFree = isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
-      const mayDiffer = isFree || (!isBlank && supports(found.clusterVersion ?? 1, "memberChanges"));
-      check(directory, found, { clusterId, myid, nodes: mayDiffer ? found.nodes : ids, engine });
-      const isRelisted = isFree && String(found.nodes) !== String(ids);
+      // A blank directory is tied to no founders if its node has met no peer, or is now told to join or to replace
+      // data.
+      const isUnbound =
+        isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
+      // The setting `nodes` must name the recorded founders, with two exceptions. An unbound directory takes the
+      // setting as its new founders. And in a cluster whose members can change, the setting only says where to ask for
+      // them.
+      const nodesMayDiffer = isUnbound || (!isBlank && supports(found.clusterVersion ?? 1, "memberChanges"));
+      check(directory, found, { clusterId, myid, nodes: nodesMayDiffer ? found.nodes : ids, engine });
+      const hasNewFounders = isUnbound && String(found.nodes) !== String(ids);
+
       // Restrict the permissions, because earlier versions left the directory readable by other users.
       await makeDirectory(directory, disk);
+
       // A file from an earlier version may lack these fields. A node that has data was admitted before.
       const admitted = found.admitted ?? (await holdsData(directory, disk));
+      // `groups` names a log file of each group that must not go missing. Without a record, start from the oldest file.
       const groups = found.groups ?? (await oldestLogs(directory, disk));
       const identity = new Identity(directory, disk, config, {
         incarnation,
@@ -122,27 +138,35 @@ export class Identity {
         ...found,
         admitted,
         groups,
-        ...(isRelisted && { nodes: ids, admitted: ids.length === 1 && found.witness === undefined }),
+        // If this node is now the only founder, it is admitted at once, unless a peer (the `witness`) has refused it.
+        ...(hasNewFounders && { nodes: ids, admitted: ids.length === 1 && found.witness === undefined }),
       });
-      identity.#text = text;
+      identity.#expectedText = text;
       identity.damageFound = found.damaged?.length ?? 0;
+
       // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was
       // removed.
-      if (isRelisted || found.incarnation === undefined || found.groups === undefined) {
-        await identity.#save(identity.#content);
+      if (hasNewFounders || found.incarnation === undefined || found.groups === undefined) {
+        await identity.#update(identity.#content);
       }
       return identity;
     }
+
+    // Otherwise this is the first start, or node.json is damaged or lost. The latter needs `replaceLostData`.
     const logs = isPersistent ? await groupsWithLogs(directory, disk) : [];
     const problem = text === null ? "is missing, but the directory holds data" : "is damaged";
     const damage = text === null && logs.length === 0 ? null : `${joinPath(directory, FILE)} ${problem}`;
     if (damage !== null && !config.replaceLostData) throw lostIdentityError(directory, damage, ids.length === 1);
-    // A single node has no peer to ask, and a node without persistence has nothing to lose.
+
+    // Create a new identity. A single node is admitted at once, because it has no peer to ask. So is a node without
+    // persistence, which has nothing to lose.
     const admitted = ids.length === 1 || !isPersistent;
     const clusterVersion = Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
-    // A sole founder serves at once. It may have lost its disk, and the clients of its former cluster must see that
-    // from the start. So it draws the cluster's random identity now.
-    const isNamed = admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
+    // A sole founder draws the cluster's random identity now, and not later through the log (naming.ts), because it
+    // serves at once. It may be a wiped node of an older cluster, whose clients still call this address. They compare
+    // the identity in the handshake, and so notice that this is another cluster.
+    const drawsClusterIdentity =
+      admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
     const content: Content = {
       format: 1,
       clusterId,
@@ -156,15 +180,16 @@ export class Identity {
       ...(!admitted && { blank: true }),
       // Without node.json, nothing says whose the logs are.
       ...(damage !== null && { damaged: logs }),
-      ...(isNamed && { clusterIdentity: newClusterIdentity(runtime) }),
+      ...(drawsClusterIdentity && { clusterIdentity: newClusterIdentity(runtime) }),
       clusterVersion,
     };
+
     if (isPersistent) await makeDirectory(directory, disk);
     const identity = new Identity(directory, disk, config, content);
-    identity.#ownDamage = damage;
+    identity.#identityFileDamage = damage;
     identity.#isTentative = damage !== null;
     identity.damageFound = damage === null ? 0 : 1;
-    await identity.#save(content);
+    await identity.#update(content);
     return identity;
   }
 
@@ -192,13 +217,14 @@ export class Identity {
     return this.#content.blank === true && !takesPart(this.#state) ? ANY_INSTANCE : this.instanceId;
   }
 
-  /** The incarnation by which member lists name this node. Without a data directory it has no lasting one. */
+  /** The incarnation by which member lists name this node. It is "" if the node has no data directory. */
   get memberIncarnation(): string {
     return this.isPersistent ? this.incarnation : "";
   }
 
   /** Whether this node has begun its cluster alone, and the members have never changed. */
   get isAlone(): boolean {
+    // `firstGroups` is null until `seal` sets it, which happens before the first change of members.
     return this.founders.length === 1 && this.#state.name === "founder" && this.#state.firstGroups === null;
   }
 
@@ -221,20 +247,23 @@ export class Identity {
    * @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then.
    */
   advance(event: MemberEvent, { instanceId, clusterIdentity, clusterVersion }: Learned = {}): Promise<void> {
-    return this.#change(async () => {
+    return this.#enqueue(async () => {
       const next = nextState(this.#state, event);
       if (next === null) return;
-      const isRepaired = this.isDamaged && takesPart(next);
-      if (isRepaired) await this.#moveAside();
-      const { damaged: _, ...repaired } = this.#content;
+
+      // If the event admits a damaged node, the cluster has accepted its new incarnation, and the old files can go.
+      const completesRepair = this.isDamaged && takesPart(next);
+      if (completesRepair) await this.#moveAside();
+
+      const { damaged: _, ...withoutDamage } = this.#content;
       const content: Content = {
-        ...withState(isRepaired ? repaired : this.#content, next),
+        ...withState(completesRepair ? withoutDamage : this.#content, next),
         ...(instanceId && { format: 2, instanceId }),
         ...(clusterIdentity && { clusterIdentity }),
         ...(clusterVersion !== undefined && { clusterVersion }),
       };
-      await this.#save(content, event);
-      if (isRepaired) this.#onRepaired();
+      await this.#update(content, event);
+      if (completesRepair) this.#onRepaired();
     });
   }
 
@@ -247,8 +276,10 @@ export class Identity {
   }
 
   /**
-   * Persists, once, which groups this founder has or has had, and returns them; see ../membership/group-starts.ts.
-   * Resolves to null if the node is not one of the cluster's first members.
+   * Seals this founder: it promises to start no further group with the founders as members. The leader asks for that
+   * before the first change of members; see ../membership/group-starts.ts. The first call persists the groups that are
+   * exempt: those that are `running`, and those that have had a log here. Resolves to these groups, or to null if the
+   * node is not a founder.
    * @throws as `advance`
    */
   async seal(running: readonly string[]): Promise<readonly string[] | null> {
@@ -259,21 +290,22 @@ export class Identity {
 
   /** Persists the identity that the cluster has committed. @throws as `advance` */
   recordCluster(clusterIdentity: string): Promise<void> {
-    return this.#change(() => this.#save({ ...this.#content, clusterIdentity }));
+    return this.#enqueue(() => this.#update({ ...this.#content, clusterIdentity }));
   }
 
   /** Persists that the cluster has reached a version. @throws as `advance` */
   recordVersion(clusterVersion: number): Promise<void> {
-    return this.#change(() => this.#save({ ...this.#content, clusterVersion }));
+    return this.#enqueue(() => this.#update({ ...this.#content, clusterVersion }));
   }
 
   /**
-   * Returns the callback with which a group's storage records its newest log file, so that the loss of that file is
-   * detected.
+   * Returns the witness of a group's log, with which the storage detects that its newest file is lost: what node.json
+   * records about that file, and the callback `note`, which records a newer file.
    */
   witnessOf(group: string): LogWitness {
     const note = (newest: number, salt?: number): Promise<void> => {
-      this.#newest[group] = newest;
+      this.#newestLogs[group] = newest;
+      // An undefined salt is stored too. It hides the previous file's salt, and JSON then leaves the field out.
       this.#salts[group] = salt as number;
       // A log that replaces a lost one reuses the numbers of its files, so the old end must not apply to it.
       delete this.#ends[group];
@@ -293,12 +325,12 @@ export class Identity {
    * batched into the next one.
    */
   #recordLogs(): Promise<void> {
-    this.#pendingRecord ??= this.#change(() => {
+    this.#pendingRecord ??= this.#enqueue(() => {
       this.#pendingRecord = null;
       const { groups, salts } = this.#content;
-      return this.#save({
+      return this.#update({
         ...this.#content,
-        groups: { ...groups, ...this.#newest },
+        groups: { ...groups, ...this.#newestLogs },
         salts: { ...salts, ...this.#salts },
         ends: { ...this.#ends },
       });
@@ -307,10 +339,13 @@ export class Identity {
   }
 
   /**
-   * Handles `replaceLostData`. If the whole log of one of these groups is missing, the node takes a new incarnation and
-   * keeps its other data. It must then seek admission again, and the peers forget what it had acknowledged. At cluster
-   * version 1, it returns an error if nothing is missing: the option is then meant for one start, and if left on it
-   * could one day replace data that are only temporarily unavailable.
+   * Handles the setting `replaceLostData` at a start. If the whole log of one of these groups is missing, the node
+   * takes a new incarnation and keeps its other data. It must then seek admission again, and the peers forget what it
+   * had acknowledged.
+   *
+   * Resolves to an error if the setting should be removed, and otherwise to null. At cluster version 1, the setting is
+   * meant for one start. If it were left on, it could one day replace data that are only temporarily unavailable. So
+   * at that version it is an error if nothing is missing.
    * @throws as `advance`
    */
   async replaceLost(groups: readonly string[], runtime: Runtime): Promise<ConfigError | null> {
@@ -318,16 +353,19 @@ export class Identity {
     const begun = groups.filter((group) => (this.#content.groups?.[group] ?? 0) > 0);
     const present = await Promise.all(begun.map((group) => holdsLog(joinPath(this.directory, group), this.#disk)));
     const lost = begun.filter((_, i) => !present[i]);
+
     if (lost.length === 0) {
       // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
       if (!takesPart(this.#state) || supports(this.clusterVersion, "memberChanges")) return null;
       const what = `nothing is missing in ${this.directory}; start this node without this setting`;
       return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
     }
-    await this.#change(() => {
+
+    // With `admitted: false` in node.json, `#firstState` returns a state in which the node does not vote.
+    await this.#enqueue(() => {
       const kept = Object.entries(this.#content.groups ?? {}).filter(([group]) => !lost.includes(group));
       const incarnation = randomIncarnation(runtime);
-      return this.#save({ ...this.#content, incarnation, admitted: false, groups: Object.fromEntries(kept) });
+      return this.#update({ ...this.#content, incarnation, admitted: false, groups: Object.fromEntries(kept) });
     });
     this.#state = this.#firstState();
     return null;
@@ -344,12 +382,14 @@ export class Identity {
 
   /** Describes the damage that was known before any log was opened. */
   get damage(): string {
-    return this.#ownDamage ?? `an earlier start has found damage in the groups ${this.damagedGroups.join(", ")}`;
+    return (
+      this.#identityFileDamage ?? `an earlier start has found damage in the groups ${this.damagedGroups.join(", ")}`
+    );
   }
 
   /** Gives up the files of a group, and with them the incarnation. Nothing changes on disk before `beginRepair`. */
   noteDamage(group: string, runtime: Runtime): Promise<void> {
-    return this.#change(async () => {
+    return this.#enqueue(async () => {
       const { [group]: _, ...groups } = this.#content.groups ?? {};
       const incarnation = this.isDamaged ? this.incarnation : randomIncarnation(runtime);
       const damaged = [...this.damagedGroups, group];
@@ -357,7 +397,7 @@ export class Identity {
       this.#state = this.#firstState();
       this.#isTentative = true;
       this.damageFound++;
-      delete this.#newest[group];
+      delete this.#newestLogs[group];
     });
   }
 
@@ -366,7 +406,7 @@ export class Identity {
    * before any log is opened.
    */
   noteOutdated(runtime: Runtime): Promise<void> {
-    return this.#change(async () => {
+    return this.#enqueue(async () => {
       const damaged = await groupsWithLogs(this.directory, this.#disk);
       this.#content = {
         ...this.#content,
@@ -381,17 +421,21 @@ export class Identity {
   }
 
   /**
-   * Persists the new incarnation of a damaged node, before the node asks to be replaced. Until then, a node whose files
-   * become readable again starts as it was, so a passing fault of most disks does no harm. A damaged node.json stays
-   * until the cluster has replaced the node, and a crash before that only leads to yet another incarnation.
+   * Persists the new incarnation of a damaged node, before the node asks to be replaced. Until this call, the node can
+   * still start with its old data if its files become readable again. So a temporary fault that hits most nodes' disks
+   * at once destroys nothing.
+   *
+   * If node.json itself is damaged, nothing is written yet. That file stays until the cluster has replaced the node,
+   * and a crash before then only leads to yet another incarnation.
    * @throws as `advance`
    */
   async beginRepair(): Promise<void> {
-    if (this.#isTentative && this.#ownDamage === null) await this.#change(() => this.#persist());
+    if (this.#isTentative && this.#identityFileDamage === null) await this.#enqueue(() => this.#endTentative());
   }
 
-  async #persist(): Promise<void> {
-    await this.#write(this.#content);
+  /** Writes the content that was only in memory so far. Later updates go to the disk again. */
+  async #endTentative(): Promise<void> {
+    await this.#writeFile(this.#content);
     this.#isTentative = false;
   }
 
@@ -400,9 +444,9 @@ export class Identity {
    * damaged.
    */
   async #moveAside(): Promise<void> {
-    if (this.#ownDamage !== null) await moveIdentityAside(this.directory, this.#disk);
-    this.#ownDamage = null;
-    if (this.#isTentative) await this.#persist();
+    if (this.#identityFileDamage !== null) await moveIdentityAside(this.directory, this.#disk);
+    this.#identityFileDamage = null;
+    if (this.#isTentative) await this.#endTentative();
     await moveLogsAside(this.directory, this.damagedGroups, this.#disk);
   }
 
@@ -412,15 +456,17 @@ export class Identity {
    * @throws as `advance`
    */
   scrub(): Promise<boolean> {
-    return this.#change(async () => {
+    return this.#enqueue(async () => {
       const text = await readText(this.directory, this.#disk);
       if (text === encode(this.#content)) return false;
-      // A start reads the file before it locks the logs, so the previous process may have recorded its stop since then.
-      const isDamaged = text !== this.#text && !isSameButForEnds(text ?? "", this.#text ?? "");
+
+      // A difference in the ends of the logs alone is not damage. A starting node reads node.json before it holds the
+      // locks on the logs. The previous process may still be stopping then, and write the ends after that read.
+      const isDamaged = text !== this.#expectedText && !isSameButForEnds(text ?? "", this.#expectedText ?? "");
       if (isDamaged) this.damageFound++;
       // Keep a copy instead of renaming the file, so that no crash leaves the directory without a node.json.
       if (isDamaged && text) await keepIdentity(this.directory, text, this.#disk);
-      await this.#write(this.#content);
+      await this.#writeFile(this.#content);
       return isDamaged;
     });
   }
@@ -436,12 +482,14 @@ export class Identity {
    * @throws as `advance`
    */
   meet(id: number, incarnation: string, replace: boolean): Promise<KnownPeer> {
-    return this.#change(async () => {
+    return this.#enqueue(async () => {
       const { peers } = this.#content;
       const known = peers[id];
       if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
+
+      // `metFresh` is about this node, not the peer: it says that this node was still new when the two met.
       const met: KnownPeer = { incarnation, metFresh: !takesPart(this.#state) || !this.isPersistent };
-      await this.#save({ ...this.#content, peers: { ...peers, [id]: met } });
+      await this.#update({ ...this.#content, peers: { ...peers, [id]: met } });
       return met;
     });
   }
@@ -451,25 +499,27 @@ export class Identity {
     await this.#lastChange;
   }
 
-  #change<T>(act: () => Promise<T>): Promise<T> {
+  /** Runs `act` after all earlier changes have finished. */
+  #enqueue<T>(act: () => Promise<T>): Promise<T> {
     const done = this.#lastChange.then(act);
     this.#lastChange = done.catch(() => {});
     return done;
   }
 
   /**
-   * Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it.
+   * Replaces the content, and writes it to node.json unless it is tentative. The new content takes effect only after
+   * the write, because a reply to a peer may depend on it.
    */
-  async #save(content: Content, event?: MemberEvent): Promise<void> {
-    if (this.isPersistent && !this.#isTentative) await this.#write(content);
+  async #update(content: Content, event?: MemberEvent): Promise<void> {
+    if (this.isPersistent && !this.#isTentative) await this.#writeFile(content);
     this.#content = content;
     if (event !== undefined) this.observe(event);
     this.onChange();
   }
 
-  async #write(content: Content): Promise<void> {
+  async #writeFile(content: Content): Promise<void> {
     await write(this.directory, content, this.#disk);
-    this.#text = encode(content);
+    this.#expectedText = encode(content);
   }
 }
 
