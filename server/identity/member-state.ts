@@ -2,16 +2,24 @@
 // the only way to another one. Both are pure. `Identity` holds the state and persists it; ../membership/README.md has
 // the tables.
 //
+// - A founder is one of the nodes with which the cluster began.
+// - An incarnation is the random id of a data directory, so a node that has lost its data has a new one.
+// - A generation counts the changes of the cluster's members.
+//
 // For example, a node of a new cluster goes from `founding` to `founder`. A node that is added later goes from
-// `waiting` through `catching-up` to `member`. A generation counts the changes of the cluster's members.
+// `waiting` through `catching-up` to `member`.
 
 type Phase =
   /**
    * A `founding` node asks the other founders whether it has lost data, and becomes a `founder` if not. A `waiting`
-   * node waits for the operator to add it. A `rejoining` node has lost its data, and itself asks to be added again.
+   * node waits for the operator to add it. A `rejoining` node has lost its data, and only a change of members can bring
+   * it back. It requests that change itself.
    */
   | { readonly name: "founding" | "waiting" | "rejoining" | "founder" }
-  /** A founder that has lost its data. The other founders may accept it again without a change of members. */
+  /**
+   * The node has lost its data, like a `rejoining` one, but it may be a founder. So it has a second way back: the other
+   * founders may accept its new incarnation without a change of members.
+   */
   | { readonly name: "replacing"; readonly wasRefused: boolean }
   /** The peer `by` has refused this node: it knows another incarnation (`data-lost`), or no such id (`outsider`). */
   | { readonly name: "data-lost" | "outsider"; readonly by: number }
@@ -77,8 +85,12 @@ export function firstState(stored: StoredState, settings: StartSettings): Member
 function firstPhase(stored: StoredState, { join, replaceLostData, isSoleFounder }: StartSettings): Phase {
   const { admitted, blank = false, witness, outsider = false, joinedAt } = stored;
   if (admitted) return joinedAt === undefined ? { name: "founder" } : { name: "catching-up", addedAt: joinedAt };
-  const hasNoFellowFounders = joinedAt !== undefined || isSoleFounder || (blank && join);
-  if (hasNoFellowFounders) return { name: replaceLostData ? "rejoining" : "waiting" };
+
+  // The node is not admitted. In three cases there are no other founders that could admit it, so it has to be added: it
+  // was added before, it is the only founder, or it is new and was told to join an existing cluster.
+  const mustBeAdded = joinedAt !== undefined || isSoleFounder || (blank && join);
+  if (mustBeAdded) return { name: replaceLostData ? "rejoining" : "waiting" };
+
   if (replaceLostData) return { name: "replacing", wasRefused: witness !== undefined };
   if (witness === undefined) return { name: "founding" };
   return { name: outsider ? "outsider" : "data-lost", by: witness };
@@ -106,11 +118,13 @@ function nextPhase(state: MemberState, event: MemberEvent): Phase | null {
       if (event.type === "listed") return { name: "catching-up", addedAt: event.generation };
       return event.type === "confirmed" && state.name === "replacing" ? { name: "founder" } : null;
     case "catching-up":
-      return event.type === "placed" ? { name: "member", addedAt: state.addedAt } : endOf(state, event);
+      return event.type === "placed" ? { name: "member", addedAt: state.addedAt } : phaseAfterExpulsion(state, event);
     case "member":
-      return event.type === "unplaced" ? { name: "catching-up", addedAt: state.addedAt } : endOf(state, event);
+      return event.type === "unplaced"
+        ? { name: "catching-up", addedAt: state.addedAt }
+        : phaseAfterExpulsion(state, event);
     case "founder":
-      return endOf(state, event);
+      return phaseAfterExpulsion(state, event);
     case "data-lost":
     case "outsider":
     case "removed":
@@ -119,7 +133,8 @@ function nextPhase(state: MemberState, event: MemberEvent): Phase | null {
   }
 }
 
-function endOf(state: MemberState, { type }: MemberEvent): Phase | null {
+/** Returns the phase after an event that ends the node's membership, or null for any other event. */
+function phaseAfterExpulsion(state: MemberState, { type }: MemberEvent): Phase | null {
   if (type === "dropped") return { name: "removed", addedAt: addedAt(state) };
   return type === "contradicted" ? { name: "displaced", addedAt: addedAt(state) } : null;
 }
@@ -133,6 +148,8 @@ export function withState<S extends StoredState>(stored: S, state: MemberState):
     return { ...stored, witness: state.by, outsider: state.name === "outsider" };
   }
   if (!takesPart(state)) return stored;
+
+  // The node is admitted. Drop the marks of a refused or new directory, and add the two optional fields if they apply.
   const { witness: _w, outsider: _o, blank: _b, ...rest } = stored;
   const joinedAt = addedAt(state);
   const { firstGroups } = state;
@@ -144,6 +161,7 @@ export function withState<S extends StoredState>(stored: S, state: MemberState):
  * hand over a group.
  */
 export function takesPart(state: MemberState): boolean {
+  // The states with `addedAt` are `catching-up`, `member`, `removed` and `displaced`.
   return state.name === "founder" || "addedAt" in state;
 }
 

@@ -8,10 +8,10 @@
 // - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A
 //   client that hangs must not block the cluster, so the wait for clients is limited.
 // - The map's leader stores this cluster's new addresses, and then acknowledges them with the RPC `Receipt`. The
-//   cluster records that in its system group (`USERS_GROUP`, which also holds the users). The wait for that has no
-//   limit, because a cluster whose addresses the map has missed cannot be found again. A cluster without shards may
-//   have been removed from the store during its own downtime, and then gets no acknowledgement any more, so its wait is
-//   limited.
+//   cluster records the acknowledgement in its system group (`USERS_GROUP`, which also holds the users). This wait has
+//   no limit, because a cluster whose addresses the map has missed cannot be found again.
+// - If the cluster holds no shards, the wait for the map is limited. An operator may have taken such a cluster out of
+//   the store while the cluster was down, and then no acknowledgement will ever come.
 // - The removal of a living voter waits too. The other voters may have changed their addresses, so that a client knows
 //   only this voter's. This wait is limited for the map as well, so that a machine can be retired while the map is
 //   down.
@@ -32,8 +32,8 @@ import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 import { validityMs } from "./promotions.js";
 import { setMapAck, type SystemState } from "../users/system-state.js";
 
-/** The longest time that a step waits for connected clients, and that a removal waits for the shard map. */
-const CLIENTS_MS = 10_000;
+/** The length of each of the limited waits above. */
+const WAIT_LIMIT_MS = 10_000;
 
 export type AnnouncementParts = Pick<
   NodeParts,
@@ -41,12 +41,10 @@ export type AnnouncementParts = Pick<
 >;
 
 /** One node's reply to the RPC `Unaware`: which maps and clients have yet to learn a member's address. */
-interface Unaware {
-  /**
-   * Whether a shard map lacks the address: `map` if this cluster holds some of that map's shards, `idleMap` if it holds
-   * none.
-   */
+interface UnawareReply {
+  /** Whether the address is missing from a shard map of which this cluster holds shards. */
   readonly map: boolean;
+  /** Whether the address is missing from a shard map of which this cluster holds no shards. */
   readonly idleMap?: boolean;
   /**
    * Whether the node's replica of the system group is current. Only then is its `map` reliable, because a node that has
@@ -64,7 +62,10 @@ interface Question {
   readonly addresses: readonly string[];
   /** The longest time to wait for the shard map. */
   readonly mapTimeoutMs: number;
-  /** Whether the step removes a node. The node itself may not have applied the desired members yet. */
+  /**
+   * Whether the step removes node `id`. The leader decides that, and not the node in its reply, because the node may
+   * not have learned of its removal yet.
+   */
   readonly removes?: (id: number) => boolean;
 }
 
@@ -96,12 +97,12 @@ export class Announcements {
     const connected = (): string[] => parts.transport.connections().map(({ remoteAddress }) => remoteAddress);
     this.followers = new Followers(parts.runtime.clock, connected);
     this.service = makeService(ANNOUNCEMENTS_SERVICE, {
-      Unaware: (addresses: unknown): Unaware => this.#unaware(addressesIn(addresses)),
+      Unaware: (addresses: unknown): UnawareReply => this.#findUnaware(addressesIn(addresses)),
       Receipt: async (ack: unknown, caller): Promise<{ isLogged: boolean }> => {
         if (!isMapAck(ack)) throw new InvalidArgumentError("malformed request: expected a shard map's acknowledgement");
         try {
           await parts.access.checkOperator(caller, "confirm the addresses in a shard map");
-          return { isLogged: await this.#log(ack) };
+          return { isLogged: await this.#commitAck(ack) };
         } catch (error) {
           if (!(error instanceof KvraftError)) throw error;
           return { isLogged: false };
@@ -121,7 +122,7 @@ export class Announcements {
     const removes = (id: number): boolean => desired?.members.every((member) => member.id !== id) === true;
     return this.#inquire(`removal ${desired?.generation}`, {
       addresses: addresses ?? [],
-      mapTimeoutMs: CLIENTS_MS,
+      mapTimeoutMs: WAIT_LIMIT_MS,
       removes,
     });
   }
@@ -130,9 +131,12 @@ export class Announcements {
   #inquire(key: string, question: Question): boolean {
     const nowMs = this.#parts.runtime.clock.now();
     const validMs = validityMs(this.#parts.config.electionTimeout);
+
+    // Drop the inquiries for steps that the leader no longer asks for.
     for (const [old, { askedAtMs }] of this.#inquiries) {
-      if (nowMs - askedAtMs > Math.max(CLIENTS_MS, validMs)) this.#inquiries.delete(old);
+      if (nowMs - askedAtMs > Math.max(WAIT_LIMIT_MS, validMs)) this.#inquiries.delete(old);
     }
+
     const inquiry = this.#inquiries.get(key) ?? { beganAtMs: nowMs, askedAtMs: 0, allowedAtMs: -Infinity };
     this.#inquiries.set(key, inquiry);
     inquiry.askedAtMs = nowMs;
@@ -141,7 +145,9 @@ export class Announcements {
     return false;
   }
 
-  /** Says which promotion waits for a shard map, or returns undefined if none does. */
+  /**
+   * Returns a text for the node's status that says which promotion waits for a shard map, or undefined if none does.
+   */
   obstacle(): string | undefined {
     const present = this.#system?.raft.members().latest.members ?? [];
     const isWanted = (id: number): boolean =>
@@ -159,38 +165,51 @@ export class Announcements {
     return supports(this.#system?.service.versions.cluster ?? 0, "addressAnnouncements");
   }
 
+  /**
+   * Runs one round of an inquiry: asks this node and its connected peers, and notes if their replies allow the step.
+   */
   async #ask({ addresses, mapTimeoutMs, removes }: Question, inquiry: Inquiry): Promise<void> {
     const { peers, runtime } = this.#parts;
     const asked = peers.ids.filter((id) => peers.isConnected(id));
     const replies = await Promise.all(
-      asked.map((id) => peers.call<Unaware>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, addresses)),
+      asked.map((id) => peers.call<UnawareReply>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, addresses)),
     );
     // Assume that a silent node has unaware clients, unless the cluster version still admits release 0.2.0, which never
     // answers this RPC.
-    const silent: Unaware = { map: false, clients: this.#hasAnnouncements };
-    const answers = [this.#unaware(addresses), ...replies.map((reply) => reply ?? silent)];
+    const silent: UnawareReply = { map: false, clients: this.#hasAnnouncements };
+    const answers = [this.#findUnaware(addresses), ...replies.map((reply) => reply ?? silent)];
+
     const nowMs = runtime.clock.now();
     const waitedMs = nowMs - inquiry.beganAtMs;
+    // Whether clients may be reconnecting to a node that the step removes. The ids are in the order of `answers`.
     const isReconnecting = [peers.myid, ...asked].some((id, i) => removes?.(id) && answers[i]?.reconnecting);
+    // About the map, believe only the nodes whose system group is current, if there are any.
     const current = answers.filter(({ isCurrent }) => isCurrent);
-    const needsMap = (current.length > 0 ? current : answers).some(({ map }) => map);
-    const needsOthers = isReconnecting || answers.some(({ clients, idleMap }) => clients || idleMap);
-    const mustWait = (needsMap && waitedMs < mapTimeoutMs) || (needsOthers && waitedMs < CLIENTS_MS);
+    const mapIsUnaware = (current.length > 0 ? current : answers).some(({ map }) => map);
+    // Clients, and a map of which this cluster holds no shards, get only the limited wait.
+    const needsLimitedWait = isReconnecting || answers.some(({ clients, idleMap }) => clients || idleMap);
+    const mustWait = (mapIsUnaware && waitedMs < mapTimeoutMs) || (needsLimitedWait && waitedMs < WAIT_LIMIT_MS);
     if (!mustWait) inquiry.allowedAtMs = nowMs;
   }
 
-  #unaware(addresses: readonly string[]): Unaware {
+  #findUnaware(addresses: readonly string[]): UnawareReply {
     const { members } = this.#parts.peers.membership();
+    // An address that this node does not know yet gives undefined. Its clients cannot know that address either, so
+    // `someLack(undefined)` is true if any client follows the members here.
     const named = new Set(addresses.map((address) => members.find((each) => addressText(each) === address)));
     return {
       map: addresses.some((address) => this.#mapLacks(address)),
-      idleMap: addresses.some((address) => this.#mapLacks(address, false)),
+      idleMap: addresses.some((address) => this.#mapLacks(address, /* withShards */ false)),
       isCurrent: this.#system?.service.isCurrent === true,
       clients: [...named].some((member) => this.followers.someLack(member)),
       reconnecting: this.followers.mayReconnect,
     };
   }
 
+  /**
+   * Whether a shard map may lack `address`, judging by its last acknowledgement. If `withShards` is true, only the maps
+   * of which this cluster holds shards count. If it is false, only the other maps count.
+   */
   #mapLacks(address: string, withShards = true): boolean {
     const { groups, peers } = this.#parts;
     return [...this.#state.mapAcks.values()].some(({ group, generation, servers }) => {
@@ -200,10 +219,14 @@ export class Announcements {
     });
   }
 
-  /** Returns false if the acknowledgement is another store's, such as that of the store from before a restore. */
-  async #log(ack: MapAck): Promise<boolean> {
+  /**
+   * Commits a shard map's acknowledgement to the system group. Resolves to false if the acknowledgement comes from
+   * another store, such as the store from before a restore.
+   */
+  async #commitAck(ack: MapAck): Promise<boolean> {
     const { clients, groups } = this.#parts;
     const system = this.#system;
+    // The id of the sharded store in which the group is enrolled. `member` is a tuple, and `ShardMemberAt` its indexes.
     const store = groups.get(ack.group)?.kv?.group.enrollment?.member[ShardMemberAt.store];
     if (system === undefined || !this.#hasAnnouncements || store !== ack.store) return false;
     await clients.clientOf(system).submit(setMapAck(ack), WRITE_DEADLINE);

@@ -61,10 +61,25 @@ export interface MemberAccess {
   readonly isRemoved?: (id: number) => boolean;
 }
 
+/** The state of one call that changes the members. If the call times out, its error is built from this state. */
+interface CallState {
+  /** Whether the caller's timeout or signal has ended the call. */
+  isOver: boolean;
+  /** Whether a request has been sent that the cluster may have accepted. */
+  maybeApplied: boolean;
+  /** Describes what the call is waiting for. */
+  state: string;
+  /** The time of the first refusal. */
+  refusedAtMs?: number;
+}
+
 const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
 /** Without `timeoutMs`, a change fails if no leader has accepted or refused it after this long. */
 const ACCEPT_TIMEOUT_MS = 30_000;
-/** One request covers the leader's pause between operator commands, and its calls to nodes that are down. */
+/**
+ * The timeout of one request to the leader. The leader runs operator commands one at a time, with a cooldown between
+ * them (../users/access.ts), and its checks may call nodes that are down.
+ */
 const REQUEST_TIMEOUT_MS = 10_000;
 const STATUS_TIMEOUT_MS = 1000;
 /** How long a change waits for a silent node before it is refused. */
@@ -98,14 +113,20 @@ export class ClusterMembers {
     const givenMs = givenTimeout(options.timeoutMs);
     const deadline = deadlineOf(this.#cluster.clock, givenMs, LIST_STALL_MS);
     const { clock } = deadline;
-    const timeoutMs = Math.min((givenMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
-    // Each poll of a node that is down takes its whole timeout, so a short call does not wait for nodes that lag.
-    const waitMs = (givenMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
-    // The polls end a little before the caller's time does, so that lasting silence gives UNAVAILABLE and its reason.
-    const maxStallMs = givenMs === undefined ? LIST_STALL_MS : givenMs - 4 * timeoutMs;
+
+    // The timeout of one poll of all nodes. It takes at most half of the caller's time.
+    const pollTimeoutMs = Math.min((givenMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
+    // How long to wait for members that lag. Each poll of a node that is down takes its whole timeout, so a call that
+    // has little time does not wait at all.
+    const catchUpMs = (givenMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
+    // How long to repeat the polls while nodes are silent. They stop four poll timeouts before the caller's deadline,
+    // so that lasting silence gives UNAVAILABLE with its reason, and not a timeout.
+    const maxStallMs = givenMs === undefined ? LIST_STALL_MS : givenMs - 4 * pollTimeoutMs;
+
+    // Polls until no node is silent, or the time for that is over. It gives up sooner once some node has answered.
     const sample = async (): Promise<readonly Sample[]> => {
       for (;;) {
-        const samples = await this.#cluster.statuses(timeoutMs);
+        const samples = await this.#cluster.statuses(pollTimeoutMs);
         const hasAnswer = samples.some(({ status }) => status !== null);
         const stallMs = hasAnswer ? Math.min(maxStallMs, LIST_STALL_MS) : maxStallMs;
         if (deadline.elapsedMs > stallMs || !hasReason(errorsOf(samples), "silent")) return samples;
@@ -113,9 +134,11 @@ export class ClusterMembers {
         if (signal?.aborted === true) return samples;
       }
     };
-    const checked = checkReadiness(sample, clock, waitMs);
-    const limits = { ...(signal && { signal }), ...(givenMs !== undefined && { timeoutMs: givenMs }) };
-    const readiness = await withDeadline(clock, "members.list", limits, checked);
+
+    const pendingReadiness = checkReadiness(sample, clock, catchUpMs);
+    const callOptions = { ...(signal && { signal }), ...(givenMs !== undefined && { timeoutMs: givenMs }) };
+    const readiness = await withDeadline(clock, "members.list", callOptions, pendingReadiness);
+
     const { samples } = readiness;
     const overview = overviewOf(readiness);
     if (overview.members.length === 0) throw new UnavailableError(`no member answers. ${errorsOf(samples)}`);
@@ -154,6 +177,7 @@ export class ClusterMembers {
 
   /** @internal Waits for a change that was made with `wait: false`. */
   follow(change: MemberChange, onProgress: MemberChangeOptions["onProgress"]): Promise<void> {
+    // This wait has no timeout or signal, so nothing ends it early or reads its state.
     return this.#follow(change, { isOver: false, maybeApplied: true, state: "" }, onProgress);
   }
 
@@ -161,7 +185,12 @@ export class ClusterMembers {
     const { dryRun = false, wait = true, onProgress, signal } = options;
     const timeoutMs = givenTimeout(options.timeoutMs);
     const deadline = deadlineOf(this.#cluster.clock, timeoutMs, ACCEPT_TIMEOUT_MS);
-    const call: Call = { isOver: signal?.aborted === true, maybeApplied: false, state: "no node has answered yet" };
+    const call: CallState = {
+      isOver: signal?.aborted === true,
+      maybeApplied: false,
+      state: "no node has answered yet",
+    };
+
     const run = async (): Promise<MemberChange> => {
       const giveUpMs = timeoutMs === undefined ? ACCEPT_TIMEOUT_MS : Infinity;
       const { target, isNew, warnings } = await this.#submit({ ...change, dryRun }, call, deadline, giveUpMs);
@@ -174,24 +203,28 @@ export class ClusterMembers {
       if (wait && !dryRun) await this.#follow(result, call, onProgress);
       return result;
     };
+
     const name = `members.${change.kind === "learner" ? "add" : change.kind}`;
-    const limits = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
-    return withDeadline(deadline.clock, name, limits, run(), (limit) => {
+    const callOptions = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
+    // If the call times out or is aborted, stop `run`, and throw an error that says how far the change has come.
+    return withDeadline(deadline.clock, name, callOptions, run(), (makeError) => {
       call.isOver = true;
-      return limit(call.maybeApplied, [{ server: "the cluster", said: call.state }]);
+      return makeError(call.maybeApplied, [{ server: "the cluster", said: call.state }]);
     });
   }
 
   /** Sends a request to the leader of the system group, until one accepts or refuses it. */
-  async #submit(request: MemberRequest, call: Call, deadline: Deadline, giveUpMs: number): Promise<Accepted> {
+  async #submit(request: MemberRequest, call: CallState, deadline: Deadline, giveUpMs: number): Promise<Accepted> {
     let isTooOld = false;
     const giveUp = (): never => {
       const error = isTooOld ? new VersionError(TOO_OLD) : new UnavailableError(call.state);
       throw Object.assign(error, { maybeApplied: call.maybeApplied });
     };
+
+    // `poll` repeats an attempt that returns undefined, and resolves to undefined itself once `giveUpMs` has passed.
     const reply = await poll(deadline.clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: giveUpMs }, async () => {
       const samples = await this.#cluster.statuses(STATUS_TIMEOUT_MS);
-      isTooOld = checkVersion(samples);
+      isTooOld = isVersionTooLow(samples);
       const answers = samples.flatMap(({ status }) => status ?? []);
       const leader = newestLeader(answers, USERS_GROUP);
       call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
@@ -205,7 +238,7 @@ export class ClusterMembers {
   }
 
   /** Resolves to null if the request should be repeated. */
-  async #ask(leader: number, request: MemberRequest, call: Call, deadline: Deadline): Promise<MemberReply | null> {
+  async #ask(leader: number, request: MemberRequest, call: CallState, deadline: Deadline): Promise<MemberReply | null> {
     const { clock } = deadline;
     const sentAtMs = clock.now();
     call.maybeApplied = !request.dryRun;
@@ -215,25 +248,30 @@ export class ClusterMembers {
       return { ok: false, code: error.code, exactCode: error.code, message: error.message } as const;
     });
     if (reply.ok) return reply.change as MemberReply;
+
     const refusal = REFUSALS.find((code) => code === (reply.exactCode ?? reply.code));
     if (refusal !== undefined) {
-      // A refusal over a silent node is retried. If the node stays silent, the caller should get this refusal and not a
-      // timeout, so retry only if another attempt fits into the caller's time.
+      // Some refusals are temporary, and are retried. If such a refusal lasts, the caller should get it and not a
+      // timeout. So retry only if another attempt fits into the caller's time, and into `STALL_MS` since the first
+      // refusal. An attempt is taken to last as long as this one, plus two polls of the statuses.
       const attemptMs = clock.now() - sentAtMs + 2 * STATUS_TIMEOUT_MS;
       call.refusedAtMs ??= clock.now();
       const leftMs = Math.min(deadline.leftMs(), call.refusedAtMs + STALL_MS - clock.now());
+
+      // A refusal may be temporary if a node is silent, or if the leader may not have reconnected to a node yet.
       const isUnconnected = refusal === "NO_MAJORITY" && hasReason(reply.message, "unconnected");
-      const mayPass =
+      const mayBeTemporary =
         hasReason(reply.message, "silent") || (isUnconnected && sentAtMs < call.refusedAtMs + RECONNECT_MS);
-      if (!mayPass || attemptMs > leftMs) throw new MemberChangeError(refusal, reply.message);
+      if (!mayBeTemporary || attemptMs > leftMs) throw new MemberChangeError(refusal, reply.message);
     }
+
     if (reply.code === "NOT_PERMITTED") throw new NotPermittedError(reply.message);
     call.state = `node ${leader}: ${reply.message}`;
     return null;
   }
 
   /** Waits until all groups have finished with the nodes of this change. Other changes may be in progress too. */
-  async #follow(change: MemberChange, call: Call, onProgress: MemberChangeOptions["onProgress"]): Promise<void> {
+  async #follow(change: MemberChange, call: CallState, onProgress: MemberChangeOptions["onProgress"]): Promise<void> {
     const { target, ids } = this.#accepted.get(change) as Goal;
     const { clock, isRemoved, statuses } = this.#cluster;
     await poll(clock, { intervalMs: POLL_INTERVAL_MS }, async () => {
@@ -242,14 +280,18 @@ export class ClusterMembers {
         onProgress?.({ fraction: 1, message: "done" });
         return true;
       }
+
       const samples = await statuses(STATUS_TIMEOUT_MS);
       if (call.isOver) return true;
       const { fraction, message } = progressOf(samples, target, ids);
+      // While the change is unfinished, a node may report what it waits for. The first such report replaces `message`.
       const [obstacle = message] = fraction === 1 ? [] : samples.flatMap(({ status }) => status?.changeWaitsFor ?? []);
       const progress = { fraction, message: obstacle };
       call.state = `the change was accepted and goes on; ${progress.message}`;
       onProgress?.(progress);
       if (progress.fraction === 1) return true;
+
+      // Give up if a later change has given one of this change's nodes another fate.
       const newest = desiredOf(samples) ?? target;
       const undone = ids.find((id) => changeOf(memberOf(target, id), memberOf(newest, id)) !== null);
       if (newest.generation > target.generation && undone !== undefined) {
@@ -259,17 +301,6 @@ export class ClusterMembers {
       return false;
     });
   }
-}
-
-/** The state of one call, from which its timeout is explained. */
-interface Call {
-  /** Whether the caller's timeout or signal has ended the call. */
-  isOver: boolean;
-  maybeApplied: boolean;
-  /** Describes what the call is waiting for. */
-  state: string;
-  /** The time of the first refusal. */
-  refusedAtMs?: number;
 }
 
 type Accepted = MemberReply & { readonly warnings: string[] };
@@ -282,10 +313,14 @@ interface Goal {
 const NO_LEADER =
   'no leader is known; a majority of the voters must run. If it is lost for good, stop a surviving node, run "kvraft backup FILE ' +
   '--from-dir DIR" and restore that file';
-const TOO_OLD = versionTooLow(SINCE.memberChanges, SINCE.memberChanges - 1, true);
+/** The message that a change of members needs cluster version 2, while version 1 is in force. */
+const TOO_OLD = versionTooLow(SINCE.memberChanges, SINCE.memberChanges - 1, /* isCluster */ true);
 
-/** Returns whether the cluster version is too low for now. @throws VersionError if a node keeps it from rising. */
-function checkVersion(samples: readonly Sample[]): boolean {
+/**
+ * Returns whether the cluster version is still too low for a change of members, but can rise.
+ * @throws VersionError if a node keeps it from rising.
+ */
+function isVersionTooLow(samples: readonly Sample[]): boolean {
   const statuses = samples.flatMap(({ status }) => status ?? []);
   if (statuses.length === 0 || statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "memberChanges"))) {
     return false;
@@ -301,7 +336,10 @@ function errorsOf(samples: readonly Sample[]): string {
   return samples.flatMap(({ id, error }) => (error === null ? [] : `node ${id}: ${error}`)).join("; ");
 }
 
-/** A mistyped `dryRun` must never make a real change, so the values are checked too. */
+/**
+ * A mistyped `dryRun` must never make a real change. `checkOptions` only warns about most unknown names, so this
+ * function also refuses every unknown name, and checks the types of the values.
+ */
 function checkChangeOptions(call: string, options: object, more: readonly string[] = []): void {
   checkOptions(call, options, [...CHANGE_OPTIONS, ...more]);
   for (const [name, value] of Object.entries(options)) {

@@ -5,7 +5,8 @@
 // of the founders: each persists and reports the groups that it has run, and promises to begin no other with the
 // founders. If a majority may have run a group, the system group records that it begins with the founders. In any other
 // group, a sealed founder neither campaigns nor votes until the system group has recorded the group's first members.
-// Those are the desired members at that time.
+// Those are the desired members at that time. So a node is "sealed" as a whole, and each group that its seal keeps it
+// from beginning is "fenced" on that node.
 //
 // For example, nodes 1, 2 and 3 found a cluster. Node 2 goes down and is replaced by 4, which seals 1 and 3. Then 3
 // goes down and is replaced by 5. A group that is added now begins with 1, 4 and 5. If 2 and 3 return with that group
@@ -43,13 +44,16 @@ export class GroupStarts {
 
   /** Whether this node's seal forbids it to begin the group with the founders as its members. */
   isFenced(group: string): boolean {
-    const isAdded = group !== USERS_GROUP && isSealedAgainst(this.#parts.identity.state, group);
-    return isAdded && this.#state.firstMembersOf(group) !== "founders";
+    // The system group (`USERS_GROUP`) always begins with the founders.
+    const isNewSinceSeal = group !== USERS_GROUP && isSealedAgainst(this.#parts.identity.state, group);
+    return isNewSinceSeal && this.#state.firstMembersOf(group) !== "founders";
   }
 
   /** Whether the group has no members yet. It then says nothing about who belongs to the cluster. */
   isWaiting({ name, raft }: Group): boolean {
     if (name === USERS_GROUP || this.#state.firstMembersOf(name) !== undefined) return false;
+    // No first members are recorded. That holds up a group with an empty log if the members have ever changed, which
+    // is when a target (the desired members) exists, or if the group is fenced. Otherwise it begins with the founders.
     return (this.#state.target !== null || this.isFenced(name)) && raft.status().lastIndex === 0;
   }
 
@@ -61,10 +65,13 @@ export class GroupStarts {
     for (const { name, raft } of groups.values()) {
       const first = this.#state.firstMembersOf(name);
       if (typeof first === "object") {
+        // The group was added after the members had changed, and has a member list of its own.
         raft.setFirstMembers(first);
       } else if (this.isFenced(name)) {
+        // Nothing is recorded yet. With an empty list, this node neither campaigns nor votes.
         raft.setFirstMembers(firstMemberList([]));
       } else if (first === "founders" && !needsListing(identity.state)) {
+        // The group begins with the founders, and this node is one of them.
         raft.setFirstMembers(firstMemberList(identity.founders));
       }
     }
@@ -77,47 +84,56 @@ export class GroupStarts {
   async seal({ members }: MemberList): Promise<void> {
     const { id, identity } = this.#parts;
     const founders = new Members(identity.founders, id);
-    const replies = await Promise.all(members.map((member) => this.#sealOne(member, false)));
+    // Each reply lists the groups that one founder has run, or is null if that founder has not answered.
+    const replies = await Promise.all(members.map((member) => this.#sealOne(member, /* waitsForDisk */ false)));
     const hasMajority = (): boolean => founders.isMajority(replies.filter((reply) => reply !== null).length);
     if (!hasMajority()) {
-      // Ask again, and wait for slow disks. Stop as soon as a majority has answered, because one disk may hang.
+      // Ask the silent founders again, wait for slow disks, and fill the gaps in `replies`. The promise resolves when
+      // all these calls have finished, or as soon as a majority has answered, because one disk may hang.
       await new Promise((resolve, reject) => {
         const sealings = members.map(async (member, i) => {
-          replies[i] ??= await this.#sealOne(member, true);
+          replies[i] ??= await this.#sealOne(member, /* waitsForDisk */ true);
           if (hasMajority()) resolve(undefined);
         });
         Promise.all(sealings).then(resolve, reject);
       });
     }
+
     const sealed = replies.filter((reply) => reply !== null);
     if (!hasMajority()) {
       const what = `only ${sealed.length} of ${members.length} nodes have stored that the members may change, and another does not answer`;
       throw new MemberChangeError("NO_MAJORITY", `${what}; check the others and their disks, and try again`);
     }
-    // A founder that has not answered may have run any group.
+
+    // Record the groups that a majority may have run. A founder that has not answered may have run any group.
     const mayHaveBegun = (name: string): boolean =>
       name !== USERS_GROUP && founders.isMajority(replies.filter((reply) => reply?.includes(name) ?? true).length);
-    await this.#record([...new Set(sealed.flat())].filter(mayHaveBegun));
+    await this.#recordFirstMembers([...new Set(sealed.flat())].filter(mayHaveBegun));
   }
 
   /**
-   * Resolves to a founder's groups, or to null if it does not answer. With `waitsForDisk`, a founder that answers
-   * another call gets `SEAL_TIMEOUT_MS`.
+   * Seals one founder. Resolves to its groups, or to null if it does not answer. With `waitsForDisk`, the call may take
+   * up to `SEAL_TIMEOUT_MS`, but only if the founder is alive, which a quick request for its standing checks first.
    */
   async #sealOne(member: Member, waitsForDisk: boolean): Promise<readonly string[] | null> {
     const { groups, id, identity, peers } = this.#parts;
     // A node without persistence cannot store a seal, so assume that the founder has run all of this node's groups.
     if (!identity.isPersistent) return [...groups.keys()];
     if (member.id === id) return await identity.seal([...groups.keys()]);
+
     const node = member.incarnation === "" ? undefined : peers.addressOf(member);
     if (node === undefined) return null;
+    // `standingOf` resolves to a string, the reason, if the node does not answer.
     if (waitsForDisk && typeof (await peers.standingOf(node)) === "string") return null;
     const timeoutMs = waitsForDisk ? SEAL_TIMEOUT_MS : undefined;
     return await peers.callAt<string[]>(node, `${JOINING_SERVICE}.Seal`, member.incarnation, timeoutMs);
   }
 
-  /** Has the system group record the first members of these groups. */
-  async #record(names: readonly string[]): Promise<void> {
+  /**
+   * Has the system group record the first members of these groups. The system group chooses them when it applies the
+   * command: the founders if the members have never changed, and otherwise the desired members.
+   */
+  async #recordFirstMembers(names: readonly string[]): Promise<void> {
     const { clients, groups } = this.#parts;
     if (names.length > 0) {
       await clients.clientOf(groups.get(USERS_GROUP) as Group).submit(beginGroups(names), WRITE_DEADLINE);
@@ -132,21 +148,27 @@ export class GroupStarts {
     return [...this.#parts.groups.values()].filter((group) => this.isWaiting(group)).map(({ name }) => name);
   }
 
-  /** Begins a group only once a majority runs it, so that a name that is mistyped on one node leaves no trace. */
+  /**
+   * Begins each waiting group that a majority of the voters runs. The node calls it every `GROUP_START_CHECK_MS`. A
+   * majority is required so that a group name that is mistyped on one node leaves no trace.
+   */
   async check(): Promise<void> {
     const { groups, id, identity, logger } = this.#parts;
     if (this.#waiting.length === 0 || groups.get(USERS_GROUP)?.leader === null) return;
+
     const samples = await clusterStatus(this.#parts);
     const voters = new Members(this.#state.target ?? identity.founders, id);
     const running = (name: string): number =>
       samples.filter((each) => voters.ids.includes(each.id) && Object.hasOwn(each.status?.groups ?? {}, name)).length;
     const ready = this.#waiting.filter((name) => voters.isMajority(running(name)));
+
     for (const group of this.#waiting) {
       if (ready.includes(group) || this.#logged.has(group)) continue;
       this.#logged.add(group);
       logger.info({ group }, "this group begins once a majority of the voters runs it");
     }
+
     // If the system group has lost its leader, the next check tries again.
-    await this.#record(ready).catch(ignoreExpected);
+    await this.#recordFirstMembers(ready).catch(ignoreExpected);
   }
 }

@@ -1,8 +1,17 @@
-// Makes a starting node a member of its cluster, and answers the peers that do the same. README.md has the states.
-// Until the node may vote, it polls its peers for their standing: their report on themselves and on the members. A
-// `founding` node then has the other founders confirm that it has lost no data (../identity/admission.ts). A `waiting`
-// node waits until a member list names its incarnation, and with `replaceLostData` it requests that change itself.
-// staying.ts takes over once the node is a member.
+// Makes a starting node a member of its cluster, and answers the peers that do the same. staying.ts takes over once the
+// node is a member.
+//
+// The founders are the nodes with which the cluster began. An incarnation is the random id of a data directory. A
+// member list's generation counts the changes of members, so the founders' list has generation 0.
+//
+// Until the node may vote, it polls its peers for their standing: their report on themselves and on the members. What
+// it does with the replies depends on its state (README.md lists all states):
+//
+//   founding    It has the other founders confirm that it has lost no data (../identity/admission.ts).
+//   waiting     It logs the command that adds it, and waits until a member list names its incarnation.
+//   rejoining   It has lost its data. It asks the cluster to replace it, and then waits for such a list too.
+//   replacing   It is a founder that has lost its data. If the members can change, it acts as `rejoining` does.
+//               Otherwise it has the other founders accept its new incarnation.
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -39,7 +48,7 @@ interface View {
 }
 
 /** The peers that must confirm this founder in the next round of admission, or null to skip the round. */
-type Round = Awaited<ReturnType<NonNullable<AdmissionOptions["consult"]>>>;
+type Round = { peers: readonly AdmissionPeer[]; instanceId: string | null } | null;
 
 export class Joining {
   /** The RPCs with which peers ask this node for its standing, or to be replaced. */
@@ -54,7 +63,7 @@ export class Joining {
   /** Whether a majority of the voters still has its data, and has answered this node, whose own files are damaged. */
   #hasFoundCluster = false;
   /** The identity of the cluster that an empty node was told to join. */
-  #expected: string | null = null;
+  #clusterToJoin: string | null = null;
 
   constructor(options: JoiningOptions) {
     this.#options = options;
@@ -85,7 +94,7 @@ export class Joining {
       identity,
       myid: config.myid,
       peers: identity.founders.flatMap((id) => (id === config.myid ? [] : this.#peer({ id, address: "" }))),
-      consult: () => this.#consult(options.peers, tryPersist),
+      consult: () => this.#prepareRound(options.peers, tryPersist),
       isMember: (id) => peers.ids.includes(id) || newestOf(this.#lists).generation === 0,
       statusOf: (id) => peers.statusOf(id),
       transfer: (id, group, target) => peers.call(id, `${NODE_SERVICE}.Transfer`, [group, target]),
@@ -93,10 +102,13 @@ export class Joining {
       logger,
       signal,
     };
-    const { state } = identity;
-    if (state.name === "outsider") throw new NotAMemberError(config.address, state.by);
-    if (!takesPart(state)) await seekAdmission(options);
+
+    const { state: stateAtStart } = identity;
+    if (stateAtStart.name === "outsider") throw new NotAMemberError(config.address, stateAtStart.by);
+    if (!takesPart(stateAtStart)) await seekAdmission(options);
+    // If the node is still not admitted, the signal was aborted.
     if (!takesPart(identity.state)) return;
+
     peers.inviteReconnects();
     const isFounder = identity.isPersistent && identity.state.name === "founder";
     if (isFounder) this.#warnOfOtherNodes();
@@ -113,6 +125,7 @@ export class Joining {
     logger.warn({ nodes: ids, members: identity.founders }, what);
   }
 
+  /** Returns the operations through which admission calls a member. */
   #peer(member: { readonly id: number; readonly address: string }): AdmissionPeer {
     const { identity, config, peers } = this.#options;
     return {
@@ -120,14 +133,19 @@ export class Joining {
       meet: async (isReplacing) => {
         const node = peers.addressOf(member);
         if (node === undefined) return null;
-        // A node that is not admitted also needs the replies of peers that have lost their data.
-        const isNamedMember = identity.clusterIdentity !== null && takesPart(identity.state);
-        // `meant` is the incarnation that this node expects the peer to have; see `meet`.
-        const meant = isNamedMember ? identity.incarnationOf(member.id) : null;
-        const args = [config.myid, identity.incarnation, isReplacing, ...(meant === null ? [] : [meant])];
+
+        // An admitted node of a cluster with an identity also sends the incarnation that it expects the peer to have. A
+        // peer with another data directory may then refuse to answer; see the method `meet` below. A node that is not
+        // admitted sends none, because it also needs the replies of peers that have lost their data.
+        const sendsExpected = identity.clusterIdentity !== null && takesPart(identity.state);
+        const expected = sendsExpected ? identity.incarnationOf(member.id) : null;
+        const args = [config.myid, identity.incarnation, isReplacing, ...(expected === null ? [] : [expected])];
         const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
+
+        // A reply that knows another incarnation of this node stops an admitted node with DATA_LOST. So if the peer may
+        // be speaking of another node, treat its reply as lost.
         const isContradicted = reply !== null && reply.known.incarnation !== identity.incarnation;
-        return isContradicted && takesPart(identity.state) && (await this.#mayMeanAnother(node)) ? null : reply;
+        return isContradicted && takesPart(identity.state) && (await this.#mayMeanAnotherNode(node)) ? null : reply;
       },
       isConnected: () => peers.isConnected(member.id),
     };
@@ -138,58 +156,81 @@ export class Joining {
    * Either the peer's address leads to another cluster by now, or another machine has taken the id over. In that case
    * this node must not be told to replace its successor: it was removed, as staying.ts will find.
    */
-  async #mayMeanAnother(peer: NodeAddress): Promise<boolean> {
+  async #mayMeanAnotherNode(peer: NodeAddress): Promise<boolean> {
     const { config, identity, peers } = this.#options;
     const standing = await peers.standingOf(peer);
     if (typeof standing === "string") {
-      // A peer of release 0.1.0 has no standing, and its members never change. Any other peer is asked again in the
-      // next round.
+      // The peer gave no standing, and the string says why. If it runs release 0.1.0, which lacks that RPC, its members
+      // never change, so it does mean this node. For any other peer the answer is open, and the next round asks again.
       const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
       return reply?.ok !== true || supports(reply.status.maxClusterVersion ?? 1, "memberChanges");
     }
+
+    // The address leads to a data directory that this node does not know, in another cluster.
     const isSameDisk = (identity.incarnationOf(peer.id) ?? standing.incarnation) === standing.incarnation;
     if (!isSameDisk && (standing.clusterIdentity ?? null) !== identity.clusterIdentity) return true;
+
+    // The peer was added recently, and has no member list yet by which to tell.
     if (standing.isAdmitted && standing.lists.length === 0) return true;
+
+    // The peer lists this node's id at another address.
     const { address = "" } = newestOf(standing.lists).members.find(({ id }) => id === config.myid) ?? {};
     return address !== "" && address !== addressText(config.address);
   }
 
   // ---- becoming a member --------------------------------------------------------------------------------------------
 
-  /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
-  async #consult(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round> {
+  /**
+   * Polls the cluster for a node that is not admitted, and takes the next step from the table at the top of this file.
+   * `seekAdmission` calls it before each round. Resolves to the peers that must confirm this node, or to null if the
+   * node depends on a change of members instead.
+   */
+  async #prepareRound(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round> {
     const { identity } = this.#options;
     const { state } = identity;
-    const view = await this.#look();
+    const view = await this.#pollCluster();
+
+    // No member has answered. An intact founder goes on, because all founders may be new. Any other node has to wait.
     if (view === null) {
       if (!needsListing(state) && !identity.isDamaged) return { peers: founders, instanceId: null };
       this.#logOnce("info", "waiting for a member of the cluster to answer");
       return null;
     }
+
     const { newest, reports, listed } = view;
     const self = this.#self;
-    // A list's generation counts the changes of members, so 0 is the founders' list.
-    const isChanged = newest.generation > 0;
+    const membersHaveChanged = newest.generation > 0;
+    // Whether the newest list has this node's id, and does not name another incarnation for it.
     const mayBeListed = listed !== undefined && mayBe(listed, self);
+
+    // A new founder goes on to be confirmed if the cluster has a place for it, and stops otherwise.
     if (state.name === "founding") return mayBeListed ? this.#roundOf(view, founders) : this.#giveUp(view, tryPersist);
-    if (isChanged && namesExactly(newest, self)) {
+
+    // A change of members has added this incarnation.
+    if (membersHaveChanged && namesExactly(newest, self)) {
       await this.#enter(view, tryPersist);
       return null;
     }
+
+    // A node with damaged files gives up its old incarnation only once a majority that has its data has answered.
     if (identity.isDamaged) {
-      if (!this.#hasMajority(view) || !(await tryPersist(() => identity.beginRepair()))) return null;
+      if (!this.#checkMajority(view) || !(await tryPersist(() => identity.beginRepair()))) return null;
       this.#hasFoundCluster = true;
     }
-    const canChange = isChanged || reports.some(({ clusterVersion }) => supports(clusterVersion, "memberChanges"));
+
+    // A founder that has lost its data goes to the other founders, unless a change of members is to replace it.
+    const membersCanChange =
+      membersHaveChanged || reports.some(({ clusterVersion }) => supports(clusterVersion, "memberChanges"));
     // `known` is the incarnation that a peer has recorded for this node's id.
-    const hasLost = reports.some(({ known }) => known !== null && known !== self.incarnation);
-    const needsChange = canChange && hasLost && !this.#isHalfConfirmed(view);
-    // `replacing` is a founder that has lost its data. The other founders may accept it without a change of members.
+    const hasLostData = reports.some(({ known }) => known !== null && known !== self.incarnation);
+    const needsChange = membersCanChange && hasLostData && !this.#isPartlyAccepted(view);
     if (state.name === "replacing" && mayBeListed && !needsChange) {
-      if (hasLost) this.#logOnce("warn", REPLACING);
+      if (hasLostData) this.#logOnce("warn", REPLACING);
       return this.#roundOf(view, founders);
     }
-    if (state.name !== "waiting" && listed !== undefined && canChange) {
+
+    // Only a change of members is left. A member that replaces its data requests it. Otherwise the operator must.
+    if (state.name !== "waiting" && listed !== undefined && membersCanChange) {
       await this.#requestReplacement(view);
     } else {
       this.#logCommand(view);
@@ -198,11 +239,12 @@ export class Joining {
   }
 
   /**
-   * Whether the founders' round must be finished, although the cluster version has risen since it began. In that round
-   * the other founders confirm this node, which needs no change of members. A leader that has recorded this incarnation
-   * takes this node for the member already, and would answer a request to replace it by changing nothing.
+   * Whether the other founders have begun to accept this node's new incarnation, and so must finish. That happens if
+   * the node began at cluster version 1, where the members cannot change, and the version rose when only some founders
+   * had recorded the incarnation. If a leader is among those, it takes this node for the member already, and would
+   * answer a request to replace it by changing nothing.
    */
-  #isHalfConfirmed({ newest, reports, silent }: View): boolean {
+  #isPartlyAccepted({ newest, reports, silent }: View): boolean {
     const isUnchanged = newest.generation === 0 && reports.every(({ desired }) => (desired?.generation ?? 0) === 0);
     const isKnown = reports.some(({ isLeading, known }) => isLeading === true && known === this.#self.incarnation);
     return isUnchanged && isKnown && silent === 0;
@@ -212,11 +254,11 @@ export class Joining {
    * Asks every node that this one has heard of for its standing. Resolves to null if no member of the intended cluster
    * answers.
    */
-  async #look(): Promise<View | null> {
+  async #pollCluster(): Promise<View | null> {
     const { identity, config, peers } = this.#options;
     const { reports: all, silent } = await askContacts(peers);
     const reports = reportsOfIntended(all, config, identity.clusterIdentity);
-    this.#expected = reports.find(({ clusterIdentity }) => clusterIdentity)?.clusterIdentity ?? null;
+    this.#clusterToJoin = reports.find(({ clusterIdentity }) => clusterIdentity)?.clusterIdentity ?? null;
     const newest = newestOf(reports.flatMap(({ lists }) => lists));
     const source = reports.find(({ lists }) => lists.includes(newest));
     if (source === undefined) return null;
@@ -241,18 +283,22 @@ export class Joining {
   /** Makes this node the member that the newest list names. */
   async #enter({ reports, newest, source }: View, tryPersist: Persist): Promise<void> {
     const { identity, logger } = this.#options;
-    // A founder that is being removed has no incarnation in the lists, and this node will need its vote at once.
+    // Record the incarnations of the founders that the list names only by id, such as a founder that is being removed.
+    // Such a founder still votes, and this node can send it no message without knowing its incarnation.
     for (const { node, hasJoined, incarnation } of reports) {
       const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
-      if (isUnknown && incarnation !== "") await tryPersist(() => identity.meet(node.id, incarnation, false));
+      if (isUnknown && incarnation !== "")
+        await tryPersist(() => identity.meet(node.id, incarnation, /* replace */ false));
     }
+
     const { generation } = newest;
     const clusterVersion = Math.max(identity.clusterVersion, SINCE.memberChanges);
-    const learned = { instanceId: source.instanceId, clusterIdentity: this.#expected, clusterVersion };
+    const learned = { instanceId: source.instanceId, clusterIdentity: this.#clusterToJoin, clusterVersion };
     const isAdded = await tryPersist(() => identity.advance({ type: "listed", generation }, learned));
     if (isAdded) logger.info({ generation }, "this node was added to the cluster");
   }
 
+  /** Logs the command with which an operator adds this node, or replaces the member that has its id. */
   #logCommand({ listed, source }: View): void {
     const { myid, address } = this.#options.config;
     const node = `${myid}=${addressText(address)}`;
@@ -263,8 +309,11 @@ export class Joining {
     this.#logOnce("info", `this node waits to be added; ${setup}run: ${command}`, String(change));
   }
 
-  /** Whether the voters that have answered with their data are a majority. It logs if they cannot become one. */
-  #hasMajority({ reports, newest, silent }: View): boolean {
+  /**
+   * Logs an error if all nodes have answered, and the voters that still have their data are no majority. Returns
+   * whether they are a majority.
+   */
+  #checkMajority({ reports, newest, silent }: View): boolean {
     const { config } = this.#options;
     const voters = newest.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
     const intact = voters.filter((id) => reports.some(({ node }) => node.id === id));
@@ -276,14 +325,17 @@ export class Joining {
   async #requestReplacement(view: View): Promise<void> {
     const { config, peers, clock } = this.#options;
     const { reports } = view;
-    // This call only logs an error if no majority has its data.
-    this.#hasMajority(view);
+    // Tell the operator if no majority has its data. The request is sent in either case.
+    this.#checkMajority(view);
+
+    // Send at most one request in `CHECK_MS`, and none once the desired members name this incarnation.
     const nowMs = clock.now();
     if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self))) {
       return;
     }
     this.#requestedAtMs = nowMs;
     this.#logOnce("warn", REPLACING);
+
     // The peers take turns, because one of them may be cut off from the leader.
     const { node } = reports[Math.floor(nowMs / CHECK_MS) % reports.length] as Report;
     const args = [addressText(config.address), this.#self.incarnation];
@@ -298,10 +350,11 @@ export class Joining {
 
   // ---- answering peers ----------------------------------------------------------------------------------------------
 
+  /** Handles the RPC `Standing`. A node that waits to be added also reports its capacity. */
   #answer(caller: number): Standing | Promise<Standing> {
     const { identity, measure, peers } = this.#options;
-    // A restarted node asks as soon as it listens. Its handshake comes too early, because it dials before it has loaded
-    // its data.
+    // This call shows that a restarted peer is listening again, so reconnect to it now. Its incoming connection did not
+    // show that, because a starting node dials its peers before it has loaded its data and begun to listen.
     peers.skipBackoff(caller);
     if (!mayBeAdded(identity.state)) return this.#standing(caller);
     return measure().then((capacity) => ({ ...this.#standing(caller), capacity }));
@@ -314,9 +367,9 @@ export class Joining {
     return {
       incarnation,
       instanceId,
-      clusterIdentity: identity.clusterIdentity ?? this.#expected,
+      clusterIdentity: identity.clusterIdentity ?? this.#clusterToJoin,
       address: addressText(config.address),
-      callsAt: this.#callsAt(caller),
+      callsAt: this.#addressOfMember(caller),
       isLeading: cluster.logs.some((log) => log.getState().isLeader),
       isAdmitted: takesPart(state),
       isWaiting: mayBeAdded(state),
@@ -330,7 +383,8 @@ export class Joining {
     };
   }
 
-  #callsAt(id: number): string | null {
+  /** Returns the address at which this node calls the committed member `id`, or null if there is no such member. */
+  #addressOfMember(id: number): string | null {
     const { cluster, peers } = this.#options;
     const member = cluster.logs.flatMap((log) => log.members().committed.members).find((each) => each.id === id);
     const node = member && peers.addressOf(member);
@@ -358,12 +412,14 @@ export class Joining {
       throw new InvalidArgumentError("malformed request: expected an address and an incarnation");
     }
     this.#reportReturn(id, incarnation);
+
     // A second machine with a copy of the service file must not push out a member that is running.
     const member = peers.nodes.find((each) => each.id === id);
     const standing = member && (await peers.standingOf(member));
     if (member !== undefined && typeof standing === "object" && standing.isAdmitted) {
       return `node ${id} is running with its data at ${addressText(member)}; stop it, or give this node another id`;
     }
+
     try {
       await cluster.replace(node);
       return "";
@@ -376,6 +432,10 @@ export class Joining {
   /**
    * Handles the RPC in which a peer announces the id of its data directory. If the caller's cluster has an identity,
    * the caller also sends `meant`: the incarnation that it has recorded for this node, if any.
+   *
+   * The reply has this node's incarnation, and in `known` its record of the caller. A caller that finds another
+   * incarnation there has lost its data. `known.metFresh` says that this node was new itself when it made the record,
+   * which lets the caller count it towards the majority that begins a new cluster.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
   async meet(id: number, incarnation: string, replace: boolean, meant?: string): Promise<Meeting> {
@@ -384,11 +444,14 @@ export class Joining {
     // A damaged node may have forgotten its peers. Its reply could then help empty nodes to begin a new cluster that
     // takes the place of the real one.
     if (identity.isDamaged && !this.#hasFoundCluster) throw new UnavailableError("its files are damaged");
-    // This node may be founding a new cluster on a machine that the caller's cluster has used, which the handshake
-    // cannot detect. If it recorded the caller, it would later refuse its own founder with the caller's id.
+
+    // The caller may belong to an old cluster that once used this machine, while this node is founding a new cluster.
+    // The handshake cannot detect that, because the new cluster has no identity yet. Suppose that this node recorded
+    // the old node 2's incarnation. It would then refuse the new cluster's node 2, as a node that has lost its data.
     if (identity.clusterIdentity === null && meant !== undefined && meant !== identity.incarnation) {
       throw new UnavailableError("it has another data directory than the caller knows");
     }
+
     const own = { incarnation: identity.incarnation, isRefused: wasRefused(state) };
     const reply = needsListing(state) ? { ...own, isJoining: true } : own;
     // A node that waits to be added knows nothing, and must not help to begin a cluster.
@@ -396,11 +459,14 @@ export class Joining {
       return { ...reply, known: { incarnation, metFresh: false } };
     }
     if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${config.myid}`);
+
+    // If a member list names another incarnation for the caller, the list decides. Otherwise node.json does, which
+    // records the caller if the two nodes have not met.
     const { generation, members } = newestOf(this.#lists);
-    const listed = generation > 0 ? members.find((member) => member.id === id)?.incarnation : undefined;
+    const listedIncarnation = generation > 0 ? members.find((member) => member.id === id)?.incarnation : undefined;
     const known =
-      listed && listed !== incarnation
-        ? { incarnation: listed, metFresh: false }
+      listedIncarnation && listedIncarnation !== incarnation
+        ? { incarnation: listedIncarnation, metFresh: false }
         : await identity.meet(id, incarnation, replace);
     if (known.incarnation !== incarnation) this.#reportReturn(id, incarnation);
     return { ...reply, known };

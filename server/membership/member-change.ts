@@ -103,30 +103,43 @@ const MAX_REMOVED_IDS = 100;
 export async function planChange(request: MemberRequest, survey: Survey): Promise<Target> {
   const { target } = survey;
   const members = (await membersAfter(request, survey)).toSorted((a, b) => a.id - b.id);
+  // `membersAfter` returns the same object for a member that stays as it is, so comparing by identity finds any change.
   if (members.length === target.members.length && members.every((each) => target.members.includes(each))) return target;
+
   await checkMajority(members, survey);
   const removed = [...target.removed, ...target.members.map(({ id }) => id)].filter((id) => !memberOf({ members }, id));
   return { generation: target.generation + 1, members, removed: removed.slice(-MAX_REMOVED_IDS) };
 }
 
+/** Returns the desired members after a request, in any order. */
 async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey): Promise<readonly DesiredMember[]> {
   const { members, removed } = survey.target;
   if (remove === null) return withAdded(add as NodeAddress, kind === "add", survey);
+
   const old = memberOf(survey.target, remove);
   if (old === undefined) {
-    const isDone = kind === "remove" || (add !== null && memberOf(survey.target, add.id)?.address === addressText(add));
-    if (isDone && removed.includes(remove)) return members;
+    // The request may repeat one that has succeeded. Then the node is among the removed ids, and in a replacement its
+    // successor is a member too.
+    const leavesNothingToAdd =
+      kind === "remove" || (add !== null && memberOf(survey.target, add.id)?.address === addressText(add));
+    if (leavesNothingToAdd && removed.includes(remove)) return members;
     const ids = members.map(({ id }) => id).join(", ");
     throw new MemberChangeError("NO_SUCH_MEMBER", `node ${remove} is not a member; the members are ${ids}`);
   }
+
   const others = members.filter((member) => member !== old);
   if (kind === "remove") return others;
+
+  // The request is a replacement, and `node` is the successor.
   const node = add ?? nodeOf(old);
-  if (memberOf({ members: others }, node.id)?.isVoter === false) {
+  const isExistingLearner = memberOf({ members: others }, node.id)?.isVoter === false;
+  if (isExistingLearner) {
     // A learner has the data already, so it only needs the vote.
     return withAdded(node, old.isVoter, { ...survey, target: { ...survey.target, members: others } });
   }
-  const rest = node.id === old.id ? await withVacated(node, others, survey) : others;
+
+  // A member that keeps its id may be moving to an address that another member has just left.
+  const rest = node.id === old.id ? await withAddressFreed(node, others, survey) : others;
   checkIsFree(node, rest);
   const next = await admit(node, old.isVoter, survey);
   const isSame = next.id === old.id && next.address === old.address && next.incarnation === old.incarnation;
@@ -134,11 +147,13 @@ async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey
 }
 
 /**
- * If the member that is logged at the address of `node` now answers elsewhere, returns `members` with its new address,
- * and so on along the chain. Members that have swapped addresses must move in one change, because no two may share an
- * address.
+ * Frees the address of `node`. If `members` has another member at that address, and that member now answers elsewhere,
+ * the result gives it its new address. That address may have to be freed in turn, so the function recurses.
+ *
+ * For example, nodes 1 and 2 have swapped addresses. A request to move node 1 must move node 2 in the same change,
+ * because no two members may share an address.
  */
-async function withVacated(
+async function withAddressFreed(
   node: NodeAddress,
   members: readonly DesiredMember[],
   survey: Survey,
@@ -147,25 +162,31 @@ async function withVacated(
   const found = holder && survey.locate?.(holder);
   if (holder === undefined || found === undefined || addressText(found) === holder.address) return members;
   const probe = await survey.probe(found);
-  if ("trouble" in probe || !isServer(holder, probe)) return members;
+  if ("trouble" in probe || !holdsDataOf(holder, probe)) return members;
+
   const others = members.filter((member) => member !== holder);
-  const rest = await withVacated(found, others, survey);
+  const rest = await withAddressFreed(found, others, survey);
   checkIsFree(found, rest);
   return [...rest, { ...holder, address: addressText(found) }];
 }
 
+/** Returns the desired members with `node` in the given role. It may be new, a learner to promote, or there already. */
 async function withAdded(node: NodeAddress, isVoter: boolean, survey: Survey): Promise<readonly DesiredMember[]> {
   const { members } = survey.target;
   const known = memberOf({ members }, node.id);
-  const isKnown = known?.address === addressText(node) && (isVoter || !known.isVoter);
-  if (!isKnown) checkIsFree(node, members);
+  // An existing member may be added again at its own address, in the same role or to be promoted. A voter cannot be
+  // demoted this way. In all other cases, the id and the address must be unused.
+  const isRepeatOrPromotion = known?.address === addressText(node) && (isVoter || !known.isVoter);
+  if (!isRepeatOrPromotion) checkIsFree(node, members);
   if (known?.isVoter !== isVoter && members.filter((member) => member.isVoter === isVoter).length >= MAX_MEMBERS) {
     const what = `a cluster has at most ${MAX_MEMBERS} ${isVoter ? "voters" : "learners"}`;
     throw new MemberChangeError("TOO_MANY_MEMBERS", `${what}; remove or replace one`);
   }
+
   if (known === undefined) return [...members, await admit(node, isVoter, survey)];
+
   const probe = await survey.probe(node);
-  if ("status" in probe && !isServer(known, probe)) {
+  if ("status" in probe && !holdsDataOf(known, probe)) {
     const what = `node ${node.id} is a member already, with other data than it has now`;
     throw new MemberChangeError("MEMBER_EXISTS", `${what}; run "kvraft member replace ${node.id}"`);
   }
@@ -183,35 +204,44 @@ function checkIsFree(node: NodeAddress, members: readonly Member[]): void {
 async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promise<DesiredMember> {
   const { id } = node;
   const address = addressText(node);
-  const start = startCommandOf(node, survey);
-  // The address may be a typing mistake, and the node there another cluster's only copy of its data.
-  const anew = `if a cluster still has it as a member, remove it there first; then stop it, and start it on an empty data directory: ${startCommandOf(node, survey, true)}`;
+
+  // Two pieces of advice for the errors below: how to start an empty node, and how to start over with a node that has
+  // data. The second deletes nothing, because the address may be a typing mistake, and the node there may hold another
+  // cluster's only copy of its data.
+  const howToStart = startCommandOf(node, survey);
+  const howToStartOver = `if a cluster still has it as a member, remove it there first; then stop it, and start it on an empty data directory: ${startCommandOf(node, survey, /* hasData */ true)}`;
+
   const probe = await survey.probeNew(node);
   if ("trouble" in probe && probe.isStranger) {
     const names = `${calledIdentityIn(probe.trouble) ?? "unknown"}, and this is ${survey.own.clusterIdentity}`;
     const what = `node ${id} at ${address} has the data of another cluster (${names})`;
-    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${anew}`);
+    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${howToStartOver}`);
   }
   if ("trouble" in probe) {
     const what = `the leader cannot use ${address} as node ${id}: ${probe.trouble}`;
-    const advice = `If the node is still starting, try again. Otherwise check the address, and start it: ${start}`;
+    const advice = `If the node is still starting, try again. Otherwise check the address, and start it: ${howToStart}`;
     throw new MemberChangeError("NODE_UNREACHABLE", `${what}. ${advice}`);
   }
+
   const { clusterIdentity: ours } = survey.own;
   if (probe.clusterIdentity && ours && probe.clusterIdentity !== ours) {
     const what = `node ${id} at ${address} was told to join cluster ${probe.clusterIdentity}, and this is cluster ${ours}`;
-    throw new MemberChangeError("NODE_MISMATCH", `${what}; add it there, or start it again: ${start}`);
+    throw new MemberChangeError("NODE_MISMATCH", `${what}; add it there, or start it again: ${howToStart}`);
   }
   const mismatch = mismatchOf(probe.status, survey.own);
   if (mismatch !== null) throw new MemberChangeError("NODE_MISMATCH", `node ${id} at ${address} ${mismatch}`);
+
   // A node with data is accepted if it is a known member: one that has moved, or whose unfinished removal is undone.
-  const known = [...survey.target.members, ...survey.present].find((each) => each.id === id && isServer(each, probe));
+  const known = [...survey.target.members, ...survey.present].find(
+    (each) => each.id === id && holdsDataOf(each, probe),
+  );
   const { incarnation } = probe;
   if (known !== undefined) return { ...known, incarnation, address, isVoter };
   if (!probe.isWaiting) {
     const what = `node ${id} at ${address} has data, or was started without --join`;
-    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${anew}`);
+    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${howToStartOver}`);
   }
+
   const { capacity, status } = probe;
   const shortage = capacity && shortageOf({ capacity, status }, { memory: survey.memory, status: survey.own });
   if (shortage) throw new MemberChangeError("NODE_TOO_SMALL", `node ${id} at ${address} ${shortage}`);
@@ -227,6 +257,7 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
     return `${what}; upgrade it, and remove maxClusterVersion if it is set`;
   }
   if (theirs.persistent !== ours.persistent) return `needs enableDataPersistence ${ours.persistent}, like the leader`;
+
   const [has, needs] = [theirs, ours].map(({ groups }) =>
     Object.entries(groups)
       .map(([name, { kind }]) => (kind === "kv" ? name : `${name} (state machine)`))
@@ -244,14 +275,17 @@ function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
 }
 
 /**
- * Refuses a change unless a majority of the new voters is alive. That must also hold without the successors: a node
- * that takes over a voter's id with a new data directory is a learner at first.
+ * Refuses a change unless a majority of the voters is alive, both at its end and halfway through it.
+ *
+ * The two differ if a successor, a node with a new data directory, takes over a voter's id. The old voter must leave
+ * first, and the successor begins as a learner. So for a while the voters are the new ones without the successors.
  */
 async function checkMajority(members: readonly DesiredMember[], survey: Survey): Promise<void> {
   const voters = members.filter(({ isVoter }) => isVoter);
   const problems = new Map(await Promise.all(voters.map(async (v) => [v, await problemOf(v, survey)] as const)));
   const isSuccessor = ({ id, incarnation, hasJoined }: DesiredMember): boolean =>
     hasJoined === true && survey.present.some((old) => old.id === id && old.isVoter && old.incarnation !== incarnation);
+
   for (const stage of [voters, voters.filter((voter) => !isSuccessor(voter))]) {
     const dead = stage.flatMap((voter) => problems.get(voter) ?? []);
     const living = stage.length - dead.length;
@@ -268,10 +302,11 @@ async function checkMajority(members: readonly DesiredMember[], survey: Survey):
   }
 }
 
+/** Resolves to the reason why a member does not count as alive, or to null if it does. */
 async function problemOf(member: DesiredMember, survey: Survey): Promise<string | null> {
   const probe = member.address === "" ? { trouble: "its address is unknown" } : await survey.probe(nodeOf(member));
   if ("trouble" in probe) return `node ${member.id} (${probe.trouble})`;
-  if (!isServer(member, probe)) return `node ${member.id} (it has lost its data)`;
+  if (!holdsDataOf(member, probe)) return `node ${member.id} (it has lost its data)`;
   const isWell = Object.values(allGroups(probe.status)).every(({ failure }) => failure === null);
   return isWell && !probe.status.isClosing ? null : `node ${member.id} (it has stopped)`;
 }
@@ -280,7 +315,7 @@ async function problemOf(member: DesiredMember, survey: Survey): Promise<string 
  * Whether the node that answered holds the data of `member`. If the incarnation of a founder (one of the cluster's
  * first members) is unknown, any node that is not waiting to be added counts as that founder.
  */
-function isServer({ incarnation, hasJoined }: DesiredMember, probe: Probe): boolean {
+function holdsDataOf({ incarnation, hasJoined }: DesiredMember, probe: Probe): boolean {
   return incarnation === "" && hasJoined !== true ? !probe.isWaiting : incarnation === probe.incarnation;
 }
 

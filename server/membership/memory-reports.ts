@@ -1,5 +1,8 @@
 // Keeps the size limits of a key/value group in step with the memory of its members. While a node leads such a group,
-// it polls its peers for their memory, and logs the limits that shared-limits.ts derives from the replies.
+// it polls its peers for their memory, and commits to the group's log the limits that shared-limits.ts derives from the
+// replies. On a node without a disk, the same periodic poll also warns if a store is about to outgrow the memory.
+//
+// `NodeShardServer` is the class of every key/value group's server on a node, whether or not the store is sharded.
 
 import { Internal } from "../../runtime/index.js";
 import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
@@ -23,6 +26,7 @@ export class MemoryReports {
    */
   readonly #led = new Map<NodeShardServer, Map<number, MemoryReport>>();
   readonly #inBackground: SingleFlight<number | NodeShardServer>;
+  /** Warns if a store without a disk is too large for the memory. It is undefined if that cannot happen. */
   readonly #checkMemory: MemoryCheck | undefined;
 
   /** Takes over the limits of the node's key/value groups. Returns null if the runtime does not know its memory. */
@@ -38,6 +42,7 @@ export class MemoryReports {
     this.#checkMemory = disklessMemoryCheck(config, runtime, config.maxMemoryBytes, (text) => logger.warn({}, text));
     for (const { kv } of parts.groups.values()) {
       if (kv === null) continue;
+      // The proposer writes a leader's entries. It asks `limitPolicy` which limits to put into force.
       kv[HANDLERS].proposer.limitPolicy = () => this.#limitsOf(kv);
       kv.raft.onStateChange(() => this.#onStateChange(kv));
       this.#onStateChange(kv);
@@ -47,8 +52,10 @@ export class MemoryReports {
   poll(): void {
     for (const { kv } of this.#parts.groups.values()) if (kv !== null) this.#checkMemory?.(kv.status().bytes);
     this.#askPeers();
+
     // A peer's report triggers an update, but a sole voter may have no peer. It must update too, because the default
-    // limits in its log may date from former members, or from a run with another heap size.
+    // limits in its log may date from former members, or from a run with another heap size. Only the default
+    // limits have `heapBytes`.
     for (const server of this.#led.keys()) {
       if (server.raft.status().members.length === 1 && server.limits.heapBytes !== undefined) this.#update(server);
     }
@@ -95,8 +102,10 @@ export class MemoryReports {
       logged: server.limits[Internal.basis],
       lists: [committed, latest],
       store,
+      // `maxMemoryBytes` states this node's own memory, so it must not override the memory that a member has reported.
       limitsOn: (node) => stateLimitsOf({ ...config, maxMemoryBytes: undefined }, node),
     });
+    // Long text values take more memory than the store's size counts for them, so lower the limit by that fraction.
     return withRoomForUncounted(limits, store);
   }
 }

@@ -8,8 +8,9 @@
 // later leader knows the memory of a voter that it has never heard from, even after a restart of all nodes. Learners
 // report too, so that they count from their promotion on.
 //
-// A store that is too large for a majority when the cluster version rises to 4 keeps its old limit. The new limit
-// applies once the store is within 80 % of it, or once a majority has as much memory as the largest voter.
+// Before cluster version 4, the leader's memory alone set the limits. A store that is too large for a majority at the
+// upgrade keeps that old limit, because the new one would stop its writes. The new limit applies once the store is
+// within 80 % of it, or once a majority has as much memory as the largest voter.
 
 import type { MemberList } from "../../consensus/index.js";
 import { Internal } from "../../runtime/index.js";
@@ -32,7 +33,15 @@ export interface LimitFacts {
 }
 
 /** The limits of one node, or the lowest of several. */
-type Room = Record<"stateBytes" | "heapBytes" | "historyBytes", number>;
+interface Room {
+  /** The limit on all keys and values together, which follows from the memory of the process. */
+  readonly stateBytes: number;
+  /** The limit on the part of them that lies on V8's heap: the keys and the small values. */
+  readonly heapBytes: number;
+  /** The limit on the retained history of changes. */
+  readonly historyBytes: number;
+}
+
 /** A node with its limits. */
 type Holder = Room & { readonly id: number };
 
@@ -63,6 +72,8 @@ export function sharedLimits(facts: LimitFacts): StateLimits {
   const keepsOldLimit = needsOldLimit(facts, electorates);
   const holders = keepsOldLimit ? [leader] : holdersUnder(leader, electorates);
   const { stateBytes, heapBytes, historyBytes } = lowestOf(holders);
+
+  // The status shows which node's heap sets `heapBytes`, and which node's memory sets `stateBytes`.
   const heapNode = (holders.find((each) => each.heapBytes === heapBytes) ?? leader).id;
   const memoryNode = (holders.find((each) => each.stateBytes === stateBytes) ?? leader).id;
   const basis = { reports, keepsOldLimit, heapNode, memoryNode };
@@ -91,11 +102,13 @@ function lastReports({ leader, heard, logged, lists }: LimitFacts): MemoryReport
  * A voter that has never reported is left out.
  */
 function holdersUnder(leader: Holder, electorates: readonly Electorate[]): Holder[] {
-  // An unknown limit is Infinity, and two of them must not give NaN.
+  // A voter has two limits, so ranking needs one figure. Each limit is taken as a fraction of the leader's, which makes
+  // them comparable, and the lower fraction counts. An unknown limit is Infinity, and two of them must not give NaN.
   const ratio = (limit: number, ofLeader: number): number => (ofLeader === Infinity ? Infinity : limit / ofLeader);
   const fit = ({ stateBytes, heapBytes }: Room): number =>
     Math.min(ratio(stateBytes, leader.stateBytes), ratio(heapBytes, leader.heapBytes));
   const bestFirst = (a: Room, b: Room): number => fit(b) - fit(a) || b.historyBytes - a.historyBytes;
+
   const majorities = electorates.flatMap(({ known, size }) =>
     known.toSorted(bestFirst).slice(0, Math.floor(size / 2) + 1),
   );
@@ -114,13 +127,18 @@ function lowestOf(rooms: readonly Room[]): Room {
  */
 function needsOldLimit({ logged, store }: LimitFacts, electorates: readonly Electorate[]): boolean {
   if (logged?.keepsOldLimit === false) return false;
+
+  // There is no logged basis yet at the upgrade itself.
   const threshold = logged === undefined ? 1 : NEARLY_FULL;
   const fullnessIn = (room: Room): number => Math.max(store.bytes / room.stateBytes, store.heapBytes / room.heapBytes);
   // A voter that has not reported may have more memory than all the others.
   const mayHaveLarger = electorates.some(({ known, size }) => known.length < size);
   const voters = electorates.flatMap(({ known }) => known);
-  return voters.some((leader) => {
-    const shared = fullnessIn(lowestOf(holdersUnder(leader, electorates)));
-    return shared > threshold && (mayHaveLarger || shared > fullnessIn(leader));
+
+  // The shared limits depend on which voter leads, so try each voter as the leader. The old limit is needed if the
+  // store is too full under the shared limits, and the old rule would give that leader more room.
+  return voters.some((possibleLeader) => {
+    const sharedFullness = fullnessIn(lowestOf(holdersUnder(possibleLeader, electorates)));
+    return sharedFullness > threshold && (mayHaveLarger || sharedFullness > fullnessIn(possibleLeader));
   });
 }

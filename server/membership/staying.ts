@@ -3,8 +3,8 @@
 //
 // A removed node never gets the entry that removes it, so a member asks the other nodes whenever it gets no RPC from a
 // leader. Each answers with its `Standing` (../protocol/standing.ts); a `Report` adds who has answered. An address may
-// lead to another cluster by now, so the node trusts only reports from its own cluster, except in `#checkLoss` and
-// `#checkConfigured`.
+// lead to another cluster by now, so the node trusts only reports from its own cluster, except in `#checkIfWiped` and
+// `#checkRivalOfRestored`.
 //
 // For example, node 3 is removed while it is down. It restarts with a log that still lists it. After a second without a
 // leader's message it asks its peers, finds a newer member list that lacks it, and stops with REMOVED. If that list has
@@ -64,30 +64,47 @@ export class Staying {
   async watch(signal: AbortSignal, tryPersist: Persist): Promise<void> {
     const { identity, admission, cluster, clock, config } = this.#options;
     while (!signal.aborted) {
-      const { fromLeaders, rejected } = admission;
+      // The admission filter counts the messages from leaders, and the messages that it drops. Comparing the counts
+      // after the sleep shows what has arrived meanwhile.
+      const { fromLeaders: fromLeadersBefore, rejected: rejectedBefore } = admission;
       await clock.sleep(CHECK_MS, signal);
+
       const version = cluster.version();
       if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
-      const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
+
+      // Step 1: collect the signs that this node may have been removed.
+      const hearsNoLeader =
+        admission.fromLeaders === fromLeadersBefore && !cluster.logs.some((log) => log.getState().isLeader);
       // One group may drop this node while it still leads or follows another.
-      const mayChange = supports(cluster.reachedVersion(), "memberChanges");
-      const isLeftOut = mayChange && cluster.logs.some((log) => log.leaderHint() === null);
-      const unmet = this.#unmet();
+      const membersCanChange = supports(cluster.reachedVersion(), "memberChanges");
+      const mayBeDropped = membersCanChange && cluster.logs.some((log) => log.leaderHint() === null);
+      const unmetFounders = this.#unmetFounders();
+
+      // Step 2: stop if another cluster claims this node, and handle a change of this node's own address.
       await this.#checkStrangers();
-      await this.#checkConfigured(signal);
+      await this.#checkRivalOfRestored(signal);
       if (signal.aborted) return;
       await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);
-      // This node was added, but some group's log does not have that change yet.
+
+      // Step 3: ask the peers, but only if there is a reason: a sign from step 1, a list that lags, a dropped message,
+      // or a member that may have moved. A list lags if this node was added, and a group's log lacks that change so
+      // far.
       const lacksLists = this.#lists.some(({ generation }) => generation < (addedAt(identity.state) ?? 0));
-      // The peers are asked only if there is a sign of trouble.
-      const isCalm = !isIdle && !isLeftOut && !lacksLists && admission.rejected === rejected && unmet.length === 0;
+      const isCalm =
+        !hearsNoLeader &&
+        !mayBeDropped &&
+        !lacksLists &&
+        admission.rejected === rejectedBefore &&
+        unmetFounders.length === 0;
       if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;
       const { reports } = await askContacts(this.#options.peers);
       if (signal.aborted) return;
-      for (const report of reports) this.#checkLoss(report);
+
+      // Step 4: act on the reports. Only the first check uses those of other clusters.
+      for (const report of reports) this.#checkIfWiped(report);
       const own = reports.filter((report) => this.#isOwn(report));
-      // A Paxos node that joins must fetch its first entries from the leader. Its own member lists lack the leader's
-      // address so far, so it uses the peers' lists.
+      // If the consensus engine is Paxos and not Raft, a node that joins must fetch its first entries from the leader.
+      // Its own member lists lack the leader's address so far, so it uses the peers' lists.
       const reported = lacksLists ? own.flatMap(({ lists }) => lists) : [];
       this.#moves.follow([...this.#lists, ...reported], cluster.desired(), own);
       for (const report of own) {
@@ -95,8 +112,12 @@ export class Staying {
         this.#checkRemoval(report);
         if (report.desired !== null && this.#knows(report)) cluster.hear(report.desired);
         await this.#resignIfUnwanted(report);
+
+        // Record an unmet founder's incarnation. A reporter that `hasJoined` is not the founder, but its successor.
         const { node, hasJoined, incarnation } = report;
-        if (unmet.includes(node.id) && !hasJoined) await tryPersist(() => identity.meet(node.id, incarnation, false));
+        if (unmetFounders.includes(node.id) && !hasJoined) {
+          await tryPersist(() => identity.meet(node.id, incarnation, /* replace */ false));
+        }
       }
     }
   }
@@ -120,10 +141,12 @@ export class Staying {
   }
 
   /**
-   * Returns the founders (the cluster's first members) whose incarnation neither this node has recorded nor some
-   * group's list names. A list lacks it if that founder started only after the members had changed, or is leaving.
+   * Returns the founders (the cluster's first members) whose incarnation this node has yet to learn: some group's list
+   * names them only by id, and this node has not recorded their incarnation either. A list lacks the incarnation of a
+   * founder that started only after the members had changed, or that is leaving. The result is empty if this node is a
+   * founder itself.
    */
-  #unmet(): number[] {
+  #unmetFounders(): number[] {
     const { identity } = this.#options;
     if (addedAt(identity.state) === null) return [];
     const changed = this.#lists.flatMap(({ generation, members }) => (generation > 0 ? members : []));
@@ -146,6 +169,7 @@ export class Staying {
     const ours = identity.clusterIdentity;
     const theirs = report.clusterIdentity ?? null;
     if (ours !== null && theirs !== null) return ours === theirs;
+    // At least one identity is null here, so they are equal only if neither side has one.
     return this.#knows(report) || (ours === theirs && config.nodes.some(({ id }) => id === report.node.id));
   }
 
@@ -181,26 +205,38 @@ export class Staying {
    */
   get #mayBeWiped(): boolean {
     const { identity } = this.#options;
+    // Only a cluster that was restored from a backup has an instance id, and its nodes did not begin with empty disks.
     return addedAt(identity.state) === null && identity.instanceId === null && newestOf(this.#lists).generation === 0;
   }
 
   /**
    * Stops a node that lost its data and then founded a new cluster, while its old cluster still calls it as a member.
    * It knows none of those callers, and would otherwise serve forever. So this check trusts another cluster's report.
-   * An intact single node gets the same calls if empty nodes that list it have founded a cluster, so the error for a
-   * single node names both cases.
+   *
+   * A single node can get the same calls with its data intact: an operator has started empty nodes whose settings list
+   * it, and they have founded a cluster of their own. The node cannot tell the two cases apart, so its error names
+   * both.
    * @throws DataLostError
    */
-  #checkLoss(report: Report): void {
+  #checkIfWiped(report: Report): void {
     const { identity, config } = this.#options;
     if (!this.#mayBeWiped) return;
     const isAlone = identity.founders.length === 1;
-    // `callsAt` is the address at which the reporter calls the member with this node's id.
+
+    // There are two kinds of evidence:
+    //
+    // - The reporter has another cluster identity, and calls this node's address (`callsAt`) as one of its members. A
+    //   single node believes that only from a leader, and any other node only from a fellow founder.
+    // - The identities do not tell. Then the reporter must be unknown to this node, and its lists must have another
+    //   incarnation with this node's id and address. As a founder, this node was added in generation 0, and it has seen
+    //   no later generation.
     const isCalledAsMember =
       report.clusterIdentity && report.clusterIdentity !== identity.clusterIdentity
         ? report.callsAt === addressText(config.address) &&
           (isAlone ? report.isLeading === true : this.#isFellowFounder(report))
-        : !this.#knows(report) && provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
+        : !this.#knows(report) &&
+          provesRemoval(report, this.#self, /* addedAt */ 0, /* seen */ 0) &&
+          this.#hasSuccessorHere(report);
     if (isCalledAsMember) throw displace(identity, report.node.id, this.#flagsToReach(report), isAlone);
   }
 
@@ -218,19 +254,21 @@ export class Staying {
   }
 
   /**
-   * Stops a single restored node if the others in its `nodes` setting have founded an empty cluster that lists it. It
-   * must poll them, because it refuses their calls before they authenticate. A cluster from before the restore does not
-   * stop it.
+   * Stops a node that was restored from a backup as a cluster by itself, if the other nodes in its `nodes` setting have
+   * founded an empty cluster that lists this node. This node must poll those nodes, because it refuses their calls
+   * before they authenticate. The original cluster, from which the backup was taken, does not count as such a rival.
    * @throws DataLostError
    */
-  async #checkConfigured(signal: AbortSignal): Promise<void> {
+  async #checkRivalOfRestored(signal: AbortSignal): Promise<void> {
     const { identity, config, peers } = this.#options;
     const isAlone = identity.founders.length === 1 && addedAt(identity.state) === null;
     if (identity.instanceId === null || !isAlone || newestOf(this.#lists).generation > RESTORED_GENERATION) return;
+
     const others = config.nodes.filter(({ id }) => id !== this.#self.id);
     const standings = await Promise.all(others.map((node) => peers.standingOfStranger(node, signal)));
     const rival = others.find((_, i) => this.#leadsNewCluster(standings[i] ?? null));
-    if (rival !== undefined && !signal.aborted) throw displace(identity, rival.id, [], true);
+    if (rival !== undefined && !signal.aborted)
+      throw displace(identity, rival.id, /* flags */ [], /* beganAlone */ true);
   }
 
   /** Whether the reporter leads another cluster, which counts this node as a founder but has never met it. */
@@ -242,14 +280,14 @@ export class Staying {
     return instanceId === null && known === null && lists.every(({ generation }) => generation === 0);
   }
 
-  /** Asks the nodes of other clusters why they have called. @throws as `#checkLoss` */
+  /** Asks the nodes of other clusters why they have called. @throws as `#checkIfWiped` */
   async #checkStrangers(): Promise<void> {
     const { peers } = this.#options;
     const strangers = peers.takeStrangers();
     if (!this.#mayBeWiped) return;
     for (const node of strangers) {
       const standing = await peers.standingOfStranger(node);
-      if (standing !== null) this.#checkLoss({ ...standing, node });
+      if (standing !== null) this.#checkIfWiped({ ...standing, node });
     }
   }
 }

@@ -1,6 +1,12 @@
-// A node's part in changing the members. The system group stores the target, which is the list of desired members. Its
-// leader checks an operator's request (member-change.ts), and logs the new target. In every group that this node leads,
-// a reconciler then adds, promotes and removes members until they match the target.
+// A node's duties around the system group: the internal consensus group that stores the cluster's users, members and
+// identity. Its name is the constant `USERS_GROUP`.
+//
+// The main duty is changing the members. The system group stores the target, also called the desired members. Its
+// leader checks an operator's request (member-change.ts), and commits the new target. In every group that this node
+// leads, a reconciler then adds, promotes and removes members until they match the target. A target's generation counts
+// the changes of members.
+//
+// Two more duties arise once in a cluster's life: committing the cluster's identity, and after a restore its addresses.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
 import { getOrMake, ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
@@ -37,6 +43,7 @@ const STARTUP_MS = 2500;
 const RETRY_MS = 100;
 const SILENT: NoProbe = { trouble: "it does not answer" };
 
+/** Performs a node's duties around the system group. */
 export class System {
   readonly starts: GroupStarts;
   readonly announcements: Announcements;
@@ -48,8 +55,8 @@ export class System {
    */
   readonly #storing = new Map<string, Promise<boolean>>();
   #reconcilers: Reconciler[] = [];
-  /** The newest target that a peer has reported. A target's `generation` counts the changes of members. */
-  #heard: DesiredMembers | null = null;
+  /** The newest target that a peer has reported. It may be ahead of the one that this node has applied. */
+  #reportedTarget: DesiredMembers | null = null;
 
   constructor(parts: StartParts & AnnouncementParts, state: SystemState) {
     this.#parts = parts;
@@ -68,20 +75,23 @@ export class System {
    * learn them only from its peers.
    */
   hear(desired: DesiredMembers): void {
-    if (desired.generation <= (this.#newest()?.generation ?? 0)) return;
-    this.#heard = desired;
+    if (desired.generation <= (this.#newestTarget()?.generation ?? 0)) return;
+    this.#reportedTarget = desired;
     for (const reconciler of this.#reconcilers) reconciler.wake();
   }
 
-  #newest(): DesiredMembers | null {
+  /** Returns the newer of two targets: the one that this node has applied, and the one that a peer has reported. */
+  #newestTarget(): DesiredMembers | null {
     const applied = this.desired();
-    return (this.#heard?.generation ?? 0) > (applied?.generation ?? 0) ? this.#heard : applied;
+    return (this.#reportedTarget?.generation ?? 0) > (applied?.generation ?? 0) ? this.#reportedTarget : applied;
   }
 
   /** Whether a group still differs from the desired members. */
   isChanging({ raft }: Group): boolean {
     const { committed, isChanging } = raft.members();
     const target = this.desired();
+    // A group may be ahead of this node's replica of the system group. It then differs from an outdated target, which
+    // does not count.
     return (
       isChanging || (target !== null && target.generation >= committed.generation && !hasReached(committed, target))
     );
@@ -94,22 +104,24 @@ export class System {
     const electionTimeoutMs = config.electionTimeout;
     const promotions = new Promotions(this.#parts, () => this.starts.begun.map(({ name }) => name));
     const mayPromote = (id: number): boolean => {
-      const address = this.#newest()?.members.find((member) => member.id === id)?.address ?? "";
+      const address = this.#newestTarget()?.members.find((member) => member.id === id)?.address ?? "";
       // Call both without short-circuiting, so that their background RPCs run in parallel.
       return [promotions.allows(id), this.announcements.allows(id, address)].every(Boolean);
     };
-    const mayRemove = (): boolean => this.announcements.allowsRemoval(this.#newest());
+    const mayRemove = (): boolean => this.announcements.allowsRemoval(this.#newestTarget());
+
+    // A reconciler needs no check of its group's version. A target exists only from cluster version 2 on, so if there
+    // is one, every node understands the log entries that change members.
     this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
-      // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version
-      // is.
-      const desired = (): DesiredMembers | null => this.#newest();
+      const desired = (): DesiredMembers | null => this.#newestTarget();
       const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
       const onError = reportTo({ logger, group }, "a change of members failed; retrying", signal);
       return new Reconciler({ log, clock, desired, electionTimeoutMs, mayPromote, mayRemove, onStep, onError });
     });
     onAbort(signal, () => this.#reconcilers.splice(0).forEach((reconciler) => reconciler.stop()));
+
     this.starts.update();
-    // Wake them from a timer, because the target changes while a log entry is being applied.
+    // Wake the reconcilers from a timer, because the target changes while a log entry is being applied.
     this.#state.onTarget = () => {
       clock.setTimeout(() => {
         this.starts.update();
@@ -118,8 +130,11 @@ export class System {
     };
   }
 
+  // ---- duties that arise once ---------------------------------------------------------------------------------------
+
   /**
-   * Gives the cluster its identity, a random id; see naming.ts. A cluster without persistence has nowhere to keep one.
+   * Names the cluster: commits its identity, a random id, and resolves once node.json has it; see
+   * ../identity/naming.ts. A cluster without persistence has nowhere to keep one.
    */
   async name(signal: AbortSignal): Promise<void> {
     const { clients, groups, identity, logger, runtime } = this.#parts;
@@ -138,44 +153,51 @@ export class System {
   }
 
   /**
-   * Makes a restored cluster log the addresses of its nodes, as its first change of members. Until then they are only
-   * in node.json, where a node that joins later does not see them. Resolves once any target is stored. @throws the
-   * signal's reason
+   * Commits the addresses of a restored cluster's nodes to the system group's log, as the first change of members.
+   * Until then they are only in node.json, where a node that joins later does not see them. Resolves once any target is
+   * stored.
+   * @throws the signal's reason
    */
   async logRestoredMembers(signal: AbortSignal): Promise<void> {
     const { groups, identity, runtime } = this.#parts;
     const group = groups.get(USERS_GROUP);
     if (group === undefined || identity.restoredNodes.length === 0) return;
     const attempt = async (): Promise<boolean> => {
-      const mayLog = group.raft.getState().isLeader && supports(group.service.versions.cluster, "memberChanges");
-      if (this.desired() === null && mayLog) await this.#logFounders(group, signal);
+      const mayCommit = group.raft.getState().isLeader && supports(group.service.versions.cluster, "memberChanges");
+      if (this.desired() === null && mayCommit) await this.#commitFounders(group, signal);
       return this.desired() !== null;
     };
     await poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => attempt().catch(ignoreExpected));
   }
 
   /** Stores the first target: the founders, which are the cluster's first members, with their addresses. */
-  async #logFounders(group: Group, signal: AbortSignal): Promise<void> {
+  async #commitFounders(group: Group, signal: AbortSignal): Promise<void> {
     const { clients, id, identity, logger, peers, transport } = this.#parts;
     const client = clients.clientOf(group);
     const limits = { signal };
     if ((await client.read(() => this.desired(), limits)) !== null) return;
     const founders = peers.complete(group.raft.members().committed, transport.advertised);
-    // An address may come from the old cluster's settings, or from an empty node that has called under a member's id.
-    // So it counts only if the member's data directory answers there.
+
+    // Each founder has up to two addresses: the one that the restore was given, and `member.address`, at which this
+    // node calls it now. The latter may come from the old cluster's settings, or from an empty node that has called
+    // under the member's id. So it is kept only if the member's data directory answers there. Otherwise the restore's
+    // address wins.
     const verified = async (member: Member): Promise<Member> => {
-      const given = identity.restoredNodes.find((node) => node.id === member.id)?.address;
-      if (member.id === id || given === undefined || given === member.address) return member;
+      const restoredAddress = identity.restoredNodes.find((node) => node.id === member.id)?.address;
+      if (member.id === id || restoredAddress === undefined || restoredAddress === member.address) return member;
       const answer = peers.isConnected(member.id) ? await peers.standingOf(nodeOf(member)) : null;
       const isThere = typeof answer !== "string" && answer?.incarnation === member.incarnation;
-      return isThere ? member : { ...member, address: given };
+      return isThere ? member : { ...member, address: restoredAddress };
     };
     const members = await Promise.all(founders.members.map(verified));
+
     await this.starts.seal({ generation: 0, members });
     if (await client.submit(setTarget({ generation: 1, members, removed: [] }), limits)) {
       logger.info({ members: members.map(({ address }) => address) }, "the restored cluster has logged its addresses");
     }
   }
+
+  // ---- an operator's request ----------------------------------------------------------------------------------------
 
   /**
    * Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError
@@ -190,16 +212,22 @@ export class System {
       if (!supports(cluster, "memberChanges")) {
         throw new VersionError(versionTooLow(SINCE.memberChanges, cluster, true));
       }
+
+      // `before` is the stored target, with the addresses and incarnations that this node can fill in. Before the first
+      // change no target is stored, and the founders stand in for one, as generation 0.
       const { members } = peers.complete(stored ?? group.raft.members().committed, transport.advertised);
       const before: Target = { generation: 0, removed: [], ...stored, members };
       const present = [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);
-      if (
+
+      // The request may replace this leader with another machine that has the same id.
+      const replacesThisLeader =
         request.add?.id === this.#parts.id &&
         request.remove === this.#parts.id &&
-        !this.#isThisNode(request.add, before)
-      ) {
+        !this.#isThisNode(request.add, before);
+      if (replacesThisLeader) {
         await this.#handOver(group, request.dryRun);
       }
+
       const target = await planChange(request, {
         target: before,
         present,
@@ -208,10 +236,12 @@ export class System {
         credentials: credentialVariablesOf(config),
         locate: (member) =>
           member.id === this.#parts.id ? { ...transport.advertised, id: member.id } : peers.addressOf(member),
+        // If the member at this address is known to have moved, `addressOf` returns its new address.
         probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, before),
         probeNew: (node) => this.#probeNew(node, before),
       });
       if (target === before || request.dryRun) return { target, isNew: target !== before };
+
       const store = async (): Promise<boolean> => {
         // Before the first change, the founders must promise to begin no further group on their own (group-starts.ts).
         if (stored === null) await this.starts.seal(before);
@@ -267,7 +297,7 @@ export class System {
     if (this.#isThisNode(node, target)) {
       return { incarnation: identity.memberIncarnation, isWaiting: false, status: nodeStatus(this.#parts) };
     }
-    if (node.id !== id) return this.#call(node);
+    if (node.id !== id) return this.#probeDirectly(node);
     // The other node has this node's id, so this node cannot call it. A follower relays the probe.
     const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
     const relay = followers.find(({ active, isVoter }) => active && isVoter);
@@ -277,11 +307,12 @@ export class System {
   }
 
   /**
-   * Answers a leader's `Probe`. Release 0.2.0 expects a failure as text, and never leads a cluster that has an
-   * identity.
+   * Answers a leader's `Probe`, by probing `node` on its behalf. A failure is returned as text, because a leader of
+   * release 0.2.0 expects that. The exception is a node of a cluster with another identity (`isStranger`), for which
+   * text would lose that flag. That is safe, because release 0.2.0 never leads a cluster that has an identity.
    */
   async relay(node: NodeAddress): Promise<Probe | NoProbe | string> {
-    const probe = await this.#call(node);
+    const probe = await this.#probeDirectly(node);
     return "trouble" in probe && !probe.isStranger ? probe.trouble : probe;
   }
 
@@ -289,7 +320,7 @@ export class System {
    * Asks another node for its description and status. A leader has a follower do so for a node that has the leader's
    * id.
    */
-  async #call(node: NodeAddress): Promise<Probe | NoProbe> {
+  async #probeDirectly(node: NodeAddress): Promise<Probe | NoProbe> {
     const { peers } = this.#parts;
     const standing = await peers.standingOf(node);
     if (typeof standing === "string") return { trouble: standing, isStranger: peers.isStranger(node) };
@@ -304,6 +335,7 @@ export class System {
     return {
       clock,
       call: async (id, method, args, timeoutMs) => {
+        // `ClusterMembers` calls only the method `ChangeMembers`, so a call to this node goes straight to `change`.
         if (id === parts.id) {
           return { ok: true, change: await this.change(args as MemberRequest), status: nodeStatus(parts) };
         }

@@ -39,6 +39,8 @@ export async function diagnose(health: Health, probe: StoreProbe, maps?: readonl
   const groups = health.samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
   const withMap = new Set(groups.flatMap(([name, { sharding }]) => (sharding?.hasMap ? name : [])));
   const readable = [...withMap].filter((name) => (maps?.includes(name) ?? true) && !health.leaderless.includes(name));
+  // `isWhole` says that all members were asked. If the user has named only some, there is no verdict on the cluster,
+  // and its sharded stores are left out.
   const stores = isWhole(health) ? await Promise.all(readable.map((name) => diagnoseStore(name, health, probe))) : [];
   const findings = [...findingsOf(health), ...stores.flatMap((store) => store.findings)];
   return {
@@ -53,14 +55,14 @@ export function isWell({ findings }: Pick<Diagnosis, "findings">): boolean {
 }
 
 async function diagnoseStore(mapGroup: string, home: Health, probe: StoreProbe): Promise<StorePart> {
-  const state = await probe.mapOf(mapGroup).catch(expected);
+  const state = await probe.mapOf(mapGroup).catch(errorAsResult);
   if (state instanceof NotShardedError) return { findings: [], shardGroups: [] };
   if (state instanceof KvraftError) {
     return { findings: [{ severity: "error", text: `the shard map: ${state.message}` }], shardGroups: [] };
   }
   const parts = await Promise.all(
     Array.from(groupsOf(state).values(), async (group) => {
-      const health = await probe.healthOf(group).catch(expected);
+      const health = await probe.healthOf(group).catch(errorAsResult);
       return { findings: groupFindings(group, health, home), summary: summaryOf(group, health, state) };
     }),
   );
@@ -70,7 +72,8 @@ async function diagnoseStore(mapGroup: string, home: Health, probe: StoreProbe):
   };
 }
 
-function expected(error: unknown): KvraftError {
+/** As a `catch` handler, makes a KvraftError the promise's result. Any other error is thrown again. */
+function errorAsResult(error: unknown): KvraftError {
   if (error instanceof KvraftError) return error;
   throw error;
 }
@@ -107,13 +110,15 @@ function rejoinAdvice({ name, group }: ShardGroup, { samples }: Health): string 
 function summaryOf(group: ShardGroup, health: Health | KvraftError, state: ShardMapState): ShardGroupSummary {
   const samples = health instanceof KvraftError ? [] : health.samples;
   const statuses = samples.flatMap(({ status }) => status ?? []);
-  const store = newestStores(samples).get(group.group ?? DEFAULT_GROUP);
+  // A shard group is one key/value group of some cluster. `group.name` is its name in the shard map, and `group.group`
+  // is its name within that cluster.
+  const kvStatus = newestStores(samples).get(group.group ?? DEFAULT_GROUP);
   const free = statuses.flatMap(({ freeDiskBytes }) => freeDiskBytes ?? []);
   return {
     name: group.name,
     shards: state.placements.filter(({ owner }) => owner?.name === group.name).length,
-    keys: store?.keys ?? null,
-    fullness: store === undefined ? null : fullness(store),
+    keys: kvStatus?.keys ?? null,
+    fullness: kvStatus === undefined ? null : fullness(kvStatus),
     historyBytes: historyBytesOf(samples, group.group ?? DEFAULT_GROUP),
     freeDiskBytes: free.length === 0 ? null : Math.min(...free),
     releases: [...new Set(statuses.flatMap(({ release }) => release ?? []))],
@@ -127,6 +132,8 @@ function moveFindings(state: ShardMapState): Finding[] {
     const text = "no shard group has joined, so reads and writes wait";
     return [{ severity: "warning", text, advice: 'run "kvraft shards join NAME HOST:PORT,..."' }];
   }
+
+  // `target` is the group to which a shard should move. The placement's `to` is set only once that move has begun.
   const moves = state.placements.flatMap((placement) => {
     const { shard, owner, to, problem } = placement;
     const target = targetOf(state, placement);
@@ -136,17 +143,19 @@ function moveFindings(state: ShardMapState): Finding[] {
   });
   const blocked = moves.filter(({ problem }) => problem !== null);
   const going = moves.filter(({ problem }) => problem === null);
-  const others = ({ length }: readonly unknown[], what: string): string =>
+
+  // A finding describes only the first move of a list. This returns a suffix for the rest, like "; 2 more are blocked".
+  const andMore = ({ length }: readonly unknown[], what: string): string =>
     length > 1 ? `; ${length - 1} more ${length === 2 ? "is" : "are"} ${what}` : "";
   const findings: Finding[] = [];
   if (blocked[0] !== undefined) {
     const { shard, route, problem } = blocked[0];
-    const text = `the move of shard ${shard} ${route} is blocked: ${problem}${others(blocked, "blocked")}`;
+    const text = `the move of shard ${shard} ${route} is blocked: ${problem}${andMore(blocked, "blocked")}`;
     findings.push({ severity: "warning", text, advice });
   }
   const next = going.find(({ hasBegun }) => hasBegun) ?? going[0];
   if (next !== undefined) {
-    const text = `shard ${next.shard} ${next.hasBegun ? "is moving" : "will move"} ${next.route}${others(going, "to move")}`;
+    const text = `shard ${next.shard} ${next.hasBegun ? "is moving" : "will move"} ${next.route}${andMore(going, "to move")}`;
     findings.push({ severity: "note", text });
   }
   return findings;
