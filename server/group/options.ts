@@ -104,7 +104,7 @@ export interface GroupServiceOptions {
 }
 
 /** The options of a group whose state machine is the built-in key/value store. */
-interface KeyValueOptions {
+interface StoreOptions {
   readonly kind: "kv";
   /** Authorizes the requests. */
   readonly guard: Guard<WriteOp, Query> | undefined;
@@ -136,7 +136,7 @@ export interface GroupOptions {
   readonly service: GroupServiceOptions;
   readonly integrity: IntegritySettings;
   /** Which state machine the group runs, with its options. */
-  readonly state: KeyValueOptions | CustomOptions;
+  readonly state: StoreOptions | CustomOptions;
 }
 
 export interface GroupListener {

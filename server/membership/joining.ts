@@ -287,8 +287,9 @@ export class Joining {
     // Such a founder still votes, and this node can send it no message without knowing its incarnation.
     for (const { node, hasJoined, incarnation } of reports) {
       const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
-      if (isUnknown && incarnation !== "")
+      if (isUnknown && incarnation !== "") {
         await tryPersist(() => identity.meet(node.id, incarnation, /* replace */ false));
+      }
     }
 
     const { generation } = newest;

@@ -267,8 +267,9 @@ export class Staying {
     const others = config.nodes.filter(({ id }) => id !== this.#self.id);
     const standings = await Promise.all(others.map((node) => peers.standingOfStranger(node, signal)));
     const rival = others.find((_, i) => this.#leadsNewCluster(standings[i] ?? null));
-    if (rival !== undefined && !signal.aborted)
+    if (rival !== undefined && !signal.aborted) {
       throw displace(identity, rival.id, /* flags */ [], /* beganAlone */ true);
+    }
   }
 
   /** Whether the reporter leads another cluster, which counts this node as a founder but has never met it. */
