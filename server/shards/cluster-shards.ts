@@ -2,6 +2,9 @@
 // owns each shard, and a configuration is one numbered assignment of shards to groups. A change checks its arguments,
 // stores the next configuration by compare-and-swap, and then only watches the map: the leader of the map's group moves
 // the shards, so the caller may go away at any time.
+//
+// Some calls here run on `runningClock` (see `PauseDetector`), which stands still while this process is frozen or its
+// event loop is blocked. Such a pause then does not count towards their timeouts, and makes no group look dead.
 
 import { RemoteError } from "../../labrpc/internal.js";
 import {
@@ -67,8 +70,9 @@ export interface ShardLeaveOptions extends ShardChangeOptions {
    */
   readonly withoutBackup?: boolean | undefined;
   /**
-   * With `abandon`: a number above every revision of the lost group. New revisions derive from the time of day, so it
-   * is needed only if the lost group's revisions are ahead of the clock.
+   * With `abandon`: a number above every revision of the lost group. The abandoned shards must not reuse a revision, so
+   * they continue from a high one that is computed from the time of day. This option is needed only if the lost group's
+   * revisions may be higher still.
    */
   readonly above?: number | undefined;
 }
@@ -140,33 +144,46 @@ export class ClusterShards<Client = unknown> {
       ...(group !== DEFAULT_GROUP && { group }),
       ...(clusterId !== undefined && { clusterId }),
     });
-    let wasKnown: boolean | undefined;
+
+    // `next` runs again whenever another change wins the compare-and-swap. These two variables outlast those attempts.
+    /** Whether the map had a group of this name at the first attempt. */
+    let wasListedAtFirst: boolean | undefined;
+    /** The group as `#admit` has returned it. Later attempts reuse it. */
     let admitted: ShardGroup | undefined;
     const next = async (state: ShardMapState, call: CallOptions): Promise<ShardConfig> => {
       const { config } = state;
-      const known = config.groups.find((each) => each.name === name);
-      wasKnown ??= known !== undefined;
-      if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each))) {
-        throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
+      const listed = config.groups.find((each) => each.name === name);
+      wasListedAtFirst ??= listed !== undefined;
+      // If the name has appeared since the first attempt, a concurrent join has taken it. That is harmless only if it
+      // was a join of the same group, which shows in a common address.
+      const hasJustJoined = listed !== undefined && !wasListedAtFirst;
+      if (hasJustJoined && !listed.servers.some((each) => admitted?.servers.includes(each))) {
+        throw new GroupInUseError(`another group has just joined as "${name}", at ${listed.servers.join(",")}`);
       }
+
       // The map may list one of the joining group's addresses for another group. Only a dry run of the join check can
       // show that the other group no longer has that address. If the dry run fails, the map keeps the address, and
       // `configWith` reports the shared address.
-      const checked = sharesAddress(config, given) ? await this.#admit(given, true, call).catch(() => null) : null;
+      const trialAdmission = sharesAddress(config, given)
+        ? await this.#admit(given, /* dryRun */ true, call).catch(() => null)
+        : null;
       const configWith = (joining: ShardGroup): ShardConfig => {
-        const freed = withoutTakenOver(state, joining, checked);
-        if (known === undefined) return joinGroups(freed, [joining]);
-        if (comparisonKey(known) === comparisonKey(joining)) return config;
-        const groups = freed.groups.map((each) => (each === known ? joining : each));
+        const freed = withoutTakenOver(state, joining, trialAdmission);
+        if (listed === undefined) return joinGroups(freed, [joining]);
+        if (comparisonKey(listed) === comparisonKey(joining)) return config;
+        const groups = freed.groups.map((each) => (each === listed ? joining : each));
         return { ...config, number: config.number + 1, groups };
       };
-      // A configuration that is invalid must be refused before the group is enrolled.
+
+      // This call only validates: an invalid configuration must throw before the group is enrolled.
       configWith(given);
+      // Admit the group, unless an earlier attempt has, and build the configuration from the admitted group.
       return configWith((admitted ??= (await this.#admit(given, others.dryRun === true, call)).group));
     };
+
     // Copy the users again once the group is in the map. An operator who changed a user after the first copy did not
     // see the group yet, and so did not send it the change.
-    return this.#change("shards.join", others, next, (call) => this.#admit(given, false, call));
+    return this.#change("shards.join", others, next, (call) => this.#admit(given, /* dryRun */ false, call));
   }
 
   /**
@@ -179,9 +196,11 @@ export class ClusterShards<Client = unknown> {
    * const { abandoned } = await client.shards.leave("west", { abandon: true, from: "kv.backup", dryRun: true });
    */
   async leave(name: string, options: ShardLeaveOptions = {}): Promise<ShardPlan> {
-    // A file's stream reports a failure to open as an event, which would end the process while nothing reads the
-    // stream.
+    // `from` may be a file's read stream. If the file cannot be opened, the stream emits "error", and without a
+    // listener that event would crash the process before anything reads the stream. So add a listener that does
+    // nothing.
     (options?.from as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
+
     checkOptions("shards.leave", options, [...CHANGE_OPTIONS, "abandon", "from", "above", "withoutBackup"]);
     const { abandon = false, from, above, withoutBackup = false, ...others } = options;
     if (typeof abandon !== "boolean") throw mustBe("abandon", "true or false", abandon);
@@ -192,6 +211,7 @@ export class ClusterShards<Client = unknown> {
         "withoutBackup",
       );
     }
+
     if (abandon) return this.#abandon(name, options);
     if (from !== undefined || above !== undefined) {
       throw new InvalidArgumentError("from and above need abandon; a group that replies takes its data along");
@@ -201,7 +221,8 @@ export class ClusterShards<Client = unknown> {
 
   #leave(name: string, options: ShardChangeOptions): Promise<ShardPlan> {
     return this.#change("shards.leave", options, async ({ config }, call) => {
-      // The earlier configurations tell a repeated call from a mistyped name.
+      // If the group is gone but an earlier configuration had it, this call is a repeat, and changes nothing. For a
+      // name that no configuration has had, `leaveGroups` throws.
       if (!hasGroup(config, name) && (await lastConfigWith(this.controller(), name, config, call)) > 0) return config;
       const next = leaveGroups(config, [name]);
       if (next.groups.length > 0) return next;
@@ -211,6 +232,7 @@ export class ClusterShards<Client = unknown> {
     });
   }
 
+  /** Gives up a lost group. abandon.ts has the steps. */
   async #abandon(name: string, options: ShardLeaveOptions): Promise<ShardPlan> {
     checkChangeOptions(options);
     const {
@@ -228,24 +250,33 @@ export class ClusterShards<Client = unknown> {
     if (runtime === undefined || status === undefined) {
       throw new InvalidArgumentError("abandon needs the shards of a client; get one from connect()");
     }
+
+    /** Undefined until the shard map has replied. */
     let abandoning: Abandoning | undefined;
     const work = async (call: CallOptions): Promise<ShardPlan> => {
-      const state = await this.#state({ ...call, timeoutMs: MAP_TIMEOUT_MS }, pausesOf(runtime.clock).runningClock);
+      const state = await this.#readMap({ ...call, timeoutMs: MAP_TIMEOUT_MS }, pausesOf(runtime.clock).runningClock);
       abandoning = new Abandoning(
         { ...this.#access, runtime, status },
         { name, from, above, withoutBackup, dryRun, onProgress },
         call,
       );
+
       if (!groupsOf(state).has(name)) {
+        // The group is gone already. `#leave` rejects a mistyped name, and otherwise only waits for the moves.
+        // `checkRepeat` then throws if this call's `from` or `above` comes too late for the shards.
         const left = await this.#leave(name, { ...call, dryRun, wait, onProgress });
         await abandoning.checkRepeat(state);
         return left;
       }
+
       const plan = await abandoning.run(state);
-      if (!dryRun && wait) await this.#settled(plan, call, onProgress);
+      if (!dryRun && wait) await this.#untilSettled(plan, call, onProgress);
       return plan;
     };
+
     return within(this.#access.clock, "shards.leave", limits, work).catch((error: unknown) => {
+      // Fencing takes the shards from the lost group for good. If the call fails after that, some shards may have no
+      // owner until the operator repeats it.
       if (abandoning?.isFenced) throw withRepeatAdvice(error, name);
       if (abandoning === undefined && error instanceof KvraftError && ["TIMEOUT", "UNAVAILABLE"].includes(error.code)) {
         error.message = `the shard map does not reply (${error.message}); ${MAP_IS_LOST}`;
@@ -274,16 +305,19 @@ export class ClusterShards<Client = unknown> {
     number(0, 3_600_000)(sampleMs, "sampleMs");
     const { clock } = this.#access;
     return within(clock, "shards.status", limits, async (call) => {
-      const state = await this.#state(call);
+      const state = await this.#readMap(call);
       const controller = this.controller(pausesOf(clock).runningClock);
       const startedAtMs = clock.now();
       const first = await controller.reports(state, call);
       if (sampleMs === 0) return statusOf(state, first, null, 0);
+
+      // The rates need a second round of reports. `reports` asks every group of the map that it is given, so give it a
+      // map with only the groups that replied in the first round.
       await this.#sleep(startedAtMs + sampleMs - clock.now(), call);
       const elapsedMs = clock.now() - startedAtMs;
       const groups = first.flatMap(({ group, report }) => (report === null ? [] : group));
-      const living = { ...state, config: { ...state.config, groups }, placements: [] };
-      return statusOf(state, first, await controller.reports(living, call), elapsedMs);
+      const mapOfReplying = { ...state, config: { ...state.config, groups }, placements: [] };
+      return statusOf(state, first, await controller.reports(mapOfReplying, call), elapsedMs);
     });
   }
 
@@ -291,7 +325,7 @@ export class ClusterShards<Client = unknown> {
   async where(key: string, options: CallOptions = {}): Promise<KeyPlace> {
     checkOptions("shards.where", options, CALL_OPTIONS);
     if (typeof key !== "string") throw mustBe("the key", "a string", key);
-    const { placements } = await this.#state(options);
+    const { placements } = await this.#readMap(options);
     const { shard, owner, epoch, to } = placements[shardOf(key, placements.length)] as (typeof placements)[number];
     return { folder: folderOf(key), shard, owner, epoch, to };
   }
@@ -304,7 +338,7 @@ export class ClusterShards<Client = unknown> {
   /** @internal Returns whether the client's group holds a shard map with a configuration. */
   async isSharded(options: CallOptions = {}): Promise<boolean> {
     try {
-      await this.#state(options);
+      await this.#readMap(options);
       return true;
     } catch (error) {
       if (error instanceof NotShardedError) return false;
@@ -314,7 +348,7 @@ export class ClusterShards<Client = unknown> {
 
   /** @internal Returns the groups that are in the newest configuration, or still own or receive a shard. */
   async groups(options: CallOptions): Promise<{ store: string; groups: ShardGroup[] }> {
-    const state = await this.#state(options);
+    const state = await this.#readMap(options);
     return { store: state.store.id, groups: [...groupsOf(state).values()] };
   }
 
@@ -323,7 +357,7 @@ export class ClusterShards<Client = unknown> {
     return this.#access.connectTo(group, clock);
   }
 
-  async #state(call: CallOptions, clock?: Clock): Promise<ShardMapState> {
+  async #readMap(call: CallOptions, clock?: Clock): Promise<ShardMapState> {
     try {
       return await this.controller(clock).state(call);
     } catch (error) {
@@ -334,7 +368,8 @@ export class ClusterShards<Client = unknown> {
   }
 
   /**
-   * `next` returns the configuration that should follow the newest, or the newest itself if it already has the change.
+   * Stores a change, and waits for its moves. `next` returns the configuration that should follow the newest, or the
+   * newest itself if it already has the change.
    */
   #change(
     name: string,
@@ -343,16 +378,18 @@ export class ClusterShards<Client = unknown> {
     afterStoring?: (call: CallOptions) => Promise<unknown>,
   ): Promise<ShardPlan> {
     checkChangeOptions({ dryRun, wait, onProgress });
+
     let last: ShardProgress | undefined;
     const work = async (call: CallOptions): Promise<ShardPlan> => {
-      const plan = await this.#store(next, dryRun, call, afterStoring);
+      const plan = await this.#proposeUntilStored(next, dryRun, call, afterStoring);
       if (dryRun || !wait) return plan;
-      await this.#settled(plan, call, (progress) => {
+      await this.#untilSettled(plan, call, (progress) => {
         last = progress;
         onProgress?.(progress);
       });
       return plan;
     };
+
     return within(this.#access.clock, name, limits, work).catch((error: unknown) => {
       if (last === undefined || !(error instanceof KvraftError) || error.code !== "TIMEOUT") throw error;
       const what = `${name}: ${last.done} of ${last.total} shards have moved within ${limits.timeoutMs} ms`;
@@ -362,19 +399,23 @@ export class ClusterShards<Client = unknown> {
   }
 
   /** Waits until the shards have reached a plan's configuration, or a later one. */
-  async #settled(plan: ShardPlan, call: CallOptions, onProgress: ShardChangeOptions["onProgress"]): Promise<void> {
-    let last: string | undefined;
+  async #untilSettled(plan: ShardPlan, call: CallOptions, onProgress: ShardChangeOptions["onProgress"]): Promise<void> {
+    let reportedJson: string | undefined;
     await poll(this.#access.clock, { intervalMs: POLL_MS, ...(call.signal && { signal: call.signal }) }, async () => {
-      const state = await this.#state(call);
+      const state = await this.#readMap(call);
       const progress = progressOf(state, plan);
-      if (last !== (last = JSON.stringify(progress))) onProgress?.(progress);
+      // The left side is read before the assignment, so this compares the previous progress with the new one.
+      const hasChanged = reportedJson !== (reportedJson = JSON.stringify(progress));
+      if (hasChanged) onProgress?.(progress);
+
       // A placement says where one shard is. `current` is the newest configuration that all shards have reached.
       const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
       return state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number);
     });
   }
 
-  async #store(
+  /** Stores the configuration that `next` returns by compare-and-swap, and starts over if another change came first. */
+  async #proposeUntilStored(
     next: (state: ShardMapState, call: CallOptions) => ShardConfig | Promise<ShardConfig>,
     dryRun: boolean,
     call: CallOptions,
@@ -382,13 +423,16 @@ export class ClusterShards<Client = unknown> {
   ): Promise<ShardPlan> {
     const controller = this.controller(pausesOf(this.#access.clock).runningClock);
     for (;;) {
-      const state = await this.#state(call);
+      const state = await this.#readMap(call);
       const config = await next(state, call);
-      // Only the sources of moves are asked for sizes, so that a dead group delays no other change.
+
+      // The plan needs the sizes of the shards that move. `reports` asks every group of the map that it is given, so
+      // give it a map with only the sources of the moves. A dead group then delays no change that does not involve it.
       const sources = new Set(planOf(state, config, []).moves.map(({ from }) => from));
       const groups = [...groupsOf(state).values()].filter((group) => sources.has(group.name));
       const samples = await controller.reports({ ...state, config: { ...config, groups }, placements: [] }, call);
       const plan = planOf(state, config, samples);
+
       if (dryRun || config === state.config) return plan;
       if (!(await controller.propose(config, call))) continue;
       await afterStoring?.(call);
@@ -399,7 +443,7 @@ export class ClusterShards<Client = unknown> {
   /** Has a node of the map's cluster check a joining group and, unless `dryRun`, enroll it and copy the users to it. */
   async #admit(given: ShardGroup, dryRun: boolean, call: CallOptions): Promise<Admission> {
     const { admit, clock, group: mapGroup } = this.#access;
-    for (let lost = 0; ;) {
+    for (let lostRequests = 0; ;) {
       try {
         const reply = admit([mapGroup, given, dryRun], ADMIT_TIMEOUT_MS);
         const admission = await withDeadline(clock, "shards.join", call, reply);
@@ -409,7 +453,7 @@ export class ClusterShards<Client = unknown> {
         // If the node that ran the checks has died or closed, another one repeats them. A failed check is a
         // RequestRefusedError, and is not retried.
         const isClosing = error instanceof KvraftError && NODE_CLOSING.includes(error.code) && !call.signal?.aborted;
-        if (!(error instanceof UnavailableError || isClosing) || ++lost > MAX_LOST_REQUESTS) throw error;
+        if (!(error instanceof UnavailableError || isClosing) || ++lostRequests > MAX_LOST_REQUESTS) throw error;
         await this.#sleep(RETRY_MS, call);
       }
     }

@@ -16,8 +16,8 @@ import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { ANNOUNCEMENTS_SERVICE, type MapAck } from "../protocol/members.js";
 
 /**
- * If the group's nodes refuse the connection, calls are retried for this long before they fail. Meanwhile their router
- * reads the shard map again: the group may have left, and another cluster may have its addresses now.
+ * If the group's nodes refuse the connection, calls are retried for this long before they fail. That gives the client
+ * time to read the shard map again: the group may have left the store, and another cluster may have its addresses now.
  */
 const REFUSAL_GRACE_MS = 1000;
 
@@ -57,15 +57,18 @@ export class GroupConnection {
   }
 
   /**
-   * Returns the endpoints of the group's servers. Closing them closes this connection. If the group `hasJoined` its
-   * store, its addresses and cluster id were right once, so another cluster there is a reused machine and no mistake of
-   * the caller.
+   * Returns the endpoints of the group's servers. Closing them closes this connection.
+   *
+   * `hasJoined` says that the group has joined its store, so its addresses and cluster id were right once. If another
+   * cluster answers at those addresses, calls are then retried instead of failing: a machine has been reused, and the
+   * caller has made no mistake.
    */
   ends(hasJoined = false): GroupEnds {
     const advice =
       this.group.clusterIdentity === undefined ? undefined : `${STRANGER_ADVICE}; ${ifLost(this.group.name)}`;
     const router = new Router(this.discovery, this.#options.runtime.clock, advice);
     const servers = router.servers(this.group.group ?? DEFAULT_GROUP, () => this.#fatalError(hasJoined));
+
     const onRestored = (listener: () => void): void => void this.#restoreListeners.push(listener);
     const onDisconnected = (listener: () => void): void => {
       let wasConnected = false;
@@ -75,6 +78,7 @@ export class GroupConnection {
         wasConnected = isConnected;
       });
     };
+
     return Object.assign(servers, {
       [Internal.onRestored]: onRestored,
       [Internal.onDisconnected]: onDisconnected,
@@ -83,8 +87,9 @@ export class GroupConnection {
   }
 
   /**
-   * Returns the identity of the cluster that this connection has met, which is that cluster's random id. Returns
-   * undefined while its cluster version still admits a release that has no identities.
+   * Returns the identity (the random id) of the connected cluster, if that identity will last. It may not last while
+   * the cluster version is so low that nodes can go back to a release without identities. The result is then undefined,
+   * as it is if no member replies.
    */
   async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
     const reply = await this.#call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
@@ -93,23 +98,25 @@ export class GroupConnection {
   }
 
   /**
-   * Tells the cluster that the map has these addresses of it, so that it may promote the learners at those addresses to
-   * voters. A `stored` of null says that the map no longer follows the cluster. Returns whether the cluster has logged
-   * this acknowledgement. @throws TimeoutError
+   * Tells the group's cluster which addresses the shard map has `stored` for it, so that the cluster may promote the
+   * learners at those addresses to voters. `stored` is null if the map no longer tracks the cluster's members. Returns
+   * whether the cluster has logged this acknowledgement. @throws TimeoutError
    */
   async sendReceipt(
     { store, revision }: ShardMapState,
     stored: readonly string[] | null,
     timeoutMs: number,
   ): Promise<boolean> {
-    const { listed } = this.discovery;
-    if (listed === null) return false;
-    const members = listed.members.map(addressText);
+    const { listed: membership } = this.discovery;
+    if (membership === null) return false;
+
+    const members = membership.members.map(addressText);
     const ack: MapAck = {
       store: store.id,
       group: this.group.group ?? DEFAULT_GROUP,
       revision,
-      generation: listed.generation,
+      generation: membership.generation,
+      // Null says that the map does not track the members, which is also so if it has, say, a load balancer's address.
       servers: stored !== null && this.usesAdvertised ? stored.filter((address) => members.includes(address)) : null,
     };
     const reply = await this.#call<{ isLogged: boolean }>(`${ANNOUNCEMENTS_SERVICE}.Receipt`, ack, timeoutMs);
@@ -129,7 +136,10 @@ export class GroupConnection {
     return withDeadline(this.#options.runtime.clock, method, { timeoutMs }, reply);
   }
 
-  /** Tells the users of the endpoints that the group has lost their sessions and leases. */
+  /**
+   * Call it when the group has been restored from a backup, and so has lost its sessions and leases. It runs the
+   * listeners that were registered on the endpoints from `ends`.
+   */
   onRestored(): void {
     for (const listener of this.#restoreListeners) listener();
   }
@@ -149,11 +159,14 @@ export class GroupConnection {
    */
   currentServers(): readonly string[] {
     const { servers } = this.group;
-    const { listed } = this.discovery;
-    if (listed === null || !this.usesAdvertised) return servers;
-    const members = listed.members.flatMap((member) => (member.port === 0 ? [] : addressText(member)));
-    // Until the members have changed, an address that is not among them cannot be that of a removed node.
-    const kept = listed.generation === 0 ? servers : servers.filter((address) => members.includes(address));
+    const { listed: membership } = this.discovery;
+    if (membership === null || !this.usesAdvertised) return servers;
+
+    // Port 0 stands for any free port, so it is no address to connect to.
+    const members = membership.members.flatMap((member) => (member.port === 0 ? [] : addressText(member)));
+    // Drop the addresses of removed nodes. The generation counts the changes of members, so at 0 no node has been
+    // removed yet, and all given addresses stay.
+    const kept = membership.generation === 0 ? servers : servers.filter((address) => members.includes(address));
     return members.length === 0 ? servers : [...new Set([...kept, ...members])];
   }
 
@@ -169,11 +182,14 @@ export class GroupConnection {
   #fatalError(hasJoined: boolean): Error | null {
     if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
     if (this.#closing !== undefined) return null;
-    // Another cluster's node at the address of a known cluster counts as a dead node: the map may be about to get the
-    // new addresses.
-    const found = this.discovery.refusal();
-    const isKnown = hasJoined || this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
-    const refusal = isKnown && found?.reason === "cluster" ? null : found;
+
+    // A node of another cluster refuses with the reason "cluster". If the group's cluster is known, from the map or
+    // because this connection has reached it, such a node only counts as dead: the map may soon get the new addresses.
+    const anyRefusal = this.discovery.refusal();
+    const isClusterKnown = hasJoined || this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
+    const refusal = isClusterKnown && anyRefusal?.reason === "cluster" ? null : anyRefusal;
+
+    // A refusal is fatal only once it has lasted for the grace period.
     const nowMs = this.#options.runtime.clock.now();
     this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);
     if (refusal === null || nowMs - (this.#refusedSinceMs as number) < REFUSAL_GRACE_MS) return null;

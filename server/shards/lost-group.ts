@@ -22,7 +22,8 @@ export const MAP_IS_LOST =
   'stopped node of each cluster with "kvraft backup FILE --from-dir DIR --shard-dirs DIRS"';
 
 /**
- * Returns the addresses of the group's nodes that still run. @throws GroupInUseError if it is not lost; NOT_PERMITTED
+ * Checks that a group is lost. Returns the addresses of its nodes that still run, which are at most a minority.
+ * @throws GroupInUseError if the group is not lost; NOT_PERMITTED
  */
 export async function checkLost(
   access: ShardsAccess<unknown>,
@@ -31,6 +32,9 @@ export async function checkLost(
   call: CallOptions,
 ): Promise<string[]> {
   const { name, servers } = group;
+
+  // Probe in three ways at once: ask the group's leader for a report, ask each node for its status, and have a node of
+  // the map's cluster try the group. `runningClock` keeps a pause of this process from counting as the group's silence.
   // `reports` asks every group of the map that it is given, so give it a map with only this group.
   const alone = { ...state, config: { ...state.config, groups: [group] }, placements: [] };
   const asking = Promise.all([
@@ -40,19 +44,23 @@ export async function checkLost(
   ]);
   const [[sample], statuses, isReached] = await withDeadline(access.runtime.clock, "shards.leave", call, asking);
   const report = sample?.report ?? null;
-  const owned = state.placements.filter(({ owner }) => owner?.name === name);
-  const own = statuses.filter((status) => isNodeOf(status, state, group));
+  const ownedShards = state.placements.filter(({ owner }) => owner?.name === name);
+  const runningNodes = statuses.filter((status) => isNodeOf(status, state, group));
+
   const refuse = (what: string, advice: string): never => {
     throw new GroupInUseError(`group ${name} at ${servers.join(",")} is not lost: ${what}; ${advice}`);
   };
   const leave = `"kvraft shards leave ${name}" without --abandon moves its shards with their data`;
   if (report?.mapOf === state.store.id) refuse("it replies, and holds the shard map", leave);
-  if (report !== null && isGroup(report, state, group)) refuse("it replies", leave);
-  if (report === null && isReached && owned.length > 0) refuse("the nodes of the shard map reach it", leave);
-  if (report === null && isMajority(own, group)) {
+  if (report !== null && isReportOf(report, state, group)) refuse("it replies", leave);
+  // The map's node recognizes the group by its shards, so its success proves nothing about a group that owns none.
+  if (report === null && isReached && ownedShards.length > 0) refuse("the nodes of the shard map reach it", leave);
+  if (report === null && isMajority(runningNodes, group)) {
     refuse("a majority of its nodes is running", "repair it, or switch all its machines off and repeat the command");
   }
-  return report === null ? own.map(({ advertised }) => advertised) : [];
+
+  // If there is a report at this point, it came from another or a wiped cluster at the group's addresses.
+  return report === null ? runningNodes.map(({ advertised }) => advertised) : [];
 }
 
 async function statusesOf(client: GroupProbe): Promise<NodeStatus[]> {
@@ -68,7 +76,7 @@ async function statusesOf(client: GroupProbe): Promise<NodeStatus[]> {
  * Returns whether the cluster that has replied is the group. If the map has the group's identity, the connection has
  * checked that already. Otherwise only its shards tell the group from a wiped cluster.
  */
-function isGroup({ member, shards }: GroupReport, { store, placements }: ShardMapState, group: ShardGroup): boolean {
+function isReportOf({ member, shards }: GroupReport, { store, placements }: ShardMapState, group: ShardGroup): boolean {
   if (group.clusterIdentity !== undefined) return true;
   if (member?.[ShardMemberAt.store] !== store.id || member[ShardMemberAt.name] !== group.name) return false;
   const owned = placements.filter(({ owner }) => owner?.name === group.name);
@@ -96,7 +104,7 @@ function isMajority(statuses: readonly NodeStatus[], { group = DEFAULT_GROUP }: 
  */
 async function isReachedByMap({ admit, group: mapGroup }: ShardsAccess<unknown>, group: ShardGroup): Promise<boolean> {
   try {
-    await admit([mapGroup, group, true], ADMIT_MS);
+    await admit([mapGroup, group, /* dryRun */ true], ADMIT_MS);
     return true;
   } catch (error) {
     if (!(error instanceof KvraftError)) throw error;

@@ -1,6 +1,6 @@
 // The entry to a sharded store, for a client or a node. `StoreRoutes` holds a clerk of the shard map and the
 // connections to the shard groups (group-connection.ts). On them it builds the objects of the top-level shards/ module:
-// the router for clerks' calls, the controller for the map, and those that give up (abandon) a lost group.
+// the router for clerks' calls, the controller for the map, and the helpers for abandoning a lost group.
 
 import type { Clerk } from "../../kvraft/internal.js";
 import { closeWithin, Internal, pausesOf, withClock, type CallOptions, type Clock } from "../../runtime/index.js";
@@ -55,18 +55,22 @@ export class StoreRoutes {
     return new ShardController(this.#shardOptions(clock));
   }
 
-  /** Returns the object that gives a lost group's shards to other groups. The caller must close it. */
+  /**
+   * Returns the object that gives a lost group's shards to other groups. The caller must close it. Its clock stands
+   * still while this process is paused, so that a pause does not count towards its timeouts.
+   */
   abandoner(call: CallOptions): Abandoner {
     return new Abandoner(this.#shardOptions(pausesOf(this.#options.link.runtime.clock).runningClock), call);
   }
 
-  /** @internal */
+  /** @internal Returns access to the records in the shard map that hold the flags of each abandon command. */
   abandonIntents(): Intents {
     return new Intents(this.#shardOptions().map);
   }
 
+  /** Returns the background task that stops the stale copies of abandoned shards from serving. */
   abandonKeeper(options: Omit<KeeperOptions, keyof ShardOptions>): AbandonKeeper {
-    const endsOf = (group: ShardGroup): GroupEnds => this.open(group).ends(true);
+    const endsOf = (group: ShardGroup): GroupEnds => this.open(group).ends(/* hasJoined */ true);
     return new AbandonKeeper({ ...this.#shardOptions(), endsOf, ...options });
   }
 
@@ -75,12 +79,17 @@ export class StoreRoutes {
    * argument says whether a key was in that group, and so has lost its lease.
    */
   router(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
-    return makeRouter({ ...this.#shardOptions(), onRestored, endsOf: (group) => this.open(group).ends(true) });
+    return makeRouter({
+      ...this.#shardOptions(),
+      onRestored,
+      endsOf: (group) => this.open(group).ends(/* hasJoined */ true),
+    });
   }
 
   /** Makes the group the holder of a shard map. @throws GroupInUseError, VersionError */
   createMap(name: string, limits: Parameters<typeof createMap>[2]): Promise<void> {
     const { link, servers } = this.#options;
+    // The group needs no addresses, because `endsOf` returns this client's own endpoints.
     return createMap({ name, servers: [] }, { runtime: link.runtime, endsOf: servers }, limits);
   }
 
@@ -101,13 +110,20 @@ export class StoreRoutes {
     await Promise.all(closing);
   }
 
+  /**
+   * Returns the options that all objects of shards/ take. The first call creates the clerk of the map, which they
+   * share.
+   */
   #shardOptions(clock?: Clock): ShardOptions {
     if (this.#isClosed) throw new ClosedError();
-    const { link, servers, ...given } = this.#options;
-    const settings = { ...given, runtime: withClock(link.runtime, clock) };
+    const { link, servers, ...common } = this.#options;
+    const commonWithClock = { ...common, runtime: withClock(link.runtime, clock) };
+
     const onRestored = (listener: () => void): void => void this.#mapRestoreListeners.push(listener);
     const ends = (): GroupEnds => Object.assign(servers(), { [Internal.onRestored]: onRestored });
-    this.#map ??= makeMapClerk(ends(), { ...given, runtime: link.runtime });
-    return { ...settings, map: this.#map, endsOf: (group) => this.open(group).ends() };
+    this.#map ??= makeMapClerk(ends(), { ...common, runtime: link.runtime });
+
+    // Without `hasJoined`, a call fails if a cluster with the wrong id answers for a group that is not known otherwise.
+    return { ...commonWithClock, map: this.#map, endsOf: (group) => this.open(group).ends() };
   }
 }

@@ -19,9 +19,9 @@ export interface ShardStatus extends ShardFigures {
   readonly owner: string | null;
   /** A number that grows with each move of the shard. */
   readonly epoch: number;
-  /** The target of the move that has begun, or null. */
+  /** The group that is receiving the shard right now, or null if no move has begun. */
   readonly to: string | null;
-  /** The group that the shard is moving to or should move to, or null if it is where it belongs. */
+  /** Like `to`, but also set while a move is due and has not begun. It is null if the shard is where it belongs. */
   readonly target: string | null;
   /** The reason why the shard's move makes no progress, or null. */
   readonly problem: string | null;
@@ -42,8 +42,9 @@ export interface ShardGroupStatus extends ShardFigures {
 
 /** The status of a sharded store. */
 export interface ShardsStatus {
-  /** The number of the newest configuration, and of the newest that all shards have reached. */
+  /** The number of the newest configuration. */
   readonly number: number;
+  /** The number of the newest configuration that all shards have reached. */
   readonly current: number;
   /** Whether a backup keeps moves from beginning. */
   readonly isPaused: boolean;
@@ -63,23 +64,28 @@ export function statusOf(
   elapsedMs: number,
 ): ShardsStatus {
   const figures = state.placements.map(({ shard, owner, epoch }): ShardFigures => {
-    const find = (samples: readonly GroupSample[] | null): ShardReport | undefined => {
+    /** Returns what the shard's owner has reported about it in one round. */
+    const reportIn = (samples: readonly GroupSample[] | null): ShardReport | undefined => {
       const { report } = samples?.find(({ group }) => group.name === owner?.name) ?? {};
       const found = report?.shards.find(
         (each) => each.shard === shard && each.epoch === epoch && each.state !== "gone",
       );
+      // A report has the sizes for two storage formats. `countedBy` picks those of the group's cluster version.
       return found && countedBy(report ?? undefined, found);
     };
-    const before = find(first);
-    const after = find(later);
+    const before = reportIn(first);
+    const after = reportIn(later);
+
     const rate = (field: "revision" | "reads"): number | null => {
-      // Each server counts its own reads, so the count can fall when the leader changes.
+      // The rate is unknown if a report is missing (-1), or if the counter has fallen. Each server counts its own
+      // reads, so that happens when the leader changes.
       const count = before && after ? after[field] - before[field] : -1;
       return count < 0 ? null : Math.round((1000 * count) / elapsedMs);
     };
     const { keys = null, bytes = null } = after ?? before ?? {};
     return { keys, bytes, writesPerSecond: rate("revision"), readsPerSecond: rate("reads") };
   });
+
   const loads = figures.map(({ writesPerSecond, readsPerSecond }) => (writesPerSecond ?? 0) + (readsPerSecond ?? 0));
   const total = sum(loads);
   const shards = state.placements.map((placement): ShardStatus => {
@@ -92,15 +98,19 @@ export function statusOf(
       epoch,
       to: to?.name ?? null,
       target,
+      // A shard without a target has no move, and so no problem.
       problem: target && problem,
       ...(figures[shard] as ShardFigures),
       isHot: load >= MIN_HOT_RATE && load * (loads.length - 1) > HOT_FACTOR * (total - load),
     };
   });
-  const groups = first.map(({ group: { name, servers }, report, error: silence }): ShardGroupStatus => {
+
+  const groups = first.map(({ group: { name, servers }, report, error: requestError }): ShardGroupStatus => {
     const owned = shards.filter(({ owner }) => owner === name);
-    const error = troubleOf(state, name, report === null ? silence : lossOf(owned, report.shards));
+    // A group is in trouble if it has not replied, or if its reply lacks shards that it owns.
+    const error = withAdvice(state, name, report === null ? requestError : describeMissingShards(owned, report.shards));
     const totals = FIGURES.map((field) => {
+      // A group in trouble has no totals. Otherwise the sizes are known, and the rates only after a second round.
       const isKnown = error === null && (later !== null || field === "keys" || field === "bytes");
       return [field, isKnown ? sum(owned.map((each) => each[field] ?? 0)) : null] as const;
     });
@@ -113,6 +123,7 @@ export function statusOf(
       error,
     };
   });
+
   return { number: state.config.number, current: state.current, isPaused: state.isPaused, groups, shards };
 }
 
@@ -120,7 +131,7 @@ export function statusOf(
  * Describes the shards that a group owns but lacks, or returns null. A group remembers even a shard that has moved
  * away, with its epoch. So a missing shard means lost data, or another cluster at the group's addresses.
  */
-function lossOf(owned: readonly ShardStatus[], reports: readonly ShardReport[]): string | null {
+function describeMissingShards(owned: readonly ShardStatus[], reports: readonly ShardReport[]): string | null {
   const epochs = new Map(reports.map(({ shard, epoch }) => [shard, epoch]));
   const lost = owned.filter(({ shard, epoch }) => (epochs.get(shard) ?? 0) < epoch);
   if (lost.length === 0) return null;
@@ -128,7 +139,8 @@ function lossOf(owned: readonly ShardStatus[], reports: readonly ShardReport[]):
   return `${what}; check its addresses and its data directories`;
 }
 
-function troubleOf(state: ShardMapState, name: string, error: string | null): string | null {
+/** Adds advice to a group's error. A group that is being abandoned gets a message about that instead. */
+function withAdvice(state: ShardMapState, name: string, error: string | null): string | null {
   if (isHalfAbandoned(state, name)) {
     return `it is being abandoned; if that command has ended, repeat "kvraft shards leave ${name} --abandon", with --from if it had that`;
   }

@@ -28,7 +28,7 @@ export interface Announcement extends OwnerFacts {
 
 export interface OwnerFacts {
   readonly pid: number;
-  /** The incarnation in node.json. */
+  /** The random id that the store got when its directory was created. It is kept in node.json. */
   readonly incarnation: string;
   /** Whether the owner is a `kvraft` command, and not an application. */
   readonly isCommand: boolean;
@@ -38,8 +38,9 @@ export interface OwnerFacts {
   readonly limits: Readonly<Record<string, string>>;
 }
 
-const OF_OWNER = /^lock-\d+-[0-9a-f]{12}\.sock\.rpc/;
-const SUFFIX = ".json";
+/** Matches an owner's socket, "lock-<pid>-<random>.sock.rpc", and its announcement, whose name adds ".json". */
+const OWNER_FILE_NAME = /^lock-\d+-[0-9a-f]{12}\.sock\.rpc/;
+const ANNOUNCEMENT_SUFFIX = ".json";
 
 /** The directory of a shared store's node. */
 export class SharedDirectory {
@@ -56,21 +57,26 @@ export class SharedDirectory {
   /** Creates the directory if it is missing. @throws ConfigError, DiskFullError */
   static async open(dataDir: string, isCommand: boolean): Promise<SharedDirectory> {
     const path = resolve(dataDir, "node-1");
+    // Walk up from `path`, and collect the directories that have to be created, the outermost first.
     const missing: string[] = [];
     for (let each = path; !existsSync(each) && each !== dirname(each); each = dirname(each)) missing.unshift(each);
     await makeDirectory(path, nodeDisk);
-    // Under root, a new directory gets the owner of its parent. But if an application creates the dataDir itself, that
-    // directory stays root's.
-    (isCommand ? missing : missing.slice(-1)).forEach(inheritOwner);
+
+    // If this process is root, it gives new directories to the user who owns their parent. A `kvraft` command does so
+    // for all of them. An application does so only for the innermost, node-1, so a dataDir that it creates stays
+    // root's.
+    const inheriting = isCommand ? missing : missing.slice(-1);
+    inheriting.forEach(inheritOwner);
+
     // A deployment may point a symbolic link elsewhere, and the process may change its working directory.
     return new SharedDirectory(await fs.realpath(dirname(path)));
   }
 
   /**
-   * The disk for the store's files. The directory's user must not be able to redirect root's writes to another file.
+   * The disk for the store's files. If root opens another user's store, this disk refuses files that are symbolic
+   * links. Otherwise that user could replace the log with a link, and so make root overwrite any file.
    */
   get disk(): Disk {
-    // In another user's shared store, root refuses a log or snapshot that is a symbolic link.
     return realDiskFor(this.path, { noFollow: true });
   }
 
@@ -86,7 +92,10 @@ export class SharedDirectory {
     return errorOfFailed(cause);
   }
 
-  /** Takes the lock that elects the owner. On a full disk it draws on the reserve. @throws DirectoryLockedError */
+  /**
+   * Takes the lock that elects the owner. If the disk is full, it gets the space from the reserve, a file that the node
+   * has preallocated for such emergencies. @throws DirectoryLockedError
+   */
   async lock(): Promise<DiskLock> {
     try {
       return await nodeDisk.lock(this.path);
@@ -101,7 +110,7 @@ export class SharedDirectory {
   /** Returns the announcement of the last owner, which may have died since. */
   async announcement(): Promise<Announcement | undefined> {
     try {
-      const name = (await this.filesOfOwners()).find((each) => each.endsWith(SUFFIX));
+      const name = (await this.filesOfOwners()).find((each) => each.endsWith(ANNOUNCEMENT_SUFFIX));
       if (name === undefined) return undefined;
       return JSON.parse(await fs.readFile(join(this.path, name), "utf8")) as Announcement;
     } catch {
@@ -111,17 +120,17 @@ export class SharedDirectory {
   }
 
   async announce(owner: Announcement, disk: Disk): Promise<void> {
-    const file = await disk.open(join(this.path, owner.socket + SUFFIX), "create");
+    const file = await disk.open(join(this.path, owner.socket + ANNOUNCEMENT_SUFFIX), "create");
     await writeAll(file, Buffer.from(JSON.stringify(owner)), 0).finally(() => file.close());
   }
 
   withdraw({ socket }: Announcement): Promise<void> {
-    return this.remove([socket + SUFFIX, socket]);
+    return this.remove([socket + ANNOUNCEMENT_SUFFIX, socket]);
   }
 
   /** Returns the names of the sockets and announcements of owners. */
   async filesOfOwners(): Promise<string[]> {
-    return (await fs.readdir(this.path)).filter((name) => OF_OWNER.test(name));
+    return (await fs.readdir(this.path)).filter((name) => OWNER_FILE_NAME.test(name));
   }
 
   async remove(names: readonly string[]): Promise<void> {

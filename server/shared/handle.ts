@@ -65,10 +65,14 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
       `${directory.dataDir} was not written by the engine "${engine}"; leave that option out`,
     );
   }
+
+  // Reuse this thread's participant for the store, unless the store has been replaced, or all its handles are closing.
   const key = `${options.isCommand ? "command" : "application"} ${directory.path}`;
   const earlier = participants().get(key);
+  /** Removes a participant from the map, unless a newer one has taken its place. */
   const forget = (old?: Participant): boolean => participants().get(key) === old && participants().delete(key);
-  if ((await earlier?.sharing.directory.goneError()) !== undefined || earlier?.isClosing === true) forget(earlier);
+  const isStoreGone = (await earlier?.sharing.directory.goneError()) !== undefined;
+  if (isStoreGone || earlier?.isClosing === true) forget(earlier);
   const participant = getOrMake(participants(), key, () => new Participant(sharingOf(options, directory)));
 
   const warn = warnerOf(participant, options.warn ?? emitWarning);
@@ -83,8 +87,9 @@ export async function openShared(options: SharedOptions): Promise<SharedHandle> 
   participant.attach();
   if (participant.link !== undefined) handle.onLink(participant.link);
   await participant.processRef.during(untilOpen(participant));
-  // The first opening reports any error at once, as it does for a store that is not shared.
-  // The directory's `incarnation`, its random id, is known once this thread has had the store open.
+
+  // A lasting error (`failure`) always fails the opening. A transient one (`passingError`) does so only the first time,
+  // as it would for a store that is not shared. `incarnation` is set once this thread has had the store open.
   const wasOpen = participant.sharing.directory.incarnation !== undefined;
   const failure = participant.failure ?? (wasOpen ? undefined : participant.passingError);
   if (failure === undefined) return handleOf(participant, handle, leave, warn);
@@ -99,17 +104,24 @@ function sharingOf(
   const runtime = {
     ...backgroundRuntime(),
     [Internal.runningJobs]: new Map(),
+    // This reference keeps the process alive while the handles have calls in flight. The participant has another one,
+    // for opening and closing.
     [Internal.processRef]: new ProcessRef(realRuntime()),
   };
   return { directory, runtime, node, limits, isCommand, warn };
 }
 
+/**
+ * Waits for a link or a failure for as long as this process is itself locking or loading the store. If it is only
+ * waiting for another process, it gives up after one round, which lasts at most `OPEN_WAIT_MS`.
+ */
 async function untilOpen(participant: Participant): Promise<void> {
   const { runtime, isCommand } = participant.sharing;
   while (participant.link === undefined && participant.failure === undefined) {
     // A `kvraft` command waits less, because it has its own timeout.
     await Promise.race([participant.nextChange(), runtime.clock.sleep(isCommand ? OPEN_WAIT_MS / 4 : OPEN_WAIT_MS)]);
-    if (!participant.isLoading && !participant.isLocking) return;
+    const isWaitingForOthers = !participant.isLoading && !participant.isLocking;
+    if (isWaitingForOthers) return;
   }
 }
 
@@ -137,10 +149,14 @@ function warnOfLimits({ dataDir, limits, isCommand }: SharedOptions, { owner }: 
   warn(`${what}. Pass the same options wherever you open this store`, Infinity);
 }
 
-/** Names the owner's process in a STORE_FULL error, because the caller's own options and heap may be ample. */
-function namingOwnerOfLimits(participant: Participant, error: unknown): never {
+/**
+ * Rethrows an error. A STORE_FULL error first gets the name of the owner's process, because the limits are the owner's,
+ * and the caller's own options and heap may be ample.
+ */
+function rethrowStoreFull(participant: Participant, error: unknown): never {
   if (!(error instanceof StoreFullError) || error.message.includes(WHOSE_LIMITS)) throw error;
   const message = `${error.message}${WHOSE_LIMITS}${participant.endOf("store").about?.().name}`;
+  // The stack begins with a copy of the message, so both are changed.
   throw Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
 }
 
@@ -151,7 +167,7 @@ function handleOf(
   warn: Warn,
 ): SharedHandle {
   const { runtime } = participant.sharing;
-  const calls = runtime[Internal.processRef] as ProcessRef;
+  const refOfCalls = runtime[Internal.processRef] as ProcessRef;
   const state = { name: "the store", isClosed: false };
   const facade = new ClerkFacade({
     name: KV_SERVICE,
@@ -162,29 +178,38 @@ function handleOf(
     onWaiting: ({ reason }) => warn(`calls of a shared store have no reply yet. ${reason}`, WAITING_WARNING_MS),
     [Internal.readLocally]: (query: Query) => participant.link?.readLocally?.(query),
   });
+
   let ownerAtClose: string | undefined;
   stopAfterClosing(facade, runtime.clock, (limits) => {
     ownerAtClose = participant.endOf("store").about?.().name;
     state.isClosed = true;
     return leave(limits);
   });
-  const nameOwner = (error: unknown): never => {
+
+  // Errors name the owner's process if it may be their cause: a timeout of `close`, and STORE_FULL.
+  const onCloseError = (error: unknown): never => {
     if (error instanceof TimeoutError && ownerAtClose !== undefined) error.message += `; it waited for ${ownerAtClose}`;
     throw error;
   };
-  const explainLimit = (error: unknown): never => namingOwnerOfLimits(participant, error);
+  const onCallError = (error: unknown): never => rethrowStoreFull(participant, error);
+
+  // This wraps every method of the clerk. It adds those error handlers, and keeps the process alive where needed.
   facade.intercept((call, next) => {
     let result = next(call) as Promise<unknown>;
     // `returns` is undefined for a method that returns a promise.
-    if (call.facts.returns === undefined && !READS.has(call.name)) result = result.catch(explainLimit);
-    // The client itself keeps the process alive only during a request. A composite call can be pending between its
-    // requests, so it needs its own reference.
-    if (call.facts.isComposite) return calls.during(result);
+    if (call.facts.returns === undefined && !READS.has(call.name)) result = result.catch(onCallError);
+
+    // The client itself keeps the process alive only during a request. A composite call, which makes several requests,
+    // can be pending between them, so it needs its own reference.
+    if (call.facts.isComposite) return refOfCalls.during(result);
     if (!call.facts.closes) return result;
+
     handle.isClosing = true;
-    // A listener of "beforeExit" may close the store each time. That must not revive the event loop forever.
-    return state.isClosed ? result : participant.processRef.during(result).catch(nameOwner);
+    // Closing keeps the process alive, unless the store is closed already. Otherwise a "beforeExit" listener that calls
+    // `close` would revive the event loop, be called again, and so on forever.
+    return state.isClosed ? result : participant.processRef.during(result).catch(onCloseError);
   });
+
   const node = untilClosed(participant.endOf("node"), state);
   const route = {
     // The timers of this runtime keep the process alive while the backup waits.

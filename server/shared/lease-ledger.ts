@@ -15,6 +15,7 @@ import { readOrEmpty, timeOfDay, type Runtime } from "../../runtime/index.js";
 import * as retrying from "../../runtime/retrying-fs.js";
 import { discard, inheritOwner, isTakenOver } from "../../storage/index.js";
 
+/** The file is neither a lock nor a socket. It is named like them so that the store's .gitignore hides it too. */
 const FILE = "lock-0-leases.sock.log";
 /** The file is rewritten when it has this many lines more than twice its leases. */
 const SPARE_LINES = 4096;
@@ -29,10 +30,11 @@ interface Moment {
   readonly uptimeMs: number;
 }
 
+/** The moment from which a lease's TTL counts. Usually it is that of the grant or of the last keep-alive. */
 interface Renewal extends Moment {
   /**
-   * Set if no owner has ever seen a renewal of the lease. It is the last election term up to which the lease is known
-   * not to have been renewed since this moment.
+   * Set only if no owner has recorded a grant or keep-alive of the lease. The moment is then when an owner found the
+   * lease in the store, and this is the last election term through which the lease is known to have had no keep-alive.
    */
   readonly idleThroughTerm?: number | undefined;
 }
@@ -57,9 +59,11 @@ export class LeaseLedger implements RenewalRecord {
   }
 
   /**
-   * Begins to record, once the log is replayed. An unknown lease, such as a restored one, counts from now. Its holder
-   * may be a client of `kvraft serve`, which notes no renewals in the file. So the count for such a lease starts again
-   * if an election has happened that the file does not show. `term` rises by one with each election.
+   * Begins to record, once the log is replayed. `term` must rise by one with each election.
+   *
+   * A lease without a recorded renewal, such as one from a backup, counts from when an owner first finds it. But the
+   * same directory can also be run as a server (`kvraft serve`), which renews leases without writing this file. Such a
+   * run shows as a gap in the terms, and after a gap the count for those leases starts again.
    */
   begin(leases: readonly Granted[], term: number): void {
     const known = this.#renewedAt;
@@ -67,28 +71,35 @@ export class LeaseLedger implements RenewalRecord {
     for (const lease of leases) {
       const noted = known.get(lease.id);
       if (noted !== undefined && noted.idleThroughTerm === undefined) {
+        // An earlier owner has recorded a real grant or keep-alive.
         this.#renewedAt.set(lease.id, noted);
       } else if (hasHolder(lease)) {
+        // No renewal is on record. Continue the previous owner's count if no other leader came in between.
         const since = noted?.idleThroughTerm === term - 1 ? noted : this.#now();
         this.#renewedAt.set(lease.id, { ...since, idleThroughTerm: term });
       }
     }
+
     this.#isRecording = true;
     this.#write(() => this.#rewrite());
   }
 
+  /** Returns the time that a lease has left, or Infinity if the ledger cannot tell. */
   remainingMs(lease: Granted): number {
     const then = this.#renewedAt.get(lease.id);
     if (then === undefined || !hasHolder(lease)) return Infinity;
     // Only `begin` can tell whether another leader has served since the line was written, and may have renewed the
     // lease.
     if (then.idleThroughTerm !== undefined && !this.#isRecording) return Infinity;
+
     const now = this.#now();
-    // The wall clock can be set, so it counts alone only after a reboot.
+    // The wall clock can be set forward, so the smaller of the two elapsed times counts. If the uptime has fallen, the
+    // machine has rebooted, and only the wall clock is of use.
     const byUptime = now.uptimeMs < then.uptimeMs ? Infinity : now.uptimeMs - then.uptimeMs;
     return lease.ttlMs - Math.min(now.wallMs - then.wallMs, byUptime);
   }
 
+  /** The server calls this for each grant and keep-alive. */
   onKept({ id }: Granted): void {
     if (!this.#isRecording) return;
     const now = this.#now();
@@ -121,6 +132,7 @@ export class LeaseLedger implements RenewalRecord {
   /** A file that misses a renewal would let a lease expire early, so it is given up after any error. */
   #write(write: () => void): void {
     try {
+      // While this process was paused, a process in another VM may have taken it for dead, and removed its lock.
       if (isTakenOver(dirname(this.#path))) {
         this.#abandonFile();
       } else {
@@ -158,8 +170,9 @@ export class LeaseLedger implements RenewalRecord {
 }
 
 /**
- * Whether a process holds the lease and renews it. A key's TTL is a lease too (`isOwn`), but has its own rules for
- * downtime, unless the key is that of a lock or job.
+ * Whether a process holds the lease and renews it. `isOwn` marks a lease that is dedicated to one key, as that key's
+ * TTL, and `keyFrom("")` returns that key. Such a lease has a holder only if the key is a lock or a job. Other TTLs
+ * have their own rules for downtime.
  */
 function hasHolder(lease: Granted): boolean {
   return !lease.isOwn || [LOCKS, JOBS].some((prefix) => lease.keyFrom("")?.startsWith(prefix));

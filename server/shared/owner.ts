@@ -42,7 +42,7 @@ const LIMITS = {
 const DRAIN_MS = 50;
 const BACKUP_POLL_MS = 100;
 
-/** The steps that undo a start, in the order in which they were added. */
+/** A stack of the steps that undo a start. `unwind` runs them from the last to the first. */
 type Undo = (() => unknown)[];
 
 /**
@@ -54,36 +54,45 @@ export async function becomeOwner(sharing: Sharing, lock: DiskLock, signal: Abor
   const presence = new Presence(sharing, lock);
   const undo: Undo = [() => presence.release()];
   try {
-    let end: (failure: Error | undefined) => void = () => {};
-    const ended = new Promise<Error | undefined>((resolve) => (end = resolve));
+    // `endLink` resolves `ended`, which tells the participant to close the link: after a failure, or for a handover.
+    let endLink: (failure: Error | undefined) => void = () => {};
+    const ended = new Promise<Error | undefined>((resolve) => (endLink = resolve));
     const ledger = new LeaseLedger(sharing.directory.path, runtime);
     undo.push(() => ledger.close());
     const node = await nodeOf(sharing);
-    node.on("error", (failure) => end(errorOfFailed(failure)));
-    let loadingOf = (): Loading => ({ step: "files", fraction: 0 });
-    const endReport = reportLoading(sharing, () => loadingOf());
+    node.on("error", (failure) => endLink(errorOfFailed(failure)));
+
+    // Load the store, and report the progress to the waiting processes. Once the node has started, it knows the
+    // figures.
+    let currentProgress = (): Loading => ({ step: "files", fraction: 0 });
+    const stopReporting = reportLoading(sharing, () => currentProgress());
     try {
       await node.start({ hasPort: false });
       undo.push(() => node.close());
-      loadingOf = () => node[Internal.loading] ?? { step: "log", fraction: 1 };
+      currentProgress = () => node[Internal.loading] ?? { step: "log", fraction: 1 };
       await catchUp(sharing, node.groupOf(DEFAULT_GROUP), ledger, signal);
     } finally {
-      await endReport();
+      await stopReporting();
     }
+
+    // Open the socket for the guests, and announce it.
     const group = node.groupOf(DEFAULT_GROUP);
-    const services = servicesOf(sharing, node, () => end(undefined));
+    const services = servicesOf(sharing, node, () => endLink(undefined));
     const owner = await factsOf(sharing);
     const addresses = await socketAddressesIn(sharing.directory.path);
+    // This step goes to the bottom of the stack, so that the socket's path stays valid until everything else has
+    // closed.
     undo.unshift(addresses.close);
     undo.push(() => presence.withdraw());
     const serve = ({ socket, secret }: Announcement): Promise<() => Promise<void>> =>
       serveGuests(sharing, group, services, { address: addresses.prefix + socket, secret });
     await presence.start({ owner, files: node[Internal.files], serve }, signal);
+
     return {
       owner,
       store: untilFailed(group, group.localEnd),
       node: localEnd(services),
-      readLocally: new LocalReads(group, runtime, () => true).answer,
+      readLocally: new LocalReads(group, runtime, /* isOpen */ () => true).answer,
       ended,
       // The guests are still served while the snapshot is written.
       close: (limits = {}) => node[Internal.prepareToClose](limits).then(() => unwind(undo)),
@@ -123,8 +132,10 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   const { directory, runtime, isCommand } = sharing;
   const server = group.kv as KVServer;
   server[Internal.recordRenewals](ledger);
+  // A `kvraft` command owns the store only briefly, so it must not replace the application's size limits with its own.
   if (isCommand) keepLimits(server);
   if (group.raft.members().latest.members.length > 1) throw memberError(directory.dataDir);
+
   const isPaxos = (await directory.identity())?.engine === "paxos";
   // The ledger needs a number that rises by one per election. In Paxos that is the ballot's round, not the ballot.
   const elections = (): number => (isPaxos ? roundOf(group.raft.getState().term) : group.raft.getState().term);
@@ -133,6 +144,7 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
     await server.endLeases((lease) => isOfClosedStore(lease) || ledger.remainingMs(lease) <= 0);
     return true;
   };
+
   await poll(runtime.clock, { intervalMs: 1, signal }, () => {
     const failure = group.failure ?? group.suspension.cause;
     if (failure !== null) throw errorOfFailed(failure);
@@ -141,7 +153,10 @@ async function catchUp(sharing: Sharing, group: Group, ledger: LeaseLedger, sign
   if (group.kv?.group.isSharded === true) throw memberError(directory.dataDir);
 }
 
-/** Makes the leader repeat the limits that are in the log, if there are any. */
+/**
+ * A leader normally writes its own size limits into the log. This makes it adopt those that are in the log already. A
+ * `valueBytes` of Infinity means that the log has none yet, and the leader's own limits then apply.
+ */
 function keepLimits(server: KVServer): void {
   const { proposer } = server[HANDLERS];
   const defaults = proposer.limits;
@@ -149,13 +164,17 @@ function keepLimits(server: KVServer): void {
 }
 
 /**
- * Whether the store nearly fills a default limit. It uses this process's limits, because those in the log may still be
- * the previous owner's.
+ * Whether the store has nearly reached a limit that an owner with a larger heap would raise. It uses this process's
+ * limits, because those in the log may still be the previous owner's. `given` has `DEFAULT_LIMIT` for an unset option.
  */
 function needsLargerHeap(server: KVServer, given: Sharing["limits"]): boolean {
+  // A size limit that the application has set does not depend on the heap.
   if (given["maxStateBytes"] !== DEFAULT_LIMIT) return false;
+
   const { limits } = server[HANDLERS].proposer;
   const status = server.status();
+  // Nor does a memory limit that it has set. So compare only the heap that the state uses with the heap that it may
+  // use.
   if (given["maxMemoryBytes"] !== DEFAULT_LIMIT && limits.heapBytes !== undefined) {
     return status.heapBytes >= NEARLY_FULL * limits.heapBytes;
   }
@@ -210,6 +229,8 @@ async function serveGuests(
     [DEFAULT_GROUP, { servers: group.servers }],
     [NODE_GROUP, { servers: { peer: services, client: services } }],
   ]);
+  // Busy guests would keep this process alive forever. `withExitWindows` holds their requests back now and then, so
+  // that it can exit once its own program has finished.
   const server = withExitWindows(groupServices(groups, "client"), {
     clock: runtime.clock,
     isBusy: () => (runtime[Internal.processRef]?.count ?? 0) > 0,
@@ -218,7 +239,7 @@ async function serveGuests(
   const transport = await listen({
     runtime,
     sockets: localSockets(address),
-    server: withDirectReads(server, new LocalReads(group, runtime, () => true), group.raft.id),
+    server: withDirectReads(server, new LocalReads(group, runtime, /* isOpen */ () => true), group.raft.id),
     // A guest batches its calls, so its replies rarely share a tick.
     coalesce: false,
     secret,

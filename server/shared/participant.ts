@@ -3,9 +3,11 @@
 //
 // A link is the participant's way to the store's node. The participant runs one loop: connect to the owner that the
 // directory announces, or else lock the directory and become the owner; use that link until it closes; begin again. The
-// closed socket of an owner wakes the loop. While there is no link, requests wait. Once there is a link again they
-// count as lost, so the Clerks (the store's clients) repeat them in their sessions. Requests also wait through a failed
-// attempt to get a link, unless its error is in `LASTING`.
+// closed socket of an owner wakes the loop.
+//
+// While there is no link, requests wait. When a link is made, they resolve to null, as if their replies had been lost,
+// so the Clerks (the store's clients) send them again. If an attempt to get a link fails with one of the
+// `PERMANENT_CODES`, requests fail with that error. After any other error they go on waiting.
 //
 // The store's default limit follows the owner's heap. So if the store is nearly full, a joining process with twice that
 // heap asks once to become the owner.
@@ -41,18 +43,19 @@ import { OWNER_SERVICE, type Link, type OwnerStatus, type Sharing } from "./link
 import { readLoading } from "./loading-file.js";
 import { becomeOwner } from "./owner.js";
 
+/** The bounds of the backoff while another process is in the way, for example because it is still loading the store. */
 const MIN_BACKOFF_MS = 4;
 const MAX_BACKOFF_MS = 80;
 /**
- * A poor owner is a `kvraft` command, or a process with a smaller heap than the last owner. It leaves a free directory
- * to the others for this long.
+ * When the owner goes away, a `kvraft` command or a process with a smaller heap than that owner waits this long before
+ * it takes the lock, so that a better suited process gets it first.
  */
-const RELUCTANCE_MS = 300;
+const LOW_PRIORITY_DELAY_MS = 300;
 /**
- * A process that has handed the store over, and a process that has failed as the owner, leave a free directory alone
- * for this long.
+ * A process that has handed the store over, or has failed as the owner, waits this long for another process to take the
+ * lock. After that, the former takes the lock again, and the latter fails its calls.
  */
-const ABSTENTION_MS = 2000;
+const FORMER_OWNER_DELAY_MS = 2000;
 /**
  * An owner locks the node's directory and the log's, and a store opened without `shared` holds only the log's lock. The
  * two locks of a killed owner are not released at the same instant. So a process counts as having opened the store
@@ -61,11 +64,11 @@ const ABSTENTION_MS = 2000;
 const UNSHARED_MS = 200;
 /** The bounds of the backoff after an attempt that has failed. */
 const MIN_RETRY_MS = 50;
-const RETRY_MS = 1000;
+const MAX_RETRY_MS = 1000;
 /** A process relieves an owner whose store is nearly full if its own heap is this many times as large. */
 const LARGER_HEAP = 2;
 /** The codes of the errors that waiting does not mend. */
-const LASTING: ReadonlySet<unknown> = new Set([
+const PERMANENT_CODES: ReadonlySet<unknown> = new Set([
   "CORRUPT_LOG",
   "DATA_LOST",
   "DIRECTORY_LOCKED",
@@ -77,6 +80,8 @@ const LASTING: ReadonlySet<unknown> = new Set([
   "WRONG_DIRECTORY",
 ]);
 
+// The parts of a timeout's message for an owner that is probably a blocked thread. They follow "process N, which owns
+// DIR". The idle workers of a thread pool such as Piscina block their event loops, and so cannot serve guests.
 const POOL_ADVICE =
   "as the idle threads of a pool are. Open the store in the main thread before you start the pool, or give Piscina " +
   'atomics: "async"';
@@ -101,7 +106,9 @@ export class Participant {
   link: Link | undefined;
   /** The error of all calls, for as long as waiting does not help. */
   failure: Error | undefined;
-  /** Why the last attempt to join or take over has failed, if the next one may succeed. */
+  /**
+   * The transient error of the last attempt to join or take over. Calls go on waiting, because the next may succeed.
+   */
   passingError: Error | undefined;
   /** Whether this process is starting the node. */
   isLoading = false;
@@ -113,15 +120,17 @@ export class Participant {
   /** The process of the announced owner, if that owner is a worker thread. */
   #workerPid: number | undefined;
   /** Why this process has failed as the owner. It never tries again. */
-  #unfitness: Error | undefined;
+  #failureAsOwner: Error | undefined;
   /** How long the directory must be free before this process takes it, and since when it has been free. */
-  #reluctanceMs = 0;
+  #takeOverDelayMs = 0;
   #freeSinceMs: number | undefined;
+  /** Since when another process has held only the log's lock; see `UNSHARED_MS`. */
   #unsharedSinceMs: number | undefined;
   /** A process offers its larger heap only once, because each change of owner stalls all calls. */
   #hasOfferedHeap = false;
   /** Set while this process waits for the lock's holder to respond. It does not try the lock meanwhile. */
-  #isProbing = false;
+  #isWaitingForHolder = false;
+  /** Aborted whenever the loop is not meant to run. */
   #stop = new AbortController();
   #closeLimits: CallOptions | undefined;
   #running: Promise<void> = Promise.resolve();
@@ -131,6 +140,7 @@ export class Participant {
   constructor(sharing: Sharing) {
     this.sharing = sharing;
     this.#clock = sharing.runtime.clock;
+    // The loop does not run until `attach` is called.
     this.#stop.abort();
   }
 
@@ -174,26 +184,38 @@ export class Participant {
       call: <R>(method: string, args: unknown, hint?: Parameters<ClientEnd["call"]>[2]): Promise<R | null> => {
         const { link, failure } = this;
         // Only the owner's own link has `readLocally`.
-        if (link?.readLocally !== undefined) return link[part].call<R>(method, args, hint);
-        if (link !== undefined) return link[part].call<R>(method, args, hint).then(this.#onReply);
-        // The client notes on each error whether its write may have been applied, so each call needs its own copy.
+        const isOwner = link?.readLocally !== undefined;
+        if (isOwner) return link[part].call<R>(method, args, hint);
+        if (link !== undefined) return link[part].call<R>(method, args, hint).then(this.#rejectIfFilesGone);
+
+        // Without a link, wait for a change and resolve to null, which the Clerk takes for a lost reply and retries.
+        // Each call gets its own copy of a failure, because the Clerk notes on it whether the write may have been
+        // applied.
         return failure === undefined ? this.nextChange() : Promise.reject(copyOf(failure));
       },
     };
   }
 
-  readonly #onReply = <R>(reply: R): R | Promise<R> => {
-    // An owner whose files are gone answers as a node that knows no leader.
+  /**
+   * Passes a guest's reply on, but rejects if the store's files have been deleted or replaced. The owner then answers
+   * "not leader", which the Clerk would only retry.
+   */
+  readonly #rejectIfFilesGone = <R>(reply: R): R | Promise<R> => {
     if ((reply as Reply | null)?.[0] !== Status.notLeader) return reply;
+
+    // If the owner has noticed the loss, its reason has the form "<file> <FILES_ARE_GONE>; <remedy>".
     const [_status, _server, _leader, reason] = reply as unknown[];
     const [file = "", remedy] = String(reason).split(` ${FILES_ARE_GONE}; `);
     if (remedy !== undefined) return Promise.reject(errorOfFailed(new FilesGoneError(file, remedy)));
+
+    // Otherwise look at the directory from here.
     return this.sharing.directory.goneError().then(
       (error) => (error === undefined ? reply : Promise.reject(error)),
       () => reply,
     );
   };
 
+  /** Names the owner, and says why it may not be replying, for the messages of timeouts and warnings. */
   #about(): { name: string; trouble: string | null } {
     const { dataDir } = this.sharing.directory;
     if (this.passingError !== undefined) {
@@ -202,7 +224,8 @@ export class Participant {
     if (this.#holder === undefined) return { name: dataDir, trouble: "no process has taken it over yet" };
     const name = `process ${this.#holder.pid}, which owns ${dataDir}`;
     if (!this.#holder.isSharing) return { name, trouble: "has opened it without shared: true; end that process" };
-    if (this.link?.readLocally !== undefined) return { name, trouble: null };
+    const isOwner = this.link?.readLocally !== undefined;
+    if (isOwner) return { name, trouble: null };
     const loading = this.link === undefined ? readLoading(dataDir) : null;
     if (loading !== null) return { name, trouble: stillLoading(loading, this.sharing.isCommand) };
     if (this.isLoading) return { name, trouble: "is loading the store" };
@@ -217,31 +240,31 @@ export class Participant {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const backoff = new Backoff(this.sharing.runtime.random, MIN_BACKOFF_MS, MAX_BACKOFF_MS);
-    const retries = new Backoff(this.sharing.runtime.random, MIN_RETRY_MS, RETRY_MS);
+    const contentionBackoff = new Backoff(this.sharing.runtime.random, MIN_BACKOFF_MS, MAX_BACKOFF_MS);
+    const errorBackoff = new Backoff(this.sharing.runtime.random, MIN_RETRY_MS, MAX_RETRY_MS);
     while (!signal.aborted) {
       let link: Link | undefined;
-      let delays = backoff;
+      let backoff = contentionBackoff;
       try {
         link = await this.#findLink(signal);
       } catch (error) {
         if (signal.aborted) return;
         this.#onFailedAttempt(error as Error);
-        delays = retries;
+        backoff = errorBackoff;
       }
       if (link === undefined) {
-        await this.#clock.sleep(this.failure === undefined ? delays.next() : RETRY_MS, signal).catch(() => {});
+        await this.#clock.sleep(this.failure === undefined ? backoff.next() : MAX_RETRY_MS, signal).catch(() => {});
         continue;
       }
       await this.#use(link, signal);
-      backoff.reset();
-      retries.reset();
+      contentionBackoff.reset();
+      errorBackoff.reset();
     }
   }
 
   #onFailedAttempt(error: Error): void {
     this.#holder = undefined;
-    if (error === this.#unfitness || isLastingError(error)) {
+    if (error === this.#failureAsOwner || isPermanentError(error)) {
       this.failure = error;
     } else if (this.#isDone) {
       this.failure = closedWithoutOwner();
@@ -251,11 +274,15 @@ export class Participant {
     this.#changed();
   }
 
-  /** Whether all handles are closing, and none has a call left. */
+  /**
+   * Whether all handles are closing, and none has a call left. Unlike `this.processRef`, the runtime's reference counts
+   * the calls in flight.
+   */
   get #isDone(): boolean {
     return this.isClosing && (this.sharing.runtime[Internal.processRef]?.count ?? 0) === 0;
   }
 
+  /** Sends calls over a link until it ends, and then closes it. */
   async #use(link: Link, signal: AbortSignal): Promise<void> {
     const { directory, isCommand, runtime } = this.sharing;
     directory.incarnation ??= link.owner.incarnation;
@@ -264,18 +291,22 @@ export class Participant {
     this.#freeSinceMs = this.#unsharedSinceMs = undefined;
     for (const handle of this.handles) handle.onLink(link);
     this.#changed();
-    const unfitness = await untilEnded(link, signal);
+
+    const failureAsOwner = await untilEnded(link, signal);
     this.link = this.#holder = undefined;
     if (signal.aborted) return link.close(this.#closeLimits);
 
-    this.#unfitness ??= unfitness;
+    this.#failureAsOwner ??= failureAsOwner;
     const hasSmallHeap = !link.owner.isCommand && (runtime.heapBytes ?? 0) < link.owner.heapBytes;
     if (link.readLocally !== undefined) {
-      this.#reluctanceMs = ABSTENTION_MS;
+      // This process was the owner.
+      this.#takeOverDelayMs = FORMER_OWNER_DELAY_MS;
     } else {
-      this.#reluctanceMs = isCommand || hasSmallHeap ? RELUCTANCE_MS : 0;
+      this.#takeOverDelayMs = isCommand || hasSmallHeap ? LOW_PRIORITY_DELAY_MS : 0;
     }
-    await this.processRef.during(link.close({ timeoutMs: 0 })).catch((error: Error) => (this.#unfitness ??= error));
+    await this.processRef
+      .during(link.close({ timeoutMs: 0 }))
+      .catch((error: Error) => (this.#failureAsOwner ??= error));
   }
 
   /** Makes one attempt. Resolves to undefined if another process is in the way for now. */
@@ -285,6 +316,7 @@ export class Participant {
     this.#workerPid = owner?.isWorker === true ? owner.pid : undefined;
     const gone = await directory.goneError();
     if (gone !== undefined) throw gone;
+
     if (owner !== undefined) {
       this.#holder ??= { pid: owner.pid, isSharing: true };
       const link = await joinOwner(this.sharing, owner, (joined) => this.#wantsHandOver(joined, signal), signal);
@@ -293,7 +325,8 @@ export class Participant {
         return link;
       }
     }
-    if (this.#isProbing || signal.aborted) return this.#failIfUnshared();
+
+    if (this.#isWaitingForHolder || signal.aborted) return this.#failIfUnshared();
     this.isLocking = true;
     const lock = await this.#tryLock(signal).finally(() => (this.isLocking = false));
     return lock === undefined ? this.#failIfUnshared() : this.#takeOver(lock, signal);
@@ -305,7 +338,7 @@ export class Participant {
    */
   async #wantsHandOver({ owner, node }: Link, signal: AbortSignal): Promise<boolean> {
     const { isCommand, runtime } = this.sharing;
-    if (isCommand || this.#unfitness !== undefined) return false;
+    if (isCommand || this.#failureAsOwner !== undefined) return false;
     if (owner.isCommand) return true;
     if (this.#hasOfferedHeap || this.isClosing || (runtime.heapBytes ?? 0) < LARGER_HEAP * owner.heapBytes) {
       return false;
@@ -334,6 +367,9 @@ export class Participant {
     } catch (error) {
       await lock?.release();
       if (!(error instanceof DirectoryLockedError) || isLockedElsewhere(error)) throw error;
+
+      // If `lock` is undefined, the directory's lock is taken, so its holder shares the store. Otherwise only the log's
+      // lock is taken, so its holder seems to have opened the store without `shared`.
       this.passingError = undefined;
       this.#holder = { pid: error.pid, isSharing: lock === undefined };
       if (lock === undefined) {
@@ -341,9 +377,12 @@ export class Participant {
       } else {
         this.#unsharedSinceMs ??= this.#clock.now();
       }
-      // Probes of a stopped holder would fill its backlog, after which macOS refuses connections as for a dead one.
-      this.#isProbing = true;
-      void untilHoldersRun(error.directory, signal).then(() => (this.#isProbing = false));
+
+      // Each check of a lock connects to its holder's socket. If the holder is paused, repeated checks would fill its
+      // listen backlog, and macOS would then refuse connections as if it were dead. So stop until it runs again or
+      // dies.
+      this.#isWaitingForHolder = true;
+      void untilHoldersRun(error.directory, signal).then(() => (this.#isWaitingForHolder = false));
       return undefined;
     }
   }
@@ -351,8 +390,9 @@ export class Participant {
   /** Throws if another process has the directory without `shared`, unless this process has opened the store before. */
   #failIfUnshared(): undefined {
     const { directory } = this.sharing;
-    const isLasting = this.#clock.now() - (this.#unsharedSinceMs ?? Infinity) >= UNSHARED_MS;
-    if (!isLasting || this.#holder?.isSharing !== false || directory.incarnation !== undefined) return undefined;
+    // Without `#unsharedSinceMs` the difference is -Infinity, so this is false.
+    const isLongEnough = this.#clock.now() - (this.#unsharedSinceMs ?? Infinity) >= UNSHARED_MS;
+    if (!isLongEnough || this.#holder?.isSharing !== false || directory.incarnation !== undefined) return undefined;
     throw new DirectoryLockedError(directory.dataDir, this.#holder.pid, this.#holder.pid === process.pid);
   }
 
@@ -360,11 +400,11 @@ export class Participant {
   #wantsToOwn(): boolean {
     const nowMs = this.#clock.now();
     const freeMs = nowMs - (this.#freeSinceMs ??= nowMs);
-    if (this.#unfitness !== undefined) {
-      if (freeMs < ABSTENTION_MS) return false;
-      throw this.#unfitness;
+    if (this.#failureAsOwner !== undefined) {
+      if (freeMs < FORMER_OWNER_DELAY_MS) return false;
+      throw this.#failureAsOwner;
     }
-    if (freeMs < (this.isClosing ? RELUCTANCE_MS : this.#reluctanceMs)) return false;
+    if (freeMs < (this.isClosing ? LOW_PRIORITY_DELAY_MS : this.#takeOverDelayMs)) return false;
     if (this.#isDone) throw closedWithoutOwner();
     return true;
   }
@@ -378,7 +418,7 @@ export class Participant {
     } catch (error) {
       this.#holder = undefined;
       if (error instanceof HeapTooSmallError) {
-        this.#unfitness = error;
+        this.#failureAsOwner = error;
       } else if (!(error instanceof DirectoryLockedError)) {
         throw error;
       }
@@ -389,10 +429,10 @@ export class Participant {
   }
 }
 
-/** A shortage of space, memory or descriptors passes, whichever error it has caused. */
-function isLastingError(error: NodeJS.ErrnoException): boolean {
+/** An error is never permanent if its cause is a shortage of space, memory or file descriptors. */
+function isPermanentError(error: NodeJS.ErrnoException): boolean {
   for (let { cause } = error; cause instanceof Error; cause = cause.cause) if (isDiskFull(cause)) return false;
-  return LASTING.has(error.code);
+  return PERMANENT_CODES.has(error.code);
 }
 
 function closedWithoutOwner(): StoppedError {

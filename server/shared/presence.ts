@@ -72,7 +72,9 @@ export class Presence {
     const names = await readdir(directory.path);
     const isElected = names.some(isOwnLock);
     const isReachable = await this.#isReachable(names);
-    if ((isElected && isReachable) || !(await this.#holdsLog(host))) return;
+    const isIntact = isElected && isReachable;
+    if (isIntact || !(await this.#holdsLog(host))) return;
+
     if (!isElected) {
       const lost = this.#lock;
       this.#lock = await nodeDisk.lock(directory.path);
@@ -89,6 +91,10 @@ export class Presence {
     return hasSocket && JSON.stringify(await this.#sharing.directory.announcement()) === JSON.stringify(announcement);
   }
 
+  /**
+   * Whether the node still holds the lock of its log, has all its files, and is not closing. `watch` is the node's
+   * detector of deleted data files.
+   */
   async #holdsLog({ files: { watch } }: Host): Promise<boolean> {
     const hasLock = (await readdir(join(this.#sharing.directory.path, DEFAULT_GROUP))).some(isOwnLock);
     return hasLock && (await watch.findMissing()) === null && watch.error === null && !this.#stop.signal.aborted;
@@ -102,7 +108,8 @@ export class Presence {
     const previous = this.#current;
     await directory.remove(await directory.filesOfOwners());
     try {
-      // On a full disk, the space that this draws from the reserve leaves room for the socket.
+      // On a full disk, this write frees some of the node's preallocated reserve. What the announcement leaves of that
+      // space is enough for the socket.
       await directory.announce(announcement, files.reserve.disk);
       this.#current = { announcement, close: await serve(announcement) };
     } catch (error) {
