@@ -2,14 +2,15 @@
 // room for it. Otherwise the write would block their logs, and with them the deletes that could make room.
 //
 // A node that is short of space ("freeing" or "full", see keeper.ts) tells its peers so at every tick, and transfers
-// the leadership of its groups to a node that has room. Release 0.2.0 ignores those reports, and counts as having room.
-// A node that has room on a disk of a fixed size reports that room in bytes, so that a leader can tell whether a shard
-// would fit. Release 0.3.0 reads such a report as "ok". A shard that is moving to a group claims its disk space in
-// advance, and other writes must leave that space free.
+// the leadership of its groups to a node that has room. A node that has room on a disk of a fixed size reports that
+// room in bytes, so that a leader can tell whether a shard would fit. A shard that is moving to a group claims its disk
+// space in advance, and other writes must leave that space free.
 //
 // For example, node 1 leads and node 3 is full. Puts go on, because nodes 1 and 2 are a majority. While node 2 is
 // freeing, puts wait, and after 5 s their clients are told to retry. If node 2 becomes full too, puts fail with
 // DISK_FULL. The gate passes deletes throughout.
+//
+// Older peers: release 0.2.0 ignores the reports, and counts as having room. Release 0.3.0 reads one in bytes as "ok".
 
 import { withTransferOptions } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
@@ -71,6 +72,7 @@ export class SpaceGate {
     this.keeper = new SpaceKeeper({
       ...options,
       demand: () => this.#waiting.reduce((sum, { bytes }) => sum + bytes, this.#admittedBytes),
+      // A group can do without this node if a majority of its voters are connected peers that have room.
       isDispensable: ({ group }) => {
         const voters = votersOf(group);
         const hasRoom = (id: number): boolean => options.peers().isConnected(id) && this.#stateOf(id) === "ok";
@@ -87,7 +89,7 @@ export class SpaceGate {
           this.#reports.delete(id);
         }
         if (typeof state === "number") this.#rooms.set(id, { bytes: state, atMs: options.clock.now() });
-        this.#release();
+        this.#retryWaiting();
         return true;
       },
     });
@@ -96,21 +98,27 @@ export class SpaceGate {
   stop(): void {
     this.#isStopped = true;
     this.keeper.stop();
-    this.#release();
+    this.#retryWaiting();
   }
 
+  /** See `SpaceKeeper.hasRoomForHistory`. */
   hasRoomForHistory(bytes: number): boolean {
     return this.keeper.hasRoomForHistory(bytes);
   }
 
+  /**
+   * A group calls this when a snapshot is due. It returns a promise if a compaction replaces that snapshot, and
+   * undefined if the group should take the snapshot itself; see `SpaceKeeper.compactInstead`.
+   */
   compactIfTight(name: string): Promise<void> | undefined {
-    const files = this.keeper.groups.find(({ group }) => group.name === name);
-    return files && this.keeper.compactInstead(files);
+    const space = this.keeper.groups.find(({ group }) => group.name === name);
+    return space && this.keeper.compactInstead(space);
   }
 
   /** Whether this node leads a group, and refuses its writes for lack of space. */
   refusesWrites(name: string): boolean {
-    const group = this.#guarded(name);
+    const group = this.#groupToCheck(name);
+    // The only verdict that is an object is a refusal.
     return group !== undefined && typeof this.#verdictOn(group, 0) === "object";
   }
 
@@ -121,8 +129,11 @@ export class SpaceGate {
   roomFor(name: string): number {
     const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
     if (group === undefined) return Infinity;
+
     const roomOf = (id: number): number =>
       this.#stateOf(id) === "full" ? 0 : (this.#rooms.get(id)?.bytes ?? Infinity);
+    // Sort the nodes by room, the largest first. The last node of the first majority sets the limit, less the space
+    // that shards of other groups have claimed.
     const claimedElsewhere = this.#claimedBytes() - (group.kv?.diskClaims.bytes ?? 0);
     const rooms = [this.keeper.roomBytes, ...activeFollowersOf(group).map(roomOf)].sort((a, b) => b - a);
     const majority = Math.floor(votersOf(group).length / 2) + 1;
@@ -131,15 +142,18 @@ export class SpaceGate {
 
   /** Returns the middleware that admits the writes of a group. */
   stepFor<C>(name: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined {
-    // Never hold back the system group's writes: an operator may need to replace the member whose disk is full.
+    // `USERS_GROUP` is the system group, which holds the members as well as the users. Never hold back its writes: an
+    // operator may need to replace the member whose disk is full.
     if (name === USERS_GROUP) return undefined;
     return (request, next) => {
-      const group = this.#guarded(name);
+      const group = this.#groupToCheck(name);
       const data = group && dataIn(request, addsNoData);
       if (!group || !data) return next(request);
+
       const isPart = (index: number): boolean => (request.calls[index] as ShardCommand)[0] === ShardKind.install;
       const isArrival = group.kv !== null && data.indexes.every(isPart);
       if (isArrival) group.kv?.diskClaims.renew();
+
       return new Promise<Reply>((resolve) => {
         const write = {
           group,
@@ -149,9 +163,11 @@ export class SpaceGate {
           submit: () => next(request),
           resolve,
         };
+
         // A write does not overtake those that wait, or a large one might wait forever. A part of an arriving shard
         // does overtake them, because those writes may be waiting for that shard's claim on the disk to end.
-        if ((!isArrival && this.#waiting.some((each) => each.group === group)) || !this.#decide(write)) {
+        const isBehindOthers = !isArrival && this.#waiting.some((each) => each.group === group);
+        if (isBehindOthers || !this.#submitOrRefuse(write)) {
           this.#waiting.push(write);
         }
         if (this.#waiting.length > 0) this.keeper.check();
@@ -160,14 +176,14 @@ export class SpaceGate {
   }
 
   /** Returns a group if this node leads it, and any node is short of space or a shard has claimed some. */
-  #guarded(name: string): Group | undefined {
+  #groupToCheck(name: string): Group | undefined {
     if (!this.keeper.isTight && this.#reports.size === 0 && this.#claimedBytes() === 0) return undefined;
     const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
     return group?.isLeader === true ? group : undefined;
   }
 
   /** Submits or refuses a write. Returns false if it has to wait. */
-  #decide({ group, indexes, bytes, isArrival, sinceMs, submit, resolve }: Pending): boolean {
+  #submitOrRefuse({ group, indexes, bytes, isArrival, sinceMs, submit, resolve }: Pending): boolean {
     const { clock, myid } = this.#options;
     const verdict = group.isLeader ? this.#verdictOn(group, bytes, !isArrival) : "admit";
     if (verdict === "admit") {
@@ -197,18 +213,21 @@ export class SpaceGate {
     const live = [myid, ...activeFollowersOf(group)];
     const having = (...states: DiskSpace[]): number[] => live.filter((id) => states.includes(this.#stateOf(id)));
     const isMajority = (ids: readonly number[]): boolean => 2 * ids.length > voters.length;
+
     const full = having("full").toSorted((a, b) => a - b);
     if (full.length > 0 && !isMajority(having("ok", "freeing"))) {
       const whose = full.length === 1 ? `disk of node ${full[0]} is` : `disks of nodes ${full.join(", ")} are`;
       return { why: `the ${whose} full` };
     }
     if (keeper.state !== "ok" || (having("freeing").length > 0 && !isMajority(having("ok")))) return "wait";
+
     // Hold a write that needs space which an arriving shard has claimed. Whether it fits is certain only once the shard
     // has arrived, or its claim has ended.
     if (heedsClaims && this.#claimedBytes() > 0) {
       const unclaimedBytes = this.roomFor(group.name) - (group.kv?.diskClaims.bytes ?? 0);
       if (this.#admittedBytes + bytes > unclaimedBytes) return "wait";
     }
+
     if (keeper.covers(this.#admittedBytes + bytes)) return "admit";
     return bytes > keeper.largestWrite
       ? { why: `the disk of node ${myid} is too full for ${bytes} more bytes` }
@@ -226,20 +245,26 @@ export class SpaceGate {
   }
 
   /** Decides the waiting writes again, in their order. */
-  #release(): void {
-    const held = new Set<Group>();
+  #retryWaiting(): void {
+    const groupsWithWaiting = new Set<Group>();
     this.#waiting = this.#waiting.filter((write) => {
-      const isWaiting = (held.has(write.group) && !write.isArrival && !this.#isStopped) || !this.#decide(write);
-      if (isWaiting) held.add(write.group);
+      // A write stays behind an earlier one of its group, unless it is part of an arriving shard or the gate has
+      // stopped.
+      const isBehindOthers = groupsWithWaiting.has(write.group) && !write.isArrival && !this.#isStopped;
+      const isWaiting = isBehindOthers || !this.#submitOrRefuse(write);
+      if (isWaiting) groupsWithWaiting.add(write.group);
       return isWaiting;
     });
   }
 
+  /** The keeper calls this at every tick, and whenever its state or its reserve may have changed. */
   #onChange(isTick: boolean): void {
     const { clock } = this.#options;
     const { state } = this.keeper;
     const nowMs = clock.now();
     if (this.#reported === "ok") this.#shortSinceMs = nowMs;
+
+    // Report a new state at once, and repeat a shortage at every tick. If it is serious, give up the leadership too.
     if (state !== this.#reported || (isTick && state !== "ok")) {
       this.#tellPeers(state);
       if (state === "full" || (state === "freeing" && nowMs >= this.#shortSinceMs + MAX_FREEING_MS)) this.#handOver();
@@ -248,10 +273,13 @@ export class SpaceGate {
       if (roomBytes < Infinity) this.#tellPeers(roomBytes);
     }
     this.#reported = state;
+
+    // Forget the reports of peers that have fallen silent.
     for (const reports of [this.#reports, this.#rooms]) {
       for (const [id, { atMs }] of reports) if (nowMs >= atMs + REPORT_MS) reports.delete(id);
     }
-    this.#release();
+
+    this.#retryWaiting();
   }
 
   #tellPeers(report: DiskSpace | number): void {

@@ -1,11 +1,13 @@
 // Estimates the disk space that one group's next snapshot needs and would free, and compacts the group's log on
-// request. A compaction closes the current log segment, waits until it is applied, and takes the snapshot that lets the
-// segment be deleted. keeper.ts and snapshot-planner.ts decide when.
+// request. keeper.ts and snapshot-planner.ts decide when.
 //
-// On a nearly full disk, a due snapshot waits until it can free 64 KiB, or about 3 % of the state if that is more.
+// The log is a series of segment files, and a snapshot frees only those segments that it covers completely. There are
+// two ways to take one:
+// - A plain snapshot just saves the state. The current segment usually has later entries, and so stays on disk.
+// - A compaction first closes the current segment, and waits until it is applied. Its snapshot then frees the whole
+//   log.
 //
-// If a log is larger than the room on its disk, `kvraft snapshot` first begins a new segment, which can take a few
-// seconds.
+// A snapshot holds the state, and also the history (the past revisions of keys) if the disk has room for that.
 
 import { ignoreExpected, Internal, type Clock } from "../../runtime/index.js";
 import { MAP_SHARD } from "../../shards/internal.js";
@@ -25,7 +27,10 @@ const MAX_NOOPS = 1024;
 const MIN_RETRY_MS = 1000;
 const RETRY_FACTOR = 4;
 
-/** "behind" means that the replica has not applied its log, for example because the group has no leader. */
+/**
+ * The outcome of a compaction. "behind" means that the replica has not applied its log, for example because the group
+ * has no leader.
+ */
 export type Outcome = "freed" | "no room" | "behind";
 
 /** A snapshot also holds the shard map and the parts of arriving shards, which the store's status leaves out. */
@@ -49,9 +54,10 @@ export class GroupSpace {
   readonly takesSnapshots: boolean;
   readonly replay: ReplayCheck;
   /**
-   * True while a compaction takes its own snapshot, so that keeper.ts does not turn that "plain" snapshot into another
-   * compaction. It stays true if that throws, so that the next plain snapshot reports the error to its caller, or stops
-   * the group.
+   * True while a compaction takes its own snapshot, which keeper.ts must not replace with yet another compaction.
+   *
+   * It deliberately stays true if that snapshot throws. The next plain snapshot then runs, meets the same error, and
+   * reports it to its caller or stops the group.
    */
   allowsPlainSnapshot = false;
   /** A compaction that is about to replace the log, so that a plain snapshot is needless. It never rejects. */
@@ -61,8 +67,8 @@ export class GroupSpace {
   readonly #report: (error: unknown) => void;
   /** The figures after the last compaction. */
   #last: { outcome: Outcome; fileBytes: number; stateBytes: number; applied: number; retryAtMs: number } | undefined;
-  /** The index of a snapshot that is known to be "lean", which means as small as it can be. */
-  #leanIndex = 0;
+  /** The index of the last snapshot that `compact` took to drop the history. Another try would not make it smaller. */
+  #minimalSnapshotIndex = 0;
   /** The index of the snapshot after the last compaction. */
   #compactedIndex = 0;
   #compacting: Promise<void> | null = null;
@@ -121,14 +127,15 @@ export class GroupSpace {
   }
 
   /**
-   * The estimated size of the next snapshot, without the history (the past revisions of keys). A state is no larger
-   * than the snapshot and log that led to it.
+   * The estimated size of the next snapshot, without the history.
    */
   get neededBytes(): number {
     if (!this.takesSnapshots) return 0;
     const { kv, raft, service } = this.group;
-    const stored = this.#storage.stats().snapshotBytes + raft.stateSize();
-    return OVERHEAD_BYTES + (kv === null || service.isRestoring ? stored : Math.min(stored, this.#stateBytes));
+    // A state is no larger than the snapshot and the log that led to it. That bound is all that is known of a custom
+    // state machine (`kv` is null), and of a state that is still being restored.
+    const upperBound = this.#storage.stats().snapshotBytes + raft.stateSize();
+    return OVERHEAD_BYTES + (kv === null || service.isRestoring ? upperBound : Math.min(upperBound, this.#stateBytes));
   }
 
   /** Whether the snapshot on disk is larger than one without the history would be. */
@@ -147,23 +154,32 @@ export class GroupSpace {
   }
 
   /**
-   * Whether a snapshot may free `bytes`. After keys were deleted, it frees more than the log, because it is smaller
-   * than the old snapshot. With `isSure`, the growth of the state is subtracted, because the snapshot must hold it.
+   * Whether a compaction is worth trying, because it may free at least `bytes`. The estimate is the growth of the files
+   * since the last compaction, plus the amount by which the state has shrunk. If the state has grown instead, a strict
+   * estimate subtracts that growth, because the new snapshot must hold it. An estimate that is not strict ignores it.
    */
-  mayFree(bytes: number, isSure: boolean): boolean {
+  mayFree(bytes: number, isStrict: boolean): boolean {
     const last = this.#last;
     const { failure, kv, service } = this.group;
     if (!this.takesSnapshots || failure !== null || this.#storage.health.state === "failed") return false;
+
     // After a snapshot that this class has not taken, the figures are stale.
     if (last === undefined || this.#snapshotIndex !== this.#compactedIndex) return true;
-    const isLean = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#leanIndex;
-    if ((last.outcome !== "freed" || !isLean) && this.#clock.now() >= last.retryAtMs) return true;
-    // A follower applies entries that wait for space, and a snapshot then replaces them.
+
+    // If the last compaction has failed, or has left a history in the snapshot that can be dropped, try again once the
+    // backoff is over.
+    const isSnapshotMinimal = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#minimalSnapshotIndex;
+    if ((last.outcome !== "freed" || !isSnapshotMinimal) && this.#clock.now() >= last.retryAtMs) return true;
+
+    // A follower applies entries even while its log has no space to store them. A new snapshot makes that write
+    // needless.
     if (this.isBlocked && last.outcome === "freed" && service.lastApplied > last.applied) return true;
     // Any command of a custom state machine may have made it smaller.
     if (kv === null) return service.lastApplied > last.applied;
+
+    // This is negative if the state has grown.
     const shrinkage = last.stateBytes - this.#stateBytes;
-    return this.fileBytes - last.fileBytes + (isSure ? shrinkage : Math.max(0, shrinkage)) >= bytes;
+    return this.fileBytes - last.fileBytes + (isStrict ? shrinkage : Math.max(0, shrinkage)) >= bytes;
   }
 
   limitSegments(bytes: number): void {
@@ -176,24 +192,29 @@ export class GroupSpace {
   }
 
   /**
-   * Replaces the log with a snapshot, or waits for the compaction in progress. @throws the signal's reason, or what the
-   * snapshot throws
+   * Runs one compaction, or waits for the one in progress. This is the ordinary way to compact, and "early" only means
+   * before the disk is full. @throws the signal's reason, or what the snapshot throws
    */
   compactEarly(signal: AbortSignal): Promise<void> {
-    return (this.#compacting ??= this.#compact(signal).finally(() => (this.#compacting = null)));
+    return (this.#compacting ??= this.#runCompaction(signal).finally(() => (this.#compacting = null)));
   }
 
-  /** `compactEarly` for a full disk. It also replaces a snapshot that began while there was room for the history. */
+  /**
+   * Frees as much as possible, for a full disk. It runs one compaction, and a second one if the snapshot still holds
+   * the history, as it does if it began while there was room.
+   */
   async compact(signal: AbortSignal): Promise<void> {
     await this.compactEarly(signal);
     if (!this.#holdsHistory) return;
+
     const { service } = this.group;
     const { snapshotIndex } = this.#storage.stats();
     // Only a later index can replace a snapshot.
     if (service.lastApplied <= snapshotIndex) this.#logNoops(1);
     await this.#until(() => service.lastApplied > snapshotIndex, signal);
     await this.compactEarly(signal);
-    if (this.#storage.stats().snapshotIndex > snapshotIndex) this.#leanIndex = this.#storage.stats().snapshotIndex;
+    if (this.#storage.stats().snapshotIndex > snapshotIndex)
+      this.#minimalSnapshotIndex = this.#storage.stats().snapshotIndex;
   }
 
   /** A removed snapshot takes space for as long as it is open. */
@@ -201,6 +222,10 @@ export class GroupSpace {
     await this.#storage.closeSuperseded?.();
   }
 
+  /**
+   * Polls until `isDone`, and resolves to false after `STEP_TIMEOUT_MS`. A poll after which the disk is busy does not
+   * count towards that timeout.
+   */
   async #until(isDone: () => boolean, signal: AbortSignal): Promise<boolean> {
     for (let idleMs = 0; !isDone() && idleMs < STEP_TIMEOUT_MS; idleMs += this.#storage.isBusy ? 0 : POLL_MS) {
       await this.#clock.sleep(POLL_MS, signal);
@@ -208,15 +233,20 @@ export class GroupSpace {
     return isDone();
   }
 
-  async #compact(signal: AbortSignal): Promise<void> {
+  async #runCompaction(signal: AbortSignal): Promise<void> {
     const begunMs = this.#clock.now();
     const { service } = this.group;
     const until = (isDone: () => boolean): Promise<boolean> => this.#until(isDone, signal);
     const storage = this.#storage;
-    // Close the current segment. `closedIndex` is then the index that a snapshot must reach to free it.
+
+    // 1. Close the current segment, which is what `shrink` does. `closedIndex` is null until the storage has begun a
+    //    new
+    // segment, which takes space. It is then the index that a snapshot must reach to free the old ones.
     storage.shrink?.();
     await until(() => storage.closedIndex !== null);
     const index = storage.closedIndex ?? 0;
+
+    // 2. Wait until the closed segments are applied.
     const hasApplied = (): boolean => service.lastApplied >= index && !service.isRestoring;
     // A blocked log commits nothing on a single node, so the snapshot must not wait for it.
     if (!(await until(hasApplied)) && !this.isBlocked) {
@@ -227,15 +257,21 @@ export class GroupSpace {
     const isComplete = hasApplied();
     const stateBytes = this.#stateBytes;
     const applied = service.lastApplied;
+
+    // 3. Take the snapshot. If the segments are not applied yet, it cannot free them, and two cases speak against it.
     // A larger snapshot that leaves the segment in place could take the room of the one that would free it.
     const grows = this.neededBytes > storage.stats().snapshotBytes + OVERHEAD_BYTES;
     // A snapshot in the middle of a long replay would leave the rest to be replayed at the next start.
     const isReplaying = this.replay.loading !== null && this.group.raft.stateSize() >= LONG_LOG_BYTES;
-    const mustWait = service.isRestoring || (!isComplete && !this.isBlocked && (grows || isReplaying));
-    // The first call may only have waited for a snapshot that had begun earlier.
-    const hasRoom = mustWait || (await this.#snapshot()) || (await this.#snapshot());
+    const skipsSnapshot = service.isRestoring || (!isComplete && !this.isBlocked && (grows || isReplaying));
+    // Try twice, because the first call may only have waited for an earlier snapshot that then found no room. A skipped
+    // snapshot does not count as a lack of room.
+    const hasRoom = skipsSnapshot || (await this.#trySnapshot()) || (await this.#trySnapshot());
     await until(() => !this.isSaving);
-    const outcome = !hasRoom || storage.closedIndex === null ? "no room" : isComplete ? "freed" : "behind";
+
+    // 4. Record the outcome. "no room" means that either the snapshot or the new segment has found no space.
+    const lacksRoom = !hasRoom || storage.closedIndex === null;
+    const outcome = lacksRoom ? "no room" : isComplete ? "freed" : "behind";
     const nowMs = this.#clock.now();
     const retryAtMs = nowMs + (hasRoom ? 0 : Math.max(MIN_RETRY_MS, RETRY_FACTOR * (nowMs - begunMs)));
     // Entries that were written meanwhile count towards the next compaction.
@@ -253,7 +289,8 @@ export class GroupSpace {
     Promise.all(Array.from({ length: Math.min(count, MAX_NOOPS) }, logNoop)).catch(this.#report);
   }
 
-  async #snapshot(): Promise<boolean> {
+  /** Takes a snapshot. Resolves to false if the disk has no room for it. */
+  async #trySnapshot(): Promise<boolean> {
     this.allowsPlainSnapshot = true;
     let hasRoom = true;
     try {

@@ -1,15 +1,22 @@
 // Keeps a node out of the dead end of a full disk, where the log can be freed only by a snapshot for which there is no
 // space.
 //
-// The node holds a reserve of preallocated disk space (storage/directory/reserve.ts) for the next snapshot of each
-// group, plus a margin for the log. While space is ample, the reserve follows the state in the background. While it is
-// tight, a write is admitted only once the reserve covers it (gate.ts). If the reserve cannot be filled, the node is
-// "freeing": it deletes the files that repairs have kept (kept-files.ts), and replaces its logs with snapshots. If that
-// is not enough, it is "full".
+// The node holds a reserve: a preallocated file (storage/directory/reserve.ts) that gives up its space to writes that
+// find the disk full. It is sized for the next snapshot of each group ("needed"), plus two margins for the log. For a
+// state of 80 MB:
 //
-// For example, a state of 80 MB has a margin of 10 MB, and so a reserve of 100 MB. When the disk fills up, the log may
-// take 20 MB of that. After the first 10 MB the node writes a snapshot into the reserve's space, deletes the old
-// snapshot and the log, and fills the reserve again.
+//   | needed: 80 MB | margin: 10 MB | margin: 10 MB |
+//
+// When the disk fills up, the log draws on the margins. Once it has used up one, the node writes a snapshot into the
+// reserve's space, deletes the old snapshot and the log, and fills the reserve again. The other margin takes the log's
+// writes meanwhile.
+//
+// While space is ample, the reserve follows the state in the background. While it is tight, a write is admitted only
+// once the reserve covers it (gate.ts). If the reserve cannot be filled, the node is "freeing": it deletes the files
+// that repairs have kept (kept-files.ts), and compacts its logs (group-space.ts). If that is not enough, it is "full".
+//
+// A log is "blocked" while it has a write for which there is no space. A group's "history" is its past revisions of
+// keys.
 
 import { ignoreExpected, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Reserve } from "../../storage/index.js";
@@ -23,6 +30,10 @@ export const TICK_MS = 500;
 /**
  * The margin is this fraction of the snapshots, so that a disk that is nearly full is not rewritten after every few
  * writes.
+ *
+ * A quarter of a margin (about 3 % of the snapshots, and at least 64 KiB) serves throughout this file as the smallest
+ * amount that matters. It is the slack that a snapshot gets beyond its estimate, the least that a compaction should
+ * free, and the most that the log may write between two checks while space is tight.
  */
 const MARGIN_FRACTION = 1 / 8;
 const MIN_MARGIN_BYTES = 256 << 10;
@@ -79,34 +90,38 @@ export class SpaceKeeper {
   readonly #stopped = new AbortController();
   #timer: TimerHandle | undefined;
   #isChecking = false;
-  #isDue = false;
-  #shortageAtMs = -Infinity;
-  #shortSinceMs = 0;
-  #gaveUpFilesAtMs = -Infinity;
+  #isCheckDue = false;
+  /** When a write last found no space; see `DISTRUST_MS`. */
+  #lastFailedWriteAtMs = -Infinity;
+  /** When the node left the state "ok", or a compaction last made progress; see `GRACE_MS`. */
+  #graceStartMs = 0;
+  #deletedKeptFilesAtMs = -Infinity;
   #freeBytes = Infinity;
   /** The space that the groups' files and the reserve have or could get, as of the last check. */
   #budgetBytes = Infinity;
-  /** Whether the latest snapshot was begun with a history (past revisions of keys) that the reserve does not cover. */
+  /** Whether the latest snapshot was begun with a history that the reserve does not cover. */
   #keepsLargeHistory = false;
+  /** The bytes that the logs have written since the last check, and how many of them trigger the next one. */
   #writtenBytes = 0;
   #checkAfterBytes = 0;
   /**
-   * The floor is the part of the reserve that logs must leave for snapshots (`#logFloor`). A log is blocked if it has a
-   * write for which there is no space. If no snapshot has unblocked it, the last resort is to lift the floor, because
-   * deletes may be waiting behind that write.
+   * Normally the logs must leave enough of the reserve for the snapshots (`#logFloor`). This flag lifts that rule. It
+   * is the last resort if no snapshot has unblocked a log, because deletes may be waiting behind the blocked write.
    */
-  #hasNoFloor = false;
+  #logsMayEmptyReserve = false;
 
   constructor(options: KeeperOptions) {
     this.#options = options;
     const { clock, reserve } = options;
+
     reserve.logFloor = (path, bytes) => (this.#commitsSnapshot(path, bytes) ? 0 : this.#logFloor());
     reserve.maxSnapshotBytes = () => {
       const needed = this.#neededBytes();
+      // A snapshot that its history makes larger than estimated must use the free space, and not drain the reserve.
       return this.#keepsLargeHistory ? needed + marginOf(needed) / 4 : Infinity;
     };
     reserve.onShortage = () => {
-      this.#shortageAtMs = clock.now();
+      this.#lastFailedWriteAtMs = clock.now();
       this.isTight = true;
       if (!this.#isChecking) this.check();
     };
@@ -118,7 +133,7 @@ export class SpaceKeeper {
 
   /** Call it before any group takes writes. */
   async open(): Promise<void> {
-    this.#judge(await this.#options.reserve.freeBytes());
+    this.#updateFigures(await this.#options.reserve.freeBytes());
   }
 
   start(): void {
@@ -135,8 +150,8 @@ export class SpaceKeeper {
   }
 
   /**
-   * Stops, and cuts the reserve down to the one margin that a node needs, because a closed store writes
-   * nothing. @throws the disk's error
+   * Puts the keeper to rest when a store closes: it stops, and trims the reserve to the snapshots and one margin. A
+   * closed store writes nothing, and so needs no second margin. @throws the disk's error
    */
   async rest(): Promise<void> {
     this.stop();
@@ -170,7 +185,10 @@ export class SpaceKeeper {
     return !this.#isDistrusted() && this.#freeBytes >= 2 * (bytes + needed + marginOf(needed));
   }
 
-  /** Like `fitsHistory`, for a snapshot that begins now. With a large history, its use of the reserve is limited. */
+  /**
+   * Returns the same as `fitsHistory`, but has an effect too, so call it only for a snapshot that begins now. It
+   * records whether that snapshot holds a large history, which limits its use of the reserve (`maxSnapshotBytes`).
+   */
   hasRoomForHistory(bytes: number): boolean {
     const fits = this.fitsHistory(bytes);
     this.#keepsLargeHistory = fits && this.#isLargeHistory(bytes);
@@ -184,28 +202,35 @@ export class SpaceKeeper {
   /**
    * Runs a compaction in place of a plain snapshot, if the group's log is larger than the room that the disk has left.
    * A plain snapshot cannot free a log segment that holds a later entry. It would only use up the space for the
-   * snapshot that can. A compaction closes the segment first, and then takes its snapshot. If there is room, it returns
-   * the group's `plannedCompaction`, which is usually undefined. The promise never rejects.
+   * snapshot that can. A compaction closes the segment first, so even `kvraft snapshot` can then take a few seconds
+   * more.
+   *
+   * Returns undefined if the caller should take its plain snapshot. Otherwise it returns one of these promises,
+   * which never reject:
+   * - the group's `plannedCompaction`, if the disk has room and a compaction is about to run anyway;
+   * - a new compaction;
+   * - a resolved promise, if a compaction would free too little. A snapshot that is merely due is then put off.
    */
   compactInstead(group: GroupSpace): Promise<void> | undefined {
     // A follower applies entries before it has stored them, so its files may be smaller than its log.
     const logBytes = Math.max(group.logBytes, group.group.raft.stateSize());
     if (group.allowsPlainSnapshot) return undefined;
     if (logBytes <= this.roomBytes) return group.plannedCompaction;
-    const isWorthIt = group.mayFree(marginOf(this.#neededBytes()) / 4, false);
+
+    const isWorthIt = group.mayFree(marginOf(this.#neededBytes()) / 4, /* isStrict */ false);
     return isWorthIt ? this.#compactInBackground(group) : Promise.resolve();
   }
 
   /** Checks the space now, or after the check in progress. */
   check(): void {
-    this.#isDue = true;
+    this.#isCheckDue = true;
     if (!this.#isChecking && this.#timer !== undefined) void this.#checkWhileDue();
   }
 
   async #checkWhileDue(): Promise<void> {
     this.#isChecking = true;
-    while (this.#isDue && !this.#stopped.signal.aborted) {
-      this.#isDue = false;
+    while (this.#isCheckDue && !this.#stopped.signal.aborted) {
+      this.#isCheckDue = false;
       this.#writtenBytes = 0;
       try {
         await this.#check();
@@ -222,12 +247,16 @@ export class SpaceKeeper {
     this.#isChecking = false;
   }
 
+  /** Whether the free space that the disk reports is not to be believed. */
   #isDistrusted(): boolean {
-    return this.state !== "ok" || this.#options.clock.now() < this.#shortageAtMs + DISTRUST_MS;
+    return this.state !== "ok" || this.#options.clock.now() < this.#lastFailedWriteAtMs + DISTRUST_MS;
   }
 
-  /** Updates `isTight` and the other figures that depend on the disk's free space. */
-  #judge(freeBytes: number | undefined): void {
+  /**
+   * Updates `isTight` and the other figures that depend on the free space, which is undefined if the disk does not
+   * tell.
+   */
+  #updateFigures(freeBytes: number | undefined): void {
     const needed = this.#neededBytes();
     this.#freeBytes = freeBytes ?? Infinity;
     this.#budgetBytes = this.#freeBytes + this.#options.reserve.heldBytes + this.#fileBytes();
@@ -237,14 +266,22 @@ export class SpaceKeeper {
     for (const group of this.groups) group.limitSegments(Math.max(marginOf(needed), this.roomBytes));
   }
 
+  /**
+   * Fills the reserve. If that falls short, it frees space in stages, the least harmful first, until there is enough.
+   * Finally it decides the node's state.
+   */
   async #check(): Promise<void> {
     const { clock, demand, reserve } = this.#options;
     const freeBytes = await reserve.freeBytes();
-    this.#judge(freeBytes);
+    this.#updateFigures(freeBytes);
     const needed = this.#neededBytes();
     const margin = marginOf(needed);
-    if (!this.isTight) return this.#follow(freeBytes === Infinity ? 0 : needed + 2 * margin);
-    // `wanted` is the space for the pending writes, and `spare` is what the reserve has for them.
+    // A file system without a fixed size reports Infinity, and needs no reserve.
+    if (!this.isTight) return this.#resizeGradually(freeBytes === Infinity ? 0 : needed + 2 * margin);
+
+    // `wanted` is the space for the pending writes. `spare` is what the reserve has beyond the snapshots and both
+    // margins, and is negative if it lacks some of those. So `spare >= wanted` means that the writes leave both margins
+    // whole, and `spare >= wanted - margin` that they leave one.
     const wanted = WRITE_FACTOR * demand();
     let spare = await this.#fill(wanted);
     // A node in the state "ok" stays there while it has one of its two margins left. A node that was short must regain
@@ -256,62 +293,79 @@ export class SpaceKeeper {
       if (spare - wanted >= MIN_FREED_BYTES && !this.#isDistrusted()) await this.#trim(needed + 2 * margin + wanted);
       return;
     }
-    const giveUpKeptFiles = async (): Promise<void> => {
+
+    const deleteKeptFiles = async (): Promise<void> => {
       for (const kept of this.kept) {
         if (spare >= wanted && !this.#isBlocked()) return;
         if (!(await kept.giveUp(this.#stopped.signal))) continue;
-        this.#gaveUpFilesAtMs = clock.now();
+        this.#deletedKeptFilesAtMs = clock.now();
         for (const group of this.groups) group.endBackoff();
         spare = await this.#fill(wanted);
       }
     };
-    // Deleting is cheaper than a snapshot, and may make the room for one.
+
+    // Stage 1: delete the files that repairs have kept. That is cheaper than a snapshot, and may make the room for one.
     if (this.kept.some(({ freeableBytes }) => freeableBytes > 0)) {
       if (this.state === "ok") this.#enter("freeing");
-      await giveUpKeptFiles();
+      await deleteKeptFiles();
     }
-    // A full node counts only the space that a compaction is sure to free; see `GroupSpace.mayFree`.
-    const isSure = this.state === "full";
+
+    // Stage 2: compact the logs, the largest first. A full node counts only the space that a compaction is sure to
+    // free.
+    const isStrict = this.state === "full";
     for (const group of this.groups.toSorted((a, b) => b.logBytes - a.logBytes)) {
       if (spare >= wanted && !this.#isBlocked()) break;
+      // A compaction is worth it if it frees a quarter of a margin, or all that is missing if that is less.
       const worthBytes = Math.min(margin / 4, spare < wanted ? wanted - spare : Infinity);
-      if (!group.mayFree(worthBytes, isSure)) continue;
+      if (!group.mayFree(worthBytes, isStrict)) continue;
       if (this.state === "ok") this.#enter("freeing");
-      this.#hasNoFloor = false;
-      // One group's fault must not lift the limit for the others, or they would outgrow their next snapshot.
+      this.#logsMayEmptyReserve = false;
+      // Catch errors here, because `#checkWhileDue` would answer one by admitting all writes. The other groups could
+      // then outgrow the space for their next snapshots.
       await group
         .compact(this.#stopped.signal)
         .catch(reportTo(this.#options, "compacting a log has failed", this.#stopped.signal));
       this.#stopped.signal.throwIfAborted();
       spare = await this.#fill(wanted);
       // Progress restarts the grace period, which on a slow disk is shorter than one compaction.
-      if (group.outcome === "freed") this.#shortSinceMs = clock.now();
+      if (group.outcome === "freed") this.#graceStartMs = clock.now();
     }
     // The snapshots may have finished a repair, which has set more files aside.
-    await giveUpKeptFiles();
-    // Closing old snapshots comes last, because a follower that is receiving one must then start over.
+    await deleteKeptFiles();
+
+    // Stage 3: close deleted snapshots that are still open. This comes last, because a follower that is receiving one
+    // must then start over.
     if (spare < wanted) {
       for (const group of this.groups) await group.closeSuperseded();
       spare = await this.#fill(wanted);
     }
+
+    // Nothing more can be freed now, so decide what the gate may admit, and the node's state.
     // The space of deleted files may let a snapshot succeed that has failed before.
-    const mayFreeMore = clock.now() < this.#gaveUpFilesAtMs + GRACE_MS || this.kept.some(({ isPending }) => isPending);
+    const mayFreeMore =
+      clock.now() < this.#deletedKeptFilesAtMs + GRACE_MS || this.kept.some(({ isPending }) => isPending);
     const fits = spare >= 0 && !this.#isBlocked();
-    this.#hasNoFloor ||= this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
+    this.#logsMayEmptyReserve ||= this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
+    // A write may use the spare bytes and one margin (see `covers`). The gate refuses a larger one for good, so set no
+    // limit if all pending writes fit, or if more space may soon be free.
     this.largestWrite = mayFreeMore || spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
     if (fits) return this.#enter("ok");
+
     if (this.state === "ok") this.#enter("freeing");
     // Entries that arrived during the compaction leave more for the next one to free.
     const freeableBytes = this.groups.reduce((sum, group) => sum + group.freeableBytes, 0);
-    // A log that is blocked although the reserve is complete may only have yet to retry.
-    const mayPass = reserve.bytes < needed || spare >= wanted || (spare < 0 && freeableBytes >= -spare);
-    const isInGrace = mayPass && clock.now() < this.#shortSinceMs + GRACE_MS;
+    // The node gets a grace period before it is "full" if the shortage may end by itself. The three cases are:
+    // - The reserve does not even hold the snapshots, as when another program has filled the disk first.
+    // - The reserve is complete, so a blocked log may only have yet to retry its write.
+    // - The next compaction would free what is missing.
+    const mayBeTemporary = reserve.bytes < needed || spare >= wanted || (spare < 0 && freeableBytes >= -spare);
+    const isInGrace = mayBeTemporary && clock.now() < this.#graceStartMs + GRACE_MS;
     // The outcome "behind" means that a replica has yet to apply its log, so a later compaction may free more.
     if (!isInGrace && !mayFreeMore && !this.groups.some(({ outcome }) => outcome === "behind")) this.#enter("full");
   }
 
   /** Moves the reserve towards `bytes` in the background. */
-  async #follow(bytes: number): Promise<void> {
+  async #resizeGradually(bytes: number): Promise<void> {
     const { reserve } = this.#options;
     this.largestWrite = Infinity;
     if (reserve.bytes < bytes) {
@@ -347,7 +401,7 @@ export class SpaceKeeper {
       const { logBytes, neededBytes } = group;
       const worthBytes = Math.max(neededBytes, margin);
       const isRoomy = freeBytes >= neededBytes + HEADROOM_FACTOR * logBytes;
-      if (logBytes < worthBytes || isRoomy || !group.mayFree(worthBytes, false)) continue;
+      if (logBytes < worthBytes || isRoomy || !group.mayFree(worthBytes, /* isStrict */ false)) continue;
       void this.#compactInBackground(group);
     }
   }
@@ -377,13 +431,14 @@ export class SpaceKeeper {
    * other groups' snapshots, because nothing else can free that log.
    */
   #commitsSnapshot(path: string, bytes: number): boolean {
-    const files = this.groups.find(({ group, isBlocked }) => isBlocked && group.name === path.split(/[/\\]/).at(-2));
-    return files?.isSaving === true && bytes <= MAX_COMMIT_RECORD_BYTES;
+    // A segment lies in a directory that is named after its group.
+    const blocked = this.groups.find(({ group, isBlocked }) => isBlocked && group.name === path.split(/[/\\]/).at(-2));
+    return blocked?.isSaving === true && bytes <= MAX_COMMIT_RECORD_BYTES;
   }
 
   /** Returns the space that logs must leave for snapshots. A snapshot that is being committed has its space already. */
   #logFloor(): number {
-    if (!this.isTight || this.#hasNoFloor) return 0;
+    if (!this.isTight || this.#logsMayEmptyReserve) return 0;
     const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
     // Files that a repair has kept may have to wait for a comparison of the replicas, which needs a log entry. Their
     // space then serves the next snapshot.
@@ -396,8 +451,8 @@ export class SpaceKeeper {
     const before = this.state;
     if (state === before) return;
     this.state = state;
-    if (state === "ok") this.#hasNoFloor = false;
-    if (before === "ok") this.#shortSinceMs = this.#options.clock.now();
+    if (state === "ok") this.#logsMayEmptyReserve = false;
+    if (before === "ok") this.#graceStartMs = this.#options.clock.now();
     const figures = { dir, reserveBytes: reserve.bytes, snapshotBytes: this.#neededBytes() };
     if (state === "freeing") logger.warn(figures, "disk space is short; replacing the logs with snapshots");
     if (state === "full") {

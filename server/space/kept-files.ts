@@ -5,6 +5,9 @@
 // The node deletes the files of a scrub or a rebuild when it is short of space, but only after it has read their
 // replacement back. After a rebuild, the other replicas must also have confirmed the new state. Any other kept file may
 // be the last copy of its data.
+//
+// So a file is "expendable" if it is of a kind that the node may ever delete, and "freeable" if it is expendable and
+// waits for no confirmation. Only an operator deletes the others.
 
 import { ignoreExpected, type Clock, type Disk } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -60,12 +63,12 @@ export class KeptFiles {
     return this.files.filter((file) => !this.#isExpendable(file));
   }
 
-  /** The space of the files that the node may delete, now or after a confirmation. */
+  /** The size of the expendable files, including those that still wait for a confirmation. */
   get expendableBytes(): number {
     return sizeOfAll(this.#expendable);
   }
 
-  /** The space that `giveUp` would free now, if the replacement is intact. */
+  /** The size of the files that `giveUp` would delete now. It is 0 while a confirmation is missing. */
   get freeableBytes(): number {
     const files = this.#expendable;
     return files.length === 0 || this.#lacksConfirmation(files) ? 0 : sizeOfAll(files);
@@ -94,27 +97,34 @@ export class KeptFiles {
     if (this.#expendable.length === 0) this.#wait = undefined;
   }
 
-  /** Deletes the files whose replacement is known to be good, and resolves to whether it has. It logs its errors. */
+  /**
+   * Gives up the expendable files: deletes them if their replacement is known to be good, and resolves to whether it
+   * has done so. If a confirmation is missing, it asks for one instead. It logs its errors.
+   */
   async giveUp(signal: AbortSignal): Promise<boolean> {
     const { clock, dir, logger, replica } = this.#options;
     if (replica === undefined) return false;
     await this.survey();
     const files = this.#expendable;
     if (files.length === 0) return false;
+
     const { name: group, integrity } = replica.group;
     const report = reportTo(
       { logger, group },
       "deleting the files that a repair had kept has failed; retrying",
       signal,
     );
+
     const nowMs = clock.now();
     const wait = (this.#wait ??= { sinceMs: nowMs, compareAtMs: nowMs });
     if (this.#lacksConfirmation(files)) {
       if (nowMs < wait.compareAtMs) return false;
+      // Each pause adds half of the time waited so far, so the pauses grow exponentially.
       wait.compareAtMs = nowMs + Math.min(MIN_COMPARE_MS + (nowMs - wait.sinceMs) / 2, MAX_COMPARE_MS);
       integrity.verify().catch(ignoreExpected).catch(report);
       return false;
     }
+
     try {
       // Another rebuild may have begun during the read.
       if (!(await readsBack(replica.storage, signal)) || this.#lacksConfirmation(files)) return false;
@@ -139,7 +149,8 @@ export class KeptFiles {
   #isExpendable(file: KeptFile): boolean {
     const group = this.#options.replica?.group;
     if (group === undefined) return false;
-    // Below this cluster version, nothing confirms a rebuilt replica.
+    // A rebuilt replica is confirmed when it agrees with replicas that are no copies of each other. That comparison is
+    // the feature "independentWitnesses". Without it, no confirmation ever comes, so the old files must stay.
     if (isOfRebuild(file)) return supports(group.service.versions.cluster, "independentWitnesses");
     return file.name.startsWith(KEPT_PREFIX.scrub);
   }
@@ -165,13 +176,15 @@ export function keptFilesStatus(directories: readonly KeptFiles[]): NodeStatus["
 }
 
 /**
- * Scrubs at full speed, and resolves to whether the snapshot is intact, which has replaced every kept file. A later
- * segment that is still to be replaced is no obstacle, because its repair may need the very space that the kept files
- * take.
+ * Reads the replica's files back (a scrub), and resolves to whether its snapshot is intact. Only the snapshot matters,
+ * because it holds the data that replace the kept files. A later log segment may still be damaged: its repair may need
+ * the very space that the kept files take.
  */
 async function readsBack(storage: DurableStorage, signal: AbortSignal): Promise<boolean> {
   const before = storage.stats();
   if (storage.scrub === undefined || storage.hasIntactSnapshot !== true) return false;
+
+  // The scrub awaits this callback after each read. It adds no pause, and only stops the scrub after an abort.
   await storage.scrub(() => (signal.aborted ? Promise.reject(signal.reason as Error) : Promise.resolve()));
   const { health, snapshotIndex } = storage.stats();
   // A scrub does not read a snapshot that was saved after it had begun.

@@ -1,10 +1,14 @@
-// Takes the optional snapshots of one key/value group. It gathers the facts, asks the rules of snapshot-rules.ts at
-// their moments, and carries out their plans. So it alone drops the throttle, and logs the no-op that a plan needs.
+// Takes the optional snapshots of one key/value group: those beyond what the log's size limit, `maxRaftState`, demands.
+// Four pure rules (snapshot-rules.ts) decide whether a snapshot is worth taking, and return a plan for it. This class
+// gathers the facts for them, asks each at the right time, and carries out the plans:
 //
 // - `early` is asked as the log grows.
-// - `replay` is asked once, when the group has applied the log that it started with.
+// - `replay` is asked once, when the group has applied the log that it started with. Until that snapshot is written or
+//   ruled out, the group "owes" it.
 // - `oversized` is asked every second, and must hold for five.
-// - `closing` is asked by the `close()` of an `openStore`, after that has waited for the replay's snapshot.
+// - `closing` is asked by the `close()` of an `openStore`, after `close()` has waited for the owed snapshot.
+//
+// A snapshot is normally throttled, so that it leaves time for requests. A plan may "hurry", which lifts the throttle.
 
 import { remainingOptionsOf, type KVServer } from "../../kvraft/internal.js";
 import { ignoreExpected, Internal, poll, TimeoutError, withDeadline } from "../../runtime/index.js";
@@ -38,7 +42,7 @@ const CLOSED_TOO_EARLY =
 export interface PlannerOptions {
   readonly group: Group;
   readonly kv: KVServer;
-  /** Without `files`, the group keeps its snapshot and log in memory. */
+  /** Measures and compacts the group's files. It is undefined if the group keeps its snapshot and log in memory. */
   readonly files: GroupSpace | undefined;
   readonly keeper: SpaceKeeper;
   readonly takesSnapshots: boolean;
@@ -55,6 +59,7 @@ export class SnapshotPlanner {
   readonly #hadLongLog: boolean;
   /** The number of running plans that hurry. */
   #hurrying = 0;
+  /** The size of the log when `onWrite` last triggered a check. */
   #checkedBytes = 0;
   /** When the next early snapshot may begin. It is Infinity while one runs. */
   #earlyAtMs = -Infinity;
@@ -70,11 +75,14 @@ export class SnapshotPlanner {
     this.#options = options;
     this.#hadLongLog = logBytes >= Math.max(LONG_LOG_BYTES, CERTAIN_FRACTION * group.snapshotBytes);
     if (files === undefined || !takesSnapshots || logBytes + group.snapshotBytes < MIN_FILE_BYTES) return;
+
     this.owesSnapshot = true;
     const done = this.#inBackground(this.#afterReplay(files)).finally(() => {
       this.owesSnapshot = false;
       files.plannedCompaction = undefined;
     });
+    // For a lone node with a long log, the rule `replay` will ask for a compaction. Announce it, so that a plain
+    // snapshot that falls due meanwhile waits for it. A node of a cluster takes a plain snapshot anyway.
     if (this.#hadLongLog && this.#isAlone) files.plannedCompaction = done;
   }
 
@@ -103,20 +111,25 @@ export class SnapshotPlanner {
     const { files, group, runtime } = this.#options;
     const plan = this.#ask(RULES.oversized);
     if (plan === null) return void (this.#oversized = undefined);
+
     const { appliedIndex, lastIndex } = group.raft.status();
     const nowMs = runtime.clock.now();
     const oversized = (this.#oversized ??= { dueAtMs: nowMs + SETTLE_MS, waitMs: SETTLE_MS, lastIndex });
     // A state looks small until its log has been applied, which after a restart needs a leader.
     if (nowMs < oversized.dueAtMs || appliedIndex < Math.min(oversized.lastIndex, lastIndex)) return;
     if (files?.replay.keepsLog) return;
+
     // Attempts that do not help back off exponentially.
     oversized.waitMs *= 2;
     oversized.dueAtMs = nowMs + oversized.waitMs;
-    const liveBytes = liveBytesOf(group);
+    const liveBytesBefore = liveBytesOf(group);
     const { lastIncludedIndex } = group.raft.status();
     await this.#take(plan, signal);
+
     if (group.raft.status().lastIncludedIndex > lastIncludedIndex) {
-      this.#uncountedBytes = Math.max(0, group.snapshotBytes - Math.max(liveBytes, liveBytesOf(group)));
+      // Learn by how much the new snapshot exceeds the estimate. The state may have changed while it was written, so
+      // compare it with the larger of the estimates from before and after.
+      this.#uncountedBytes = Math.max(0, group.snapshotBytes - Math.max(liveBytesBefore, liveBytesOf(group)));
     }
     if (this.#ask(RULES.oversized) === null) this.#oversized = undefined;
   }
@@ -144,17 +157,24 @@ export class SnapshotPlanner {
     }
   }
 
-  /** It also waits for the rest of the replay if a snapshot is certain to follow. */
+  /**
+   * Waits for the snapshot after the replay. If the replay itself is not over, it waits only if a snapshot is certain
+   * to follow. It gives up if the disk runs short, or if nothing advances for `STALL_MS`.
+   */
   async #awaitOwed(files: GroupSpace, limits: CallOptions, signal: AbortSignal): Promise<void> {
     const { keeper, kv, runtime } = this.#options;
     const { clock, warn } = runtime;
     if (files.replay.loading !== null && !this.#hadLongLog) return;
+
+    // `work` is any number that changes with progress: the fraction replayed, and later the bytes saved. NaN differs
+    // from every number, so the first poll counts as progress.
     let last = { work: NaN, atMs: 0 };
     const isOver = (): boolean => {
       const work = files.replay.loading?.fraction ?? kv[Internal.progress].savedBytes;
       if (work !== last.work) last = { work, atMs: clock.now() };
       return !this.owesSnapshot || keeper.state !== "ok" || files.isBlocked || clock.now() - last.atMs >= STALL_MS;
     };
+
     try {
       await withDeadline(clock, "the snapshot after the replay", limits, this.#until(isOver, signal));
     } catch (error) {
@@ -167,14 +187,21 @@ export class SnapshotPlanner {
   async #takeClosing(files: GroupSpace, timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { group, kv, runtime } = this.#options;
     if (!files.takesSnapshots || group.failure !== null || kv.isRestoring) return;
-    // Wait for an early snapshot in progress, and then decide again, because it lacks the latest writes and deletes.
+
+    // If a compaction is in progress, `compactEarly` only waits for it. Decide afterwards whether another is needed,
+    // because that snapshot lacks the latest writes and deletes.
     if (files.isCompacting) await files.compactEarly(signal);
-    // A state that is still being replayed looks smaller than it is. An entry in flight is no reason to skip the
-    // snapshot, because a key with a TTL causes checkpoints until the node stops.
+
+    // Take no snapshot during the replay, when the state looks smaller than it is. But do not require that every later
+    // entry is applied too: while a key has a TTL, the leader keeps logging checkpoints, so one may always be in
+    // flight.
     if (files.replay.keepsLog) return;
-    // The keys of a large delete count until they have been collected, one slice at a time.
-    const isCollected = (): boolean => kv.isReadable && !kv.store.work();
-    if (!isCollected()) await poll(runtime.clock, { intervalMs: 1, timeoutMs: timeoutMs / 2, signal }, isCollected);
+
+    // The keys of a large delete count towards the state's size until they are garbage-collected, so finish that first.
+    // Each call collects one slice, and returns whether none is left.
+    const collectSlice = (): boolean => kv.isReadable && !kv.store.work();
+    if (!collectSlice()) await poll(runtime.clock, { intervalMs: 1, timeoutMs: timeoutMs / 2, signal }, collectSlice);
+
     const plan = this.#ask((facts) => RULES.closing(facts, timeoutMs));
     if (plan !== null) await this.#take(plan, signal);
   }
@@ -183,7 +210,8 @@ export class SnapshotPlanner {
     const { signal } = this.#options;
     await this.#until(() => this.#hasStopped || files.replay.loading === null, signal);
     const plan = this.#ask(RULES.replay);
-    // A node that has gained a member meanwhile takes a plain snapshot, which would wait for this very plan.
+    // If the node has gained a member since the constructor announced a compaction, the plan is a plain snapshot. Plain
+    // snapshots wait for `plannedCompaction`, which is this very call, so withdraw it to avoid a deadlock.
     if (plan?.method === "plain") files.plannedCompaction = undefined;
     if (plan !== null) await this.#take(plan, signal);
   }
@@ -192,6 +220,7 @@ export class SnapshotPlanner {
   #ask(rule: (facts: Facts) => Plan | null): Plan | null {
     const { files, group, keeper, kv, takesSnapshots } = this.#options;
     if (!takesSnapshots || group.failure !== null || kv.isRestoring) return null;
+
     const { raft, snapshotBytes, suspension } = group;
     const { lastIncludedIndex, lastIndex } = raft.status();
     const log = { bytes: raft.stateSize(), commands: kv[Internal.newCommands] };
@@ -230,7 +259,9 @@ export class SnapshotPlanner {
     try {
       if (method === "join") return await this.#until(() => !kv[Internal.isTakingSnapshot], signal);
       if (method === "plain") return await group.snapshot();
-      // A snapshot needs a later entry than the last one, which a restore or a released history does not bring.
+
+      // A new snapshot needs a higher index than the last one. There may be no later entry, for example right after a
+      // restore, or if the state has shrunk only by dropping its history. A no-op entry provides one.
       const { lastIncludedIndex, lastIndex } = group.raft.status();
       if (kv.lastApplied <= lastIncludedIndex || (coversLog && kv.lastApplied < lastIndex)) {
         await this.#logNoop(coversLog, signal);
@@ -242,7 +273,8 @@ export class SnapshotPlanner {
   }
 
   /**
-   * With `isRequired`, it waits until this lone node leads and has logged the entry. Otherwise it waits for a second.
+   * Logs a no-op entry. `isRequired` is set only on a lone node, and waits until it leads and has logged the entry.
+   * Otherwise the wait lasts at most a second.
    */
   async #logNoop(isRequired: boolean, signal: AbortSignal): Promise<void> {
     const { group, kv, runtime } = this.#options;
@@ -251,10 +283,12 @@ export class SnapshotPlanner {
       await this.#until(() => this.#hasStopped || group.raft.getState().isLeader, signal);
       return void (await logNoop());
     }
-    // The call may hang without a leader, so only its effect is awaited, unless it fails unexpectedly.
+
+    // `logNoop` may hang without a leader, so wait for its effect instead: that another entry is applied.
     const before = kv.lastApplied;
     const waiting = { intervalMs: POLL_MS, timeoutMs: NOOP_WAIT_MS, signal };
     const advanced = poll(runtime.clock, waiting, () => kv.lastApplied > before);
+    // The second promise never resolves first. It is in the race only to pass on an unexpected error of `logNoop`.
     await Promise.race([advanced, logNoop().then(() => advanced)]);
   }
 

@@ -17,19 +17,26 @@ export interface Facts {
   readonly entries: number;
   readonly unapplied: number;
   readonly sizes: Sizes;
-  /** The size of the state with all that a snapshot holds of shards. */
+  /** The size of the state. Unlike `sizes.bytes`, it includes the shard map and the parts of arriving shards. */
   readonly stateBytes: number;
-  /** The keys that a new snapshot would hold in pages instead of rows, as after a restore. */
+  /**
+   * The number of keys that the loaded snapshot holds as single rows, as after a restore, and that a new snapshot would
+   * hold as whole pages of the store's B+tree. Pages load about four times as fast.
+   */
   readonly keysToPage: number;
-  /** The sizes of the last snapshot, of the next one with its history, and of the snapshot and the log together. */
+  /** The size of the last snapshot. */
   readonly snapshotBytes: number;
+  /** The estimated size of the next snapshot, with its history (the past revisions of keys). */
   readonly nextBytes: number;
+  /** The size of the last snapshot and the log together. */
   readonly fileBytes: number;
   /** Null if the group keeps its snapshot and log in memory. */
   readonly disk: {
+    /** Whether the node is not short of disk space. */
     readonly isOk: boolean;
     /** Whether the disk is nearly full, or is saving a snapshot. */
     readonly isBusy: boolean;
+    /** Whether the disk has room for a snapshot that includes the history. */
     readonly fitsHistory: boolean;
     /** At most this much of the log's data is in memory. */
     readonly maxResidentBytes: number;
@@ -71,12 +78,16 @@ function early(facts: Facts): Plan | null {
   const { disk, entries, isAlone, log } = facts;
   if (facts.isSuspended || facts.isTakingSnapshot || facts.keepsLog) return null;
   if (facts.unapplied >= MAX_UNAPPLIED * entries) return null;
+
   const sizes = { ...facts.sizes, bytes: facts.stateBytes };
-  const snapshotBytes = Math.max(facts.snapshotBytes, snapshotBytesOf(log, sizes));
-  if (log.bytes < snapshotBytes) return null;
-  // A snapshot of a large state would remove the entries that the files keep for lagging followers.
-  if (disk !== null && (disk.isBusy || !disk.fitsHistory || snapshotBytes > disk.maxResidentBytes)) return null;
-  // The log's data is in memory only up to a limit if it has a disk, so its entries are what grows.
+  const expectedBytes = Math.max(facts.snapshotBytes, snapshotBytesOf(log, sizes));
+  if (log.bytes < expectedBytes) return null;
+
+  // Take none if the disk is busy, if the snapshot would have to drop the history, or if the state is large. The
+  // snapshot of a large state would remove the entries that the files keep for lagging followers.
+  if (disk !== null && (disk.isBusy || !disk.fitsHistory || expectedBytes > disk.maxResidentBytes)) return null;
+
+  // With a disk, only a bounded part of the log's data stays in memory, so only the overhead per entry counts.
   const memoryBytes = entries * ENTRY_BYTES + (disk === null ? log.bytes : 0);
   const isLarge = memoryBytes > Math.max(MIN_MEMORY_BYTES, sizes.bytes + sizes.historyBytes);
   const factor = isAlone ? REPLAY_FACTOR : CLUSTER_REPLAY_FACTOR;
@@ -102,9 +113,11 @@ function replay(facts: Facts): Plan | null {
   if (facts.isSuspended || facts.keepsLog) return null;
   if (facts.isTakingSnapshot) return { hurry: true, method: "join" };
   if (disk?.isOk !== true || !disk.fitsHistory) return null;
-  // A snapshot may have replaced the log already, for example the leader's.
-  const isLong = log.bytes >= LONG_LOG_BYTES || log.commands >= MANY_COMMANDS;
-  const isWorthIt = isLong && (facts.hadLongLog || replayNsOf(log, sizes) > loadNsOf(sizes));
+
+  // `hadLongLog` describes the log at the start. Check that it is still long, because a snapshot, such as one from the
+  // leader, may have replaced it since.
+  const isStillLong = log.bytes >= LONG_LOG_BYTES || log.commands >= MANY_COMMANDS;
+  const isWorthIt = isStillLong && (facts.hadLongLog || replayNsOf(log, sizes) > loadNsOf(sizes));
   if (!isWorthIt && facts.keysToPage < MANY_UNPAGED_KEYS) return null;
   return { hurry: true, method: isAlone ? "compact" : "plain", coversLog: isAlone };
 }
@@ -146,5 +159,8 @@ function closing(facts: Facts, timeoutMs: number): Plan | null {
 }
 
 export const RULES: {
-  readonly [Name in "early" | "replay" | "oversized"]: (facts: Facts) => Plan | null;
-} & { readonly closing: typeof closing } = { early, replay, oversized, closing };
+  readonly early: typeof early;
+  readonly replay: typeof replay;
+  readonly oversized: typeof oversized;
+  readonly closing: typeof closing;
+} = { early, replay, oversized, closing };

@@ -1,6 +1,10 @@
 // Authorization on a node, after the transport has authenticated the caller. A user may read and write only the keys
 // under its prefixes, and only an operator may run admin commands, such as a change of members. Those commands also
 // pass through a rate-limited queue here.
+//
+// A caller has a role ("node", "operator" or "client") and a name. Key prefixes apply only to named users (`isUser`),
+// and not to nodes or to callers whose name is "". A caller of undefined means that the call comes from within this
+// process.
 
 import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
@@ -42,13 +46,18 @@ const CATCH_UP_POLL_MS = 20;
 
 /** Authorizes the callers of a node, and writes the audit log of operator commands and denied requests. */
 export class Access {
-  /** Checks each request to a key/value group against the caller's key prefixes. */
+  /**
+   * The hooks with which a key/value group checks each request against the caller's key prefixes. `command` (a write),
+   * `question` (a read) and `operator` (managing shards) return the reason for a denial, or null to allow the request.
+   */
   readonly guard: KvGuard = {
+    // A user's request can be judged only once this node's replica of the users has caught up.
     canJudge: (caller) => !isUser(caller) || this.users.isCurrent(),
     command: (caller, op) =>
       op[0] === OpKind.grant ? this.#grantDenial(caller) : this.#denial(caller, op, touchedByWrite),
     question: (caller, query) => this.#denial(caller, query, touchedByQuery),
-    // The name "" is that of a caller with all permissions.
+    // Returns the prefix under which the user may write `key`. A caller without a name may write everything, so it gets
+    // the empty prefix, which matches every key.
     writablePrefix: (name, key) =>
       name === "" ? "" : this.users.find(name)?.write.find((each) => key.startsWith(each)),
     operator: (caller) => {
@@ -92,10 +101,13 @@ export class Access {
 
   /**
    * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep
-   * the cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other
-   * nodes, so it gets the shortest cooldown. A command `isReplaceable` if a newer one supersedes it, as with a
-   * leadership transfer. It then holds the queue for at most half the usual time. `act` gets the time for which the
+   * the cluster busy. Calls from this process and from other nodes skip the queue. `act` gets the time for which the
    * command has waited for its turn.
+   *
+   * - `isCheap`: the command costs this node little even if it takes long, because it mostly waits for other nodes. It
+   *   gets the shortest cooldown.
+   * - `isReplaceable`: a newer command supersedes this one, as with a leadership transfer. It holds the queue for at
+   *   most half the usual time.
    * @throws NotPermittedError, BusyError
    */
   async operate<T>(
@@ -104,19 +116,22 @@ export class Access {
     act: (queuedMs: number) => Promise<T>,
     { isCheap = false, isReplaceable = false } = {},
   ): Promise<T> {
+    // The program that runs this node needs no permission.
     if (caller === undefined) return act(0);
     if (caller.role === "node") {
       this.audit.recordOnce(caller, what);
       return act(0);
     }
+
     const queuedAt = this.#clock.now();
     await this.#requireOperator(caller, what);
     if (this.#waiting >= MAX_WAITING) {
       throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
     }
-    const end = await this.#acquire();
+
+    const releaseQueue = await this.#acquire();
     const startedAt = this.#clock.now();
-    const timer = this.#clock.setTimeout(end, isReplaceable ? MAX_HOLD_MS / 2 : MAX_HOLD_MS);
+    const timer = this.#clock.setTimeout(releaseQueue, isReplaceable ? MAX_HOLD_MS / 2 : MAX_HOLD_MS);
     try {
       const result = await act(startedAt - queuedAt);
       this.audit.record(caller, what);
@@ -130,12 +145,16 @@ export class Access {
       const busyMs = isCheap ? 0 : now - startedAt;
       this.#cooldownUntilMs = now + this.#cooldownAfter(busyMs, now);
       this.#clock.clearTimeout(timer);
-      end();
+      releaseQueue();
     }
   }
 
+  /** Returns the cooldown after a command that took `busyMs`. For a long one, it spends a waiver if any is left. */
   #cooldownAfter(busyMs: number, now: number): number {
     const ms = Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
+
+    // The bucket is stored as the time at which it is full again, and each waiver spent moves that time one interval
+    // further. `refillMs` is how far away it would be after one more. Beyond `MAX_WAIVERS` intervals, none is left.
     const refillMs = Math.max(0, this.#waiversFullAtMs - now) + WAIVER_INTERVAL_MS;
     if (ms <= HARMLESS_COOLDOWN_MS || refillMs > MAX_WAIVERS * WAIVER_INTERVAL_MS) return ms;
     this.#waiversFullAtMs = now + refillMs;
@@ -154,7 +173,10 @@ export class Access {
   }
 
   async #requireOperator(caller: Caller, what: string): Promise<void> {
-    if (!isUser(caller) && caller.role !== "client") return;
+    // Nodes, and operators that hold the nodes' secret, pass without a look at the users.
+    const isExempt = !isUser(caller) && caller.role !== "client";
+    if (isExempt) return;
+
     await this.untilCurrent();
     if (this.isOperator(caller)) return;
     this.logDenial(caller, what);
@@ -211,11 +233,15 @@ export class Access {
     return `${nameOf(caller)} may not open a lease, because it may write no key; ${adviceForLease(caller.name)}`;
   }
 
+  /**
+   * Returns why the caller may not make a request, or null if it may read and write all keys that the request touches.
+   */
   #denial<T>(caller: Caller, what: T, touchedBy: (what: T) => Touched): string | null {
     if (!isUser(caller)) return null;
     const user = this.users.find(caller.name);
     const touched = touchedBy(what);
     for (const right of ["read", "write"] as const) {
+      // Find the first key that none of the user's prefixes covers. A user that has been removed has no prefixes.
       const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
       if (key === undefined) continue;
       const shown = quote(key);

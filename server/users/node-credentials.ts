@@ -2,6 +2,10 @@
 //
 // Certificate files take effect by themselves. Secret files wait for `reload`, because a rolling change of the nodes'
 // secret alters two files, and a node that read only one of them would drop the secret that the others still use.
+//
+// A node has up to two ports with TLS. The native port serves kvraft's own protocol, and has the setting `tls`. The
+// etcd port has `etcdTls`. It trusts either a certificate authority of its own (`hasOwnAuthority`) or that of the
+// native port.
 
 import type { X509Certificate } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
@@ -52,7 +56,7 @@ export class NodeCredentials {
     this.#config = config;
     this.#clock = clock;
     this.#logger = logger;
-    this.#follow(credentialsIn(settings));
+    this.#adoptAndWatch(credentialsIn(settings));
     for (const setting of ["tls", "etcdTls"] as const) {
       try {
         if (config[setting] !== undefined) checkRenewal(setting, undefined, config[setting]);
@@ -71,14 +75,18 @@ export class NodeCredentials {
   reload(given?: CredentialSettings): void {
     const settings = given === undefined ? this.#settings : credentialsIn(given);
     const { etcdTls, ...keys } = resolveKeys(settings);
+
+    // Without `etcdTls` a side is undefined, so this also notices if `etcdTls` as a whole is turned on or off.
     if (etcdTls?.hasOwnAuthority !== this.#config.etcdTls?.hasOwnAuthority) {
       throw new ConfigError("etcdTls", "etcdTls or its ca cannot be turned on or off while the node runs; restart it");
     }
     if (keys.tls !== undefined) this.#checkNative(keys.tls);
     if (etcdTls !== undefined) checkRenewal("etcdTls", this.etcdKeyring.tls, etcdTls);
+
+    // `configured` turns an error about a setting into a ConfigError.
     configured(() => this.keyring.update(keys));
     if (etcdTls !== undefined) this.etcdKeyring.update({ tls: etcdTls });
-    if (!isDeepStrictEqual(settings, this.#settings)) this.#follow(settings);
+    if (!isDeepStrictEqual(settings, this.#settings)) this.#adoptAndWatch(settings);
   }
 
   /** Lists the node's own certificates, their intermediate ones, and the authorities. */
@@ -91,7 +99,7 @@ export class NodeCredentials {
     }));
   }
 
-  /** Returns a message for each of those that has expired, or soon will. */
+  /** Returns a message for each certificate in use that has expired, or soon will. */
   expiryWarnings(): string[] {
     return this.#certificates().flatMap(([setting, { subject, validFrom, validTo }]) => {
       const endMs = Date.parse(validTo);
@@ -120,10 +128,10 @@ export class NodeCredentials {
   }
 
   /**
-   * Polls the certificate files of these settings. Each port has its own watch, so that a damaged file holds up only
-   * one.
+   * Makes these the current settings, and polls their certificate files for changes. Each port has its own watch, so
+   * that a damaged file holds up only one port.
    */
-  #follow(settings: CredentialSettings): void {
+  #adoptAndWatch(settings: CredentialSettings): void {
     this.#settings = settings;
     const { tls, etcdTls } = settings;
     const watches: FileWatch[] = [];
@@ -149,8 +157,12 @@ export class NodeCredentials {
     const { etcdTls } = this.#config;
     const ofEtcd = this.etcdKeyring.tls as TransportTls;
     this.#checkNative(next);
+    // If the etcd port has its own authority, that authority must not be able to issue a node's certificate.
     if (etcdTls?.hasOwnAuthority === true) checkSeparate(ofEtcd, next);
+
     this.#renew("tls", this.keyring, next);
+    // If the etcd port borrows the native port's authority, it gets the new one too. Without `etcdTls`, both ports
+    // share one keyring, and nothing is left to do.
     if (etcdTls?.hasOwnAuthority === false) this.etcdKeyring.renew({ tls: { ...ofEtcd, ca: next.ca } });
   }
 

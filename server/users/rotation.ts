@@ -1,10 +1,10 @@
-// A node's part in changing credentials while it runs: it reloads them, stores the signing keys of a previous secret in
-// the system group (see transport/auth/signing-keys.ts), has them copied to the shard groups, and ends the overlap of a
-// user's two secrets.
+// A node's part in changing credentials while it runs. It reloads them, and handles two kinds of change:
 //
-// A user recognizes a node by a public key (`nodesKey`) that derives from the nodes' secret. So that users outlive a
-// change of that secret, the cluster stores the old signing keys, "sealed" (encrypted) under the new secret. The
-// overlap is the time in which a user's old secret still works beside its new one.
+// - The nodes' secret changes. A user recognizes a node by a public key (`nodesKey`) that derives from that secret. So
+//   that users can still connect afterwards, the system group stores the old signing keys, "sealed" (encrypted) under
+//   the new secret (see transport/auth/signing-keys.ts). If this cluster holds the map of a sharded store, the clusters
+//   of its shard groups have the same users, and so need a copy. Only then may the operator remove the previous secret.
+// - A user's secret changes. The old one still works for a while, which is called the overlap. `afterOverlap` times it.
 
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
@@ -39,13 +39,15 @@ const SHARE_RETRY_MS = 1000;
 export class Rotation {
   readonly #parts: Parts;
   #isStoring = false;
-  /** The keys for which `#missing` was computed. */
-  #examined: SigningKeys | undefined;
-  /** The cached result of `#missingRecord`. */
-  #missing: Uint8Array | null = null;
+  /** The cache of `#missingRecord`: the keys that it last saw, and its result for them. */
+  #cachedForKeys: SigningKeys | undefined;
+  #cachedMissingRecord: Uint8Array | null = null;
   readonly #share: (keys: SigningKeys) => Promise<boolean>;
-  /** The node's secrets at the time when all shard groups were found not to need the previous secret any more. */
-  #shared: SigningKeys["secrets"] | undefined;
+  /**
+   * The node's secrets when `#share` last succeeded. They are only compared by identity with the current ones, so that
+   * the success no longer counts once the secrets have changed again.
+   */
+  #secretsWhenShared: SigningKeys["secrets"] | undefined;
 
   /**
    * `share` copies the keys to the groups in this node's shard maps, and returns whether all those groups can do
@@ -77,8 +79,8 @@ export class Rotation {
   }
 
   /**
-   * Stores the signing keys of the previous secret in the background, unless the cluster and its shard groups have
-   * them.
+   * Starts the background task that stores the signing keys of the previous secret, and copies them to the shard
+   * groups. It does nothing if the task is running, or if there is no previous secret.
    */
   start(): void {
     const { keyring, runtime, shutdown: signal } = this.#parts;
@@ -89,9 +91,11 @@ export class Rotation {
       .finally(() => (this.#isStoring = false));
   }
 
+  /** Returns whether the operator may remove the previous secret, or undefined if the node has none. */
   status(): NodeStatus["previousSecret"] {
     const { keyring, users } = this.#parts;
     if (keyring.secrets.length < 2 || users === null) return undefined;
+    // If this cluster holds a shard map, the groups in that map must have got the keys too.
     const hasNoMap = this.#knowsItsMaps && ![...this.#parts.groups.values()].some(({ holdsMap }) => holdsMap);
     return this.#isClusterReady && (hasNoMap || this.#isShared) ? "removable" : "needed";
   }
@@ -113,7 +117,7 @@ export class Rotation {
 
   /** Whether all shard groups can do without the previous secret. */
   get #isShared(): boolean {
-    return this.#shared === this.#signingKeys().secrets;
+    return this.#secretsWhenShared === this.#signingKeys().secrets;
   }
 
   /** Returns what an operator's client needs to issue secrets, or undefined if the cluster has no secret. */
@@ -121,6 +125,8 @@ export class Rotation {
     const { keyring, runtime } = this.#parts;
     if (keyring.secret === undefined) return undefined;
     const keys = this.#signingKeys();
+    // A user's secret is outdated if it holds an earlier key of the nodes. If its key is not on record, it counts as
+    // outdated once the cluster has any earlier key (`hasRetired`).
     const isOutdated = ({ verifier, nodesKey }: UserRecord): boolean =>
       verifier !== null && (nodesKey === undefined ? keys.hasRetired : !keys.isCurrent(nodesKey));
     return {
@@ -131,7 +137,7 @@ export class Rotation {
     };
   }
 
-  /** Calls `end` when the previous secret of a user has expired. */
+  /** Calls `end` when a user's overlap is over, so that its own previous secret has expired. */
   afterOverlap(name: string, end: () => void): void {
     const { runtime, users, shutdown: signal } = this.#parts;
     const previous = users?.find(name)?.previous;
@@ -151,7 +157,9 @@ export class Rotation {
     const { logger, users } = this.#parts;
     const now = this.#signingKeys();
     if (users === null || now.covers(before)) return;
-    // The key in a secret from below cluster version 3 is unknown, so it may be the lost one.
+
+    // Before cluster version 3, the cluster did not record which key of the nodes a user's secret holds. Such a user
+    // has no `nodesKey`, and may depend on the lost key.
     const isLockedOut = ({ verifier, nodesKey }: UserRecord): boolean =>
       verifier !== null && (nodesKey === undefined || (before.has(nodesKey) && !now.has(nodesKey)));
     const names = users
@@ -170,11 +178,11 @@ export class Rotation {
   async #advance(): Promise<boolean> {
     const { keyring, runtime, shutdown } = this.#parts;
     if (keyring.secrets.length < 2) return true;
-    const isStored = await this.#store();
+    const isStored = await this.#storeMissingKeys();
     if (!this.#isShared && this.#isClusterReady && this.#knowsItsMaps) {
       const keys = this.#signingKeys();
       if (await this.#share(keys).catch(ignoreExpected)) {
-        this.#shared = keys.secrets;
+        this.#secretsWhenShared = keys.secrets;
       } else {
         await runtime.clock.sleep(SHARE_RETRY_MS, shutdown);
       }
@@ -182,8 +190,11 @@ export class Rotation {
     return isStored && this.#isShared;
   }
 
-  /** Returns whether nothing is left to store. */
-  async #store(): Promise<boolean> {
+  /**
+   * Submits the keys that the system group lacks, and returns whether it lacked none. So it returns false even after a
+   * successful submit, and the next call finds out whether the keys have arrived.
+   */
+  async #storeMissingKeys(): Promise<boolean> {
     const { clients, groups, shutdown: signal } = this.#parts;
     const group = groups.get(USERS_GROUP);
     const record = this.#missingRecord();
@@ -200,8 +211,8 @@ export class Rotation {
   /** Returns the sealed signing keys that the system group has yet to store, or null if it has all. */
   #missingRecord(): Uint8Array | null {
     const keys = this.#signingKeys();
-    if (keys !== this.#examined) this.#missing = keys.missingRecord();
-    this.#examined = keys;
-    return this.#missing;
+    if (keys !== this.#cachedForKeys) this.#cachedMissingRecord = keys.missingRecord();
+    this.#cachedForKeys = keys;
+    return this.#cachedMissingRecord;
   }
 }

@@ -1,6 +1,9 @@
 // The state machine of the system group, the internal group that every node runs. It holds the users (users.ts), the
 // cluster's identity (a random id), and the target: the members that the cluster should have. For changes of members
-// (../membership/), it also records each group's first members, and which addresses a shard map has acknowledged.
+// (../membership/), it also records each group's first members, and the acknowledgements of shard maps.
+//
+// If the cluster is part of a sharded store, clients find it by the addresses in that store's shard map. The map's
+// leader therefore acknowledges which members the map lists, and a new member becomes a voter only after that.
 
 import type { MemberList } from "../../consensus/index.js";
 import { decode, encode } from "../../runtime/index.js";
@@ -12,17 +15,18 @@ import { UserStore, type UserCommand } from "./users.js";
 const SET_TARGET = 3;
 
 /**
- * Sets the target if its generation is the next one. Only cluster version 2 has this command, and its layout must not
+ * Sets the target if its generation is the next one. It needs cluster version 2 or later, and its layout must not
  * change.
  */
 export type TargetCommand = readonly [kind: typeof SET_TARGET, target: Target];
+/** Commands are tuples. Each `…At` object in this file names the positions of a command's fields. */
 const TargetCommandAt = { target: 1 } as const;
 
 export const setTarget = (target: Target): TargetCommand => [SET_TARGET, target];
 
 const BEGIN_GROUPS = 4;
 
-/** Records the first members of those groups that have none yet. Only cluster version 2 has this command. */
+/** Records the first members of those groups that have none yet. It needs cluster version 2 or later. */
 export type BeginCommand = readonly [kind: typeof BEGIN_GROUPS, groups: readonly string[]];
 const BeginCommandAt = { groups: 1 } as const;
 
@@ -44,7 +48,10 @@ const MapAckCommandAt = { ack: 1 } as const;
 
 export const setMapAck = (ack: MapAck): MapAckCommand => [SET_MAP_ACK, ack];
 
-/** The members with which a group begins. */
+/**
+ * The members with which a group begins. "founders" stands for the nodes with which the cluster was created, and is
+ * recorded if there is no target yet.
+ */
 type FirstMembers = MemberList | "founders";
 
 export class SystemState extends UserStore {
@@ -75,8 +82,8 @@ export class SystemState extends UserStore {
   }
 
   /**
-   * Drops the target and the groups' first members, whose nodes mean nothing to a restored cluster. Its identity comes
-   * from node.json.
+   * Drops all that describes the cluster of a backup, and means nothing to the cluster that is restored from it: the
+   * target, the first members, the maps' acknowledgements, and the identity. The new identity comes from node.json.
    */
   forgetMembers(): void {
     this.#clusterIdentity = null;
@@ -90,7 +97,7 @@ export class SystemState extends UserStore {
    * not set.
    */
   override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand | MapAckCommand): boolean {
-    if (command[0] === SET_MAP_ACK) return this.#receive(command[MapAckCommandAt.ack]);
+    if (command[0] === SET_MAP_ACK) return this.#recordMapAck(command[MapAckCommandAt.ack]);
     if (command[0] === SET_IDENTITY) {
       this.#clusterIdentity ??= command[IdentityCommandAt.clusterIdentity];
       return true;
@@ -103,8 +110,9 @@ export class SystemState extends UserStore {
     return true;
   }
 
-  #receive(ack: MapAck): boolean {
+  #recordMapAck(ack: MapAck): boolean {
     const { revision = 0, generation = 0 } = this.#mapAcks.get(ack.group) ?? {};
+    // Compare the revisions, and the generations only if those are equal.
     const isOutdated = (ack.revision - revision || ack.generation - generation) < 0;
     if (!isOutdated) this.#mapAcks.set(ack.group, ack);
     return !isOutdated;
@@ -126,11 +134,14 @@ export class SystemState extends UserStore {
    * to four more.
    */
   override snapshot(): Uint8Array[] {
-    // Chunks are identified by position, so an empty chunk is left out only if all later ones are too.
+    // The chunks are: users, target, first members, identity, map acknowledgements, retired keys, removed names.
+    // `restore` identifies them by position, so only empty chunks at the end can be left out. That is why they are
+    // built from the last to the first: each is omitted if it is empty and the one after it was omitted.
     const removed = this.removed.length === 0 ? [] : [encode(this.removed)];
     const retired = this.retiredKeys.length === 0 && removed.length === 0 ? [] : [encode(this.retiredKeys)];
     const mapAcks = this.#mapAcks.size === 0 && retired.length === 0 ? [] : [encode([...this.#mapAcks])];
     const identity = this.#clusterIdentity === null && mapAcks.length === 0 ? [] : [encode(this.#clusterIdentity)];
+
     if (this.#target === null && this.#firstMembers.size === 0 && identity.length === 0) return super.snapshot();
     const members = [encode(this.#target), encode([...this.#firstMembers])];
     return [...super.snapshot(), ...members, ...identity, ...mapAcks, ...retired, ...removed];

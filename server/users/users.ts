@@ -2,6 +2,9 @@
 // `UserStore`, which system-state.ts extends. A user has a role, the key prefixes that it may read and write, and a
 // verifier: the public key with which nodes check its secret. After a change of secret, the `previous` one may stay
 // valid for a while, which is called the overlap.
+//
+// The store also remembers the names of removed users (tombstones). Those, the overlap, and the nodes' retired keys
+// (rotation.ts) all need cluster version 3, which is `SINCE.userDetails`.
 
 import { decode, encode, formatTimeOfDay, InvariantError, isBytes, visibleJson } from "../../runtime/index.js";
 import { SINCE, type StateMachine } from "../../service/internal.js";
@@ -41,7 +44,17 @@ export type UserCommand =
   | readonly [kind: typeof OpKind.remove, name: string, isRemembered?: true]
   | readonly [kind: typeof OpKind.retireKeys, record: Uint8Array]
   | readonly [kind: typeof OpKind.alignRemoved, remembered: readonly string[], forgotten: readonly string[]];
-const UserCommandAt = { name: 1, record: 1, isRemembered: 2, details: 6 } as const;
+/** The positions of fields in a `UserCommand`. */
+const UserCommandAt = {
+  /** In `set` and `remove`. */
+  name: 1,
+  /** In `retireKeys`. */
+  record: 1,
+  /** In `remove`. */
+  isRemembered: 2,
+  /** In `set`, where it is the last field, and optional. */
+  details: 6,
+} as const;
 
 /** The users, and the names of the removed ones in the order of their removal. */
 export interface UserTable {
@@ -63,7 +76,10 @@ export const removeUser = (name: string): UserCommand => [OpKind.remove, name];
 /** Stores the sealed (encrypted) signing keys of an earlier secret of the nodes. */
 export const retireKeys = (record: Uint8Array): UserCommand => [OpKind.retireKeys, record];
 
-/** Returns the command that makes the removed names `theirs` equal to `own`, or null if they are. */
+/**
+ * Returns the command that makes a shard group's cluster remember the same removed users as this cluster, or null if it
+ * does already. `own` has this cluster's removed names, and `theirs` has the other cluster's.
+ */
 export function alignRemoved(own: readonly string[], theirs: readonly string[]): UserCommand | null {
   const without = (names: readonly string[], others: ReadonlySet<string>): string[] =>
     names.filter((name) => !others.has(name));
@@ -77,10 +93,15 @@ export function rememberedRemoval(command: UserCommand): UserCommand | null {
   return command[0] === OpKind.remove ? [OpKind.remove, command[UserCommandAt.name], true] : null;
 }
 
-/** Returns the cluster version that a command needs. */
+/**
+ * Returns the cluster version that a command needs. Version 1 has only `set` without details, and `remove` without a
+ * tombstone. All other commands need `SINCE.userDetails`.
+ */
 export function versionOf(command: UserCommand): number {
+  // A `set` has details if it is long enough to reach their position.
   if (command[0] === OpKind.set) return command.length > UserCommandAt.details ? SINCE.userDetails : 1;
-  return command[0] === OpKind.remove && command[UserCommandAt.isRemembered] === undefined ? 1 : SINCE.userDetails;
+  const isPlainRemoval = command[0] === OpKind.remove && command[UserCommandAt.isRemembered] === undefined;
+  return isPlainRemoval ? 1 : SINCE.userDetails;
 }
 
 /** Returns a command for a cluster below version 3 with the same effect on logins, or null if there is none. */
@@ -92,6 +113,8 @@ export function withoutDetails(command: UserCommand): UserCommand | null {
 
 /** Whether two records give the same rights to the same secret. */
 export function isSameUser(user: UserRecord, other: UserRecord | undefined): boolean {
+  // A user's `set` command, cut off before the details, has exactly the fields to compare: name, role, prefixes,
+  // verifier.
   const encodeUser = (each: UserRecord): Uint8Array => encode(setUser(each).slice(0, UserCommandAt.details));
   return other !== undefined && Buffer.compare(encodeUser(user), encodeUser(other)) === 0;
 }
@@ -121,7 +144,9 @@ const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier:
  * would otherwise pass for those of the default user.
  */
 export class UserStore implements StateMachine<UserCommand, boolean, typeof TABLE_QUERY | null>, Users {
-  /** Whether the users have been current at any time since the node started; see `confirmUsers`. */
+  /**
+   * Whether `isCurrent` has held at any time since the node started. native-port.ts sets it, and needs it for logins.
+   */
   wasCurrent = false;
   readonly #onChange: (name: string) => void;
   /**
@@ -175,6 +200,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
       for (const name of remembered) if (this.#remember(name)) this.#onChange(name);
       return true;
     }
+
     const name = command[UserCommandAt.name];
     const before = this.#users.get(name);
     if (command[0] === OpKind.remove) {
@@ -184,9 +210,11 @@ export class UserStore implements StateMachine<UserCommand, boolean, typeof TABL
     } else if (command[0] === OpKind.set) {
       if (before === undefined && this.#users.size >= MAX_USERS) return false;
       const [, , role, read, write, verifier, details] = command;
-      // A client of release 0.2.0 sends no details when it changes a user's prefixes.
-      const kept = isSameVerifier(before?.verifier, verifier) ? before : undefined;
-      const { nodesKey, previous } = details ?? kept ?? {};
+      // A client of release 0.2.0 sends no details when it changes a user's prefixes. So a command without details
+      // keeps the user's present ones, unless it changes the secret.
+      const keptDetails: SecretDetails | undefined = isSameVerifier(before?.verifier, verifier) ? before : undefined;
+      const { nodesKey, previous } = details ?? keptDetails ?? {};
+
       this.#removed.delete(name);
       this.#users.set(name, {
         name,
@@ -262,6 +290,8 @@ function isSameVerifier(one: Uint8Array | null | undefined, other: Uint8Array | 
 
 /** Describes a change to `users` for the audit log. */
 export function describeChange(command: UserCommand, users: Pick<UserStore, "find">): string {
+  // The variables are named after the fields of `set`. In `alignRemoved`, `name` holds the list of names to remember,
+  // and `role` the list of names to forget.
   const [kind, name, role, read, write, verifier, details] = command;
   if (kind === OpKind.retireKeys) return "store the signing keys of an earlier secret";
   if (kind === OpKind.alignRemoved) return `remember ${name.length} removed users, and forget ${role.length}`;
@@ -270,6 +300,7 @@ export function describeChange(command: UserCommand, users: Pick<UserStore, "fin
   return [rights, ...describeSecret(users.find(name), verifier, details)].join("; ");
 }
 
+/** Returns the phrases for the audit log that say what a `set` does to the user's secret, if anything. */
 function describeSecret(
   before: UserRecord | undefined,
   verifier: Uint8Array | null,
@@ -278,9 +309,13 @@ function describeSecret(
   const untilMs = details?.previous?.untilMs;
   const overlap =
     untilMs === undefined ? "end its old secret" : `keep its old secret until ${formatTimeOfDay(untilMs)}`;
+
+  // If the secret stays, only its overlap can have changed.
   if (isSameVerifier(before?.verifier, verifier)) {
     return details === undefined || before?.previous?.untilMs === untilMs ? [] : [overlap];
   }
+
+  // Otherwise mention the new secret if there is one, and the fate of the old secret if there was one.
   return [...(verifier ? ["give it a new secret"] : []), ...(before?.verifier ? [overlap] : [])];
 }
 
@@ -294,14 +329,18 @@ export function describeFailure([kind, given]: UserCommand): string {
 /** Validates a command before a node proposes it. */
 export function isUserCommand(command: unknown): boolean {
   if (!Array.isArray(command)) return false;
-  // The variables are named after the fields of `set`. In `retireKeys`, `name` is the record. In `alignRemoved`, `name`
-  // and `role` are the two lists.
-  const [kind, name, role, read, write, verifier, details] = command as unknown[];
-  if (kind === OpKind.retireKeys) return command.length === 2 && isSealedRecord(name);
-  if (kind === OpKind.alignRemoved) return command.length === 3 && [name, role].every(areNames);
-  if (typeof name !== "string" || !USER_NAME.test(name)) return false;
+
+  // What the first two fields hold depends on the kind; see `UserCommand`.
+  const [kind, first, second, read, write, verifier, details] = command as unknown[];
+  if (kind === OpKind.retireKeys) return command.length === 2 && isSealedRecord(first);
+  if (kind === OpKind.alignRemoved) return command.length === 3 && [first, second].every(areNames);
+
+  // In `remove` and `set`, the first field is the user's name.
+  if (typeof first !== "string" || !USER_NAME.test(first)) return false;
+  // A client never sends `isRemembered`. The node adds it after this check (`rememberedRemoval`).
   if (kind === OpKind.remove) return command.length === 2;
-  const isRole = role === "operator" || role === "client";
+
+  const isRole = second === "operator" || second === "client";
   const isComplete = command.length === 6 || (command.length === 7 && areDetails(details));
   const isVerifier = verifier === null || isPublicKey(verifier);
   return kind === OpKind.set && isComplete && isRole && [read, write].every(arePrefixes) && isVerifier;
