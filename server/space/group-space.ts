@@ -213,8 +213,9 @@ export class GroupSpace {
     if (service.lastApplied <= snapshotIndex) this.#logNoops(1);
     await this.#until(() => service.lastApplied > snapshotIndex, signal);
     await this.compactEarly(signal);
-    if (this.#storage.stats().snapshotIndex > snapshotIndex)
+    if (this.#storage.stats().snapshotIndex > snapshotIndex) {
       this.#minimalSnapshotIndex = this.#storage.stats().snapshotIndex;
+    }
   }
 
   /** A removed snapshot takes space for as long as it is open. */
