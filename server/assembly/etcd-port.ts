@@ -129,8 +129,7 @@ export async function loadEtcdPort(
     refuseIfSharded();
 
     // 5. Return the port. In its status, `historyLimit` names the setting that limits the history: `historyRetention`
-    //    if
-    // that is set, and otherwise `maxHistoryBytes`. It is null if the history is kept until a client compacts it.
+    // if that is set, and otherwise `maxHistoryBytes`. It is null if the history is kept until a client compacts it.
     const url = urlOf(front);
     const sizeSettingName = etcd.keepsHistory ? null : "maxHistoryBytes";
     return {

@@ -383,8 +383,8 @@ export class Discovery {
 
   /**
    * Updates each seed's `isRemoved` and `isRetired`, and drops its connection to a node that was just removed. The seed
-   * keeps dialling: a load balancer then picks another node, and
-   * the address may come to serve a new member or a restored cluster.
+   * keeps dialling: a load balancer then picks another node, and the address may come to serve a new member or a
+   * restored cluster.
    */
   #markRemoved(): void {
     const listed = this.#listed;

@@ -40,7 +40,7 @@ export const DEFAULT_ENGINE: EngineName = "raft";
 export const DEFAULT_DATA_DIR = "kvraft-data";
 export const VERIFY_INTERVAL_MS = 600_000;
 export const DEFAULT_GROUP = "kv";
-/** The reserved group name under which a node serves its admin RPCs; see admin.ts. */
+/** The reserved group name under which a node serves its admin RPCs; see ../protocol/admin.ts. */
 export const NODE_GROUP = "node";
 /** The reserved group that replicates the cluster's users; see server/users/users.ts. */
 export const USERS_GROUP = "users";

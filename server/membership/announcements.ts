@@ -5,8 +5,8 @@
 // after their successors vote. Everyone therefore knows a remaining voter, and a removed machine may be switched off at
 // once, however many changes follow each other.
 //
-// - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A
-//   client that hangs must not block the cluster, so the wait for clients is limited.
+// - Clients follow the members with a long poll, whose next request acknowledges the last reply; see
+//   ../protocol/followers.ts. A client that hangs must not block the cluster, so the wait for clients is limited.
 // - The map's leader stores this cluster's new addresses, and then acknowledges them with the RPC `Receipt`. The
 //   cluster records the acknowledgement in its system group (`USERS_GROUP`, which also holds the users). This wait has
 //   no limit, because a cluster whose addresses the map has missed cannot be found again.

@@ -20,9 +20,7 @@ const POLL_INTERVAL_MS = 50;
 export interface StopVerdict {
   /** Whether every group keeps a caught-up majority without the node. */
   readonly canStop: boolean;
-  /**
-   * One line for each group that would sentenceEnd a caught-up majority, followed by the problems of the other nodes.
-   */
+  /** One line for each group that would lack a caught-up majority, followed by the problems of the other nodes. */
   readonly reasons: readonly string[];
 }
 

@@ -404,7 +404,7 @@ export type Sample =
  * - `replacing`: its fellow founders may accept it, even without a change of members.
  * - `rejoining`: it has no fellow founders, and must be added anew.
  *
- * The other states are final:
+ * A running node never leaves the other states:
  * - `data-lost`: a peer has refused the node, because it knows the node with another data directory.
  * - `outsider`: a peer has refused the node, because its cluster has no node with this id.
  * - `removed`: the node has served, and the cluster has removed it.

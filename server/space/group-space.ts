@@ -241,8 +241,7 @@ export class GroupSpace {
     const storage = this.#storage;
 
     // 1. Close the current segment, which is what `shrink` does. `closedIndex` is null until the storage has begun a
-    //    new
-    // segment, which takes space. It is then the index that a snapshot must reach to free the old ones.
+    // new segment, which takes space. It is then the index that a snapshot must reach to free the old ones.
     storage.shrink?.();
     await until(() => storage.closedIndex !== null);
     const index = storage.closedIndex ?? 0;
