@@ -96,7 +96,7 @@ export const bufferIncrement = Symbol.for("kvraft.key.bufferIncrement");
 export const bufferRangeDelete = Symbol.for("kvraft.key.bufferRangeDelete");
 
 // Members of other classes and interfaces. Each comment begins with the owner.
-/** `Rsm`: makes readers of the state wait until a paused entry or a restore has finished. */
+/** `Rsm`: makes readers of the state wait until a paused entry, a restore or a rebuild has finished. */
 export const access = Symbol.for("kvraft.key.access");
 /** `Runtime`: counts the calls, watches and jobs that keep the process alive. */
 export const processRef = Symbol.for("kvraft.key.processRef");

@@ -10,7 +10,7 @@ import { parseNames, TEMPORARY } from "./format.js";
 export const CHUNK_BYTES = 1024 * 1024;
 /**
  * A repair keeps a bad file as evidence, and puts one of these prefixes before its name. No release reads such files. A
- * node that is short of space deletes only those with the prefixes `scrub` and `rebuild`.
+ * node deletes only those with the prefixes `scrub` and `rebuild`, and only when it is short of space.
  */
 export const KEPT_PREFIX = {
   /** The default, with which the other prefixes also begin. */

@@ -78,8 +78,8 @@ export class Forwarder {
     const methodBytes = Buffer.byteLength(method);
     const bytes = 2 + methodBytes + args.length;
 
-    // Fail at once, so that the client can try another node, if the peer is down or the request is too large. A peer
-    // without a boot id is of an older release, which accepts no forwarded requests.
+    // Fail at once, so that the client can try another node, if the peer is down or there is no room for the request. A
+    // peer without a boot id is of an older release, which accepts no forwarded requests.
     const isFull = held.bytes + bytes > limits.maxQueuedBytes;
     if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || methodBytes > 0xff_ff) {
       return onReply(null);

@@ -11,8 +11,8 @@ import type { Clock, TimerHandle } from "../types.js";
 /** A timer that is overdue by no more than this shows only a busy process. */
 const MAX_LATENESS_MS = 100;
 /**
- * After the process was last seen, it is assumed to have run for this long, or until its timer was due. Otherwise all
- * the time of a process that is always late would count as paused, and its calls would never time out.
+ * After the process was last seen, it is assumed to have run for at least this long, or until its timer was due.
+ * Otherwise all the time of a process that is always late would count as paused, and its calls would never time out.
  */
 const MIN_PROGRESS_MS = 50;
 const MAX_KEPT_PAUSES = 256;

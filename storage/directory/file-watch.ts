@@ -15,7 +15,8 @@
 //
 //   an operation on names,    waits while a segment or a lock is missing. It would otherwise fail the storage for good,
 //   such as a rename          or change the files of whatever has taken their place.
-//   a write to an open file   waits only while a lock is lost, because another process may have opened the directory.
+//   a write to a segment      waits while a lock is lost, because another process may have opened the directory. After
+//   or a snapshot             a pause of the process, a write to a segment also waits for a check of the locks.
 //
 // The watch takes a lost lock again, unless another process has written meanwhile, even one that has since exited. A
 // new data file, a changed length or a changed last record counts as such a write. A deleted snapshot does not.
@@ -201,7 +202,8 @@ export class FileWatch {
   }
 
   /**
-   * Returns the data files, other than the open segments, that another program has changed. The node then scrubs them.
+   * Returns the data files, other than the open segments, that another program has changed. The node runs a scrub if
+   * such a change lasts.
    */
   async findChanged(retries = 1): Promise<ChangedFile[]> {
     const changed = (await this.inventory?.findChanged()) ?? [];
