@@ -18,14 +18,17 @@ export interface ShardGroup {
   readonly name: string;
   /** The addresses of the group's servers. One that answers is enough. */
   readonly servers: readonly string[];
-  /** The name of the key/value group within its cluster. Default: "kv". */
+  /**
+   * A cluster can run several replicated groups at the same addresses. This is the cluster's own name for the one that
+   * holds the shards, whereas `name` is the sharded store's name for it. Default: "kv".
+   */
   readonly group?: string;
-  /** The `clusterId` of the group's cluster, if it differs from that of the map's cluster. */
+  /** The `clusterId` setting of the group's cluster, if it differs from that of the cluster with the shard map. */
   readonly clusterId?: string;
   /**
-   * The identity of the group's cluster, once the map has recorded it. If another cluster answers at the group's
-   * addresses, its replies do not count. The groups in a `Placement` have this field, and those in a configuration
-   * never do.
+   * The generated identity of the group's cluster, which tells apart even clusters with the same `clusterId`. If
+   * another cluster answers at the group's addresses, its replies do not count. The groups in a `Placement` have this
+   * field once the shard map has recorded it, and those in a configuration never do.
    */
   readonly clusterIdentity?: string;
 }
@@ -53,8 +56,8 @@ const addresses: Check<readonly string[]> = (value, field) => {
   throw mustBe(field, "a list of at least one address", value);
 };
 const groupFields = allOf(
-  { name: groupName, servers: addresses },
-  { group: nonEmpty, clusterId: nonEmpty, clusterIdentity: nonEmpty },
+  /* required */ { name: groupName, servers: addresses },
+  /* optional */ { group: nonEmpty, clusterId: nonEmpty, clusterIdentity: nonEmpty },
 );
 const configFields = allOf({
   number: integer(),
@@ -77,19 +80,22 @@ export function checkGroup(group: unknown): ShardGroup {
 export function checkConfig(given: unknown): ShardConfig {
   const config: ShardConfig = configFields(given, "config");
   integer(1, MAX_SHARDS)(config.shards.length, "the number of shards");
+
+  // No two groups may have the same name, or be the same replicated group at the same address.
   const names = new Set<string>();
-  const users = new Map<string, string>();
+  const nameByServer = new Map<string, string>();
   for (const { name, servers, group = "kv" } of config.groups) {
     if (names.has(name)) throw new InvalidArgumentError(`group "${name}" has joined already; choose another name`);
     names.add(name);
     for (const address of servers) {
-      const user = users.get(`${group} ${address}`) ?? name;
-      if (user !== name) {
-        throw new InvalidArgumentError(`${visibleJson(address)} is already a server of group "${user}"`);
+      const claimedBy = nameByServer.get(`${group} ${address}`) ?? name;
+      if (claimedBy !== name) {
+        throw new InvalidArgumentError(`${visibleJson(address)} is already a server of group "${claimedBy}"`);
       }
-      users.set(`${group} ${address}`, name);
+      nameByServer.set(`${group} ${address}`, name);
     }
   }
+
   for (const name of config.shards) if (name !== null && !names.has(name)) throw unknownGroup(config, name);
   return config;
 }
@@ -106,7 +112,8 @@ export function firstConfig(count: number = DEFAULT_SHARDS): ShardConfig {
 }
 
 /**
- * Returns the next configuration, rebalanced over these further groups. @throws InvalidArgumentError if one has joined.
+ * Returns the next configuration, with `groups` added and the shards rebalanced.
+ * @throws InvalidArgumentError if one of `groups` is already in the configuration.
  */
 export function joinGroups(config: ShardConfig, groups: readonly ShardGroup[]): ShardConfig {
   return rebalance(checkConfig({ ...config, number: config.number + 1, groups: [...config.groups, ...groups] }));
@@ -135,6 +142,7 @@ export function moveShard(config: ShardConfig, shard: number, name: string): Sha
 export function rebalance(config: ShardConfig): ShardConfig {
   const names = config.groups.map(({ name }) => name).sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
   if (names.length === 0) return { ...config, shards: config.shards.map(() => null) };
+
   const counts = names.map((name) => config.shards.filter((owner) => owner === name).length);
   const shards = [...config.shards];
   const giveToLeast = (shard: number): void => {
@@ -142,9 +150,11 @@ export function rebalance(config: ShardConfig): ShardConfig {
     shards[shard] = names[least] as string;
     (counts[least] as number)++;
   };
+
   for (const [shard, owner] of config.shards.entries()) {
     if (owner === null || !names.includes(owner)) giveToLeast(shard);
   }
+
   while (Math.max(...counts) - Math.min(...counts) > 1) {
     const most = counts.indexOf(Math.max(...counts));
     giveToLeast(shards.indexOf(names[most] as string));

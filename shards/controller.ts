@@ -60,7 +60,8 @@ export class ShardController {
 
   /**
    * Stores the first configuration, which fixes the number of shards. It calls no group: a mover creates the shards.
-   * `mapAddress` appears in the error that a client gets if it connects to one of the groups instead.
+   * `mapAddress` is the address of the cluster with the shard map, to which clients must connect. A client that
+   * connects to a shard group by mistake gets an error with this address.
    * @throws AlreadyShardedError
    */
   async init(config: ShardConfig, options: CallOptions & { readonly mapAddress?: string } = {}): Promise<void> {
@@ -76,7 +77,7 @@ export class ShardController {
 
   /**
    * Returns the configuration with this number. Without a number, or if there is no such configuration, it returns the
-   * newest.
+   * newest, which the shards may not have reached yet. See also `current` and `state`.
    */
   async query(number?: number, options: CallOptions = {}): Promise<ShardConfig> {
     if (number !== undefined) integer()(number, "the number of a configuration");
@@ -158,7 +159,10 @@ export class ShardController {
     await this[Internal.runMover]({ signal, onEvent });
   }
 
-  /** @internal Like `run`, with the options that only a node uses. */
+  /**
+   * @internal Like `run`, but also takes `onState`. A kvraft server process calls this for its built-in mover. The key
+   * is a symbol to keep the method out of the public API.
+   */
   async [Internal.runMover]({ signal, onEvent, onState }: MoverOptions): Promise<void> {
     await new Mover({ ...this.#options, signal, onEvent, onState }).run().catch((error: unknown) => {
       if (signal?.aborted !== true || !(error instanceof KvraftError)) throw error;
@@ -214,9 +218,11 @@ export class ShardController {
     checkOptions("whilePaused", options, CALL_OPTIONS);
     const { map, runtime } = this.#options;
     let lease = await map.lease({ ...options, folder: MAP_FOLDER });
+
     const tryToPause = async (call: CallOptions): Promise<boolean> => {
       try {
-        return (await map.putIf(PAUSE_KEY, "", 0, { ...call, lease })).ok;
+        // Create the pause key, unless another pause holds it. Version 0 means that the key does not exist.
+        return (await map.putIf(PAUSE_KEY, /* value */ "", /* version */ 0, { ...call, lease })).ok;
       } catch (error) {
         if (!(error instanceof KvraftError) || error.code !== "LEASE_ENDED") throw error;
         // This process was paused or partitioned during the wait. Nothing depends on the old lease yet.
@@ -227,14 +233,19 @@ export class ShardController {
     };
     try {
       const before = await this.#within("waiting for the moves in progress", options, async (call) => {
-        const limits = { intervalMs: PAUSE_POLL_MS };
-        await poll(runtime.clock, limits, () => tryToPause(call));
-        return poll(runtime.clock, limits, async () => {
+        const polling = { intervalMs: PAUSE_POLL_MS };
+        await poll(runtime.clock, polling, () => tryToPause(call));
+
+        // Wait until no shard is moving. `poll` repeats while the result is false, and then returns the map.
+        return poll(runtime.clock, polling, async () => {
           const state = await this.#map.read(call);
           return state.placements.every(({ to }) => to === null) && state;
         });
       });
+
       const result = await work(before);
+
+      // The lease may have expired during `work`, so check that no move has begun.
       const { placements } = await this.state(options);
       const moved = placements.find(({ shard, epoch, to }) => to !== null || epoch !== before.placements[shard]?.epoch);
       if (moved === undefined) return result;
@@ -256,6 +267,7 @@ export class ShardController {
       if (config.number > number + 1) {
         throw new InvalidArgumentError(`the next configuration has the number ${number + 1}, not ${config.number}`);
       }
+
       if (config.number <= number) {
         return JSON.stringify(await this.#map.configAt(config.number, call)) === JSON.stringify(config);
       }

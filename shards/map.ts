@@ -4,6 +4,17 @@
 // A configuration is a goal, and a placement is a fact: the owner and the epoch that clients may use, and the target of
 // a move that has begun. mover/mover.ts carries out the moves. One `list` reads all that a client or a mover needs, at
 // one revision. Every write compares the versions that it was based on, so movers and controllers need no lock.
+//
+// A shard's epoch numbers its periods of ownership. For example, a move of shard 3 from group A to B writes:
+//
+//     before     { owner: A, epoch: 5, to: null }
+//     begin      { owner: A, epoch: 5, to: B, phase: "copying" }
+//     publish    { owner: A, epoch: 5, to: B, phase: "published" }
+//     finish     { owner: B, epoch: 6, to: null }, and a leftover: A has yet to drop its copy of epoch 5
+//
+// An operator can "abandon" a group that is lost for good, which gives its shards to other groups (abandon/).
+// Clients and movers of release 0.2.0, the first with shards, may use the same map. They ignore keys that they do not
+// know, so later additions have keys of their own.
 
 import type { CallOptions } from "../runtime/index.js";
 import { facadeOf } from "../kvraft/internal.js";
@@ -25,9 +36,9 @@ export const PROBLEMS = `${STATE}problems/`;
 export const LEFTOVERS = `${STATE}leftovers/`;
 /** The last known addresses of each group that has left the configuration, for the shards that it still has. */
 const DEPARTED = `${STATE}departed/`;
-/** The identity of each group's cluster. It has a key of its own, which release 0.2.0 ignores. */
+/** The identity of each group's cluster, by the group's name. */
 export const IDENTITIES = `${STATE}identities/`;
-/** One `Abandonment` for each group that was given up, until it has returned. Release 0.2.0 ignores them. */
+/** One `Abandonment` for each abandoned group. It stays until that group has returned. */
 export const ABANDONED = `${STATE}abandoned/`;
 export const CONFIGS = `${MAP_FOLDER}/configs/`;
 
@@ -42,8 +53,10 @@ export interface StoreIdentity {
 
 /**
  * The progress of a live move, which copies the shard while its owner serves. A compare-and-swap changes "copying" to
- * either "published" or "cancelled", and that decision is final. Clients get the next owner and epoch only when that
- * group serves them, because a router takes a group's refusal of an epoch as final.
+ * either "published" (the target gets the shard) or "cancelled" (the owner keeps it). That decision is final.
+ *
+ * A placement's `owner` and `epoch` change in a later step, once the group serves the shard at the new epoch. If they
+ * changed sooner, the group would refuse a client's call, and a client takes the refusal of an epoch as final.
  */
 export type MovePhase = "copying" | "published" | "cancelled";
 
@@ -54,8 +67,8 @@ export interface Placement {
   readonly owner: ShardGroup | null;
   /**
    * Numbers the periods of the shard's ownership. It rises by one with each new owner. A cancelled move raises it by
-   * two, because its target was given the number in between. A restore or the loss of the shard's group raises it to
-   * the shard's new first revision.
+   * two, because its target was given the number in between. After a restore, or the loss of the shard's group, it
+   * jumps above all earlier epochs and revisions. The shard's revisions restart from the same high number.
    */
   readonly epoch: number;
   /** The target of the move that has begun, or null. */
@@ -77,10 +90,14 @@ export interface Leftover {
 export interface Abandonment {
   readonly group: ShardGroup;
   /**
-   * The epoch to which its shards were raised, so that it cannot serve them again. Their new owners have the next one.
+   * The epoch that the map gave the lost group's shards. The group never had this epoch, so it cannot serve them again.
+   * Their new owners get `epoch + 1`.
    */
   readonly epoch: number;
-  /** The names of the groups that may still serve a stale copy, including this one. */
+  /**
+   * The names of the groups that have yet to be checked for stale copies of those shards, including the lost group.
+   * abandon/keeper.ts cleans each group, and then removes its name.
+   */
   readonly unchecked: readonly string[];
 }
 
@@ -111,7 +128,7 @@ type StoredLeftover = Leftover & { readonly isDormant?: true };
 const UNPLACED: StoredPlacement = { owner: null, epoch: 0, to: null };
 
 /** Adds the identity that the map has recorded for a group, if there is one. */
-function identified({ identities }: Pick<ShardMapState, "identities">, group: ShardGroup): ShardGroup {
+function withIdentity({ identities }: Pick<ShardMapState, "identities">, group: ShardGroup): ShardGroup {
   const clusterIdentity = identities?.get(group.name);
   return clusterIdentity === undefined ? group : { ...group, clusterIdentity };
 }
@@ -119,15 +136,17 @@ function identified({ identities }: Pick<ShardMapState, "identities">, group: Sh
 /** Returns the group that a shard is moving to or should move to, or null if it is where it belongs. */
 export function targetOf(state: ShardMapState, { shard, owner, to }: Placement): ShardGroup | null {
   const name = state.config.shards[shard];
+  // A move that has begun keeps its target. Without a move, `to` is null, which is right for a shard that is in place.
   if (to !== null || name === owner?.name) return to;
   const target = state.config.groups.find((group) => group.name === name);
-  return target === undefined ? null : identified(state, target);
+  return target === undefined ? null : withIdentity(state, target);
 }
 
 /** Returns the groups that are in the newest configuration, or still own or receive a shard, by name. */
 export function groupsOf(state: Pick<ShardMapState, "config" | "placements" | "identities">): Map<string, ShardGroup> {
+  // Collect each placement's owner and target. An empty array drops a null.
   const placed = state.placements.flatMap(({ owner, to }) => [owner ?? [], to ?? []].flat());
-  const groups = [...state.config.groups.map((group) => identified(state, group)), ...placed];
+  const groups = [...state.config.groups.map((group) => withIdentity(state, group)), ...placed];
   return new Map(groups.map((group) => [group.name, group]));
 }
 
@@ -139,8 +158,9 @@ export const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.str
 export const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
 
 /**
- * Adds the state of a shard's move to the problem that a mover has reported: that it was cancelled, or can no longer
- * be. `goal` is the group that should have the shard.
+ * Returns the text of `Placement.problem`. `reported` is the problem that a mover has recorded, and `goal` is the group
+ * that should have the shard. The text gains a note if the last move to `goal` was cancelled, or if the current move
+ * can no longer be cancelled.
  */
 function problemOf({ cancelled, phase }: StoredPlacement, goal: string | null, reported: string | null): string | null {
   if (cancelled?.to === goal) return `${reported ?? cancelled.reason} (the last move was cancelled)`;
@@ -152,24 +172,38 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   const byKey = new Map(entries.map((entry) => [entry.key, entry]));
   const config = parse<ShardConfig>(byKey.get(CONFIG_KEY));
   if (config === undefined) return null;
+
   const identities = new Map<string, string>();
   for (const entry of entries) {
     if (entry.key.startsWith(IDENTITIES)) identities.set(entry.key.slice(IDENTITIES.length), parse(entry) as string);
   }
-  // The newest configuration has the current addresses of a group. A group that left under release 0.2.0 has only those
-  // in its placements.
-  const newest = new Map(config.groups.map((group) => [group.name, identified({ identities }, group)]));
-  const resolve = (group: ShardGroup): ShardGroup =>
-    newest.get(group.name) ?? identified({ identities }, parse<ShardGroup>(byKey.get(DEPARTED + group.name)) ?? group);
+
+  // A placement stores a group with the addresses that it had at the time. Prefer those in the newest configuration,
+  // and then those recorded when the group left. Release 0.2.0 recorded none, so the stored addresses come last.
+  const configured = new Map(config.groups.map((group) => [group.name, withIdentity({ identities }, group)]));
+  const withCurrentAddresses = (group: ShardGroup): ShardGroup =>
+    configured.get(group.name) ??
+    withIdentity({ identities }, parse<ShardGroup>(byKey.get(DEPARTED + group.name)) ?? group);
+
   const placements = config.shards.map((goal, shard): Placement => {
     const stored = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
     const { owner, epoch, to, phase } = stored;
     const problem = problemOf(stored, goal, parse<string>(byKey.get(PROBLEMS + shard)) ?? null);
-    return { shard, owner: owner && resolve(owner), epoch, to: to && resolve(to), problem, ...(phase && { phase }) };
+    return {
+      shard,
+      owner: owner && withCurrentAddresses(owner),
+      epoch,
+      to: to && withCurrentAddresses(to),
+      problem,
+      ...(phase && { phase }),
+    };
   });
+
+  // A dormant leftover counts only while its group is in the configuration.
   const leftovers = entries
     .flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<StoredLeftover>(entry) ?? []) : []))
-    .filter(({ group, isDormant }) => isDormant !== true || newest.has(group.name));
+    .filter(({ group, isDormant }) => isDormant !== true || configured.has(group.name));
+
   const abandoned = entries.flatMap((entry) =>
     entry.key.startsWith(ABANDONED) ? (parse<Abandonment>(entry) ?? []) : [],
   );
@@ -182,13 +216,13 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
     isPaused: byKey.has(PAUSE_KEY),
     store: parse(byKey.get(STORE_KEY)) as StoreIdentity,
     current: parse(byKey.get(CURRENT_KEY)) as number,
-    leftovers: leftovers.map(({ shard, epoch, group }) => ({ shard, epoch, group: resolve(group) })),
+    leftovers: leftovers.map(({ shard, epoch, group }) => ({ shard, epoch, group: withCurrentAddresses(group) })),
   };
 }
 
 /**
- * A `Clerk` of the store with the shard map. A program's own wrapper of a clerk need not have the calls that came after
- * 0.2.0.
+ * A `Clerk` of the store with the shard map. The list of methods is that of release 0.2.0, so that a program's own
+ * wrapper of a clerk still fits without the methods that were added later.
  */
 export interface MapClerk
   extends
@@ -208,7 +242,7 @@ export class ShardMap {
    * Each moving shard's placement, as this object last tried to write it. A compare-and-swap tries this value first,
    * which saves a read while the shard is frozen and its calls wait.
    */
-  readonly #records = new Map<number, string>();
+  readonly #cachedPlacements = new Map<number, string>();
 
   constructor(clerk: MapClerk) {
     this.clerk = clerk;
@@ -227,8 +261,12 @@ export class ShardMap {
     throw new NotShardedError('the shard map has no configuration yet; run "kvraft shards init"');
   }
 
-  /** Returns the cluster version of the store that holds the map, or 0 if it is below 3 or the clerk cannot tell. */
+  /**
+   * Returns the cluster version (the feature level that all servers have agreed on) of the store that holds the map.
+   * Returns 0 if that is unknown: if the version is below 3, or if the clerk is a program's own wrapper.
+   */
   async clusterVersion(options: CallOptions): Promise<number> {
+    // `facadeOf` finds the internals of a clerk that kvraft has made, and `plain` is its underlying client.
     return (await facadeOf(this.clerk)?.plain.clusterVersion(STATE, options)) ?? 0;
   }
 
@@ -252,6 +290,7 @@ export class ShardMap {
         ? [["delete", PROBLEMS + shard]]
         : [],
     );
+
     const departed = state.config.groups
       .filter(({ name }) => !config.groups.some((group) => group.name === name))
       .map((group) => put(DEPARTED + group.name, group));
@@ -298,13 +337,14 @@ export class ShardMap {
       unchanged(CONFIG_KEY, state),
       [PAUSE_KEY, "version", "=", 0],
     ];
+
     const placement: StoredPlacement = {
       owner: owner && withoutIdentity(owner),
       epoch,
       to: withoutIdentity(to),
       ...(isLive && { phase: "copying" }),
     };
-    this.#records.set(shard, JSON.stringify(placement));
+    this.#cachedPlacements.set(shard, JSON.stringify(placement));
     return this.#write(conditions, [put(key, placement), ["delete", PROBLEMS + shard]], options);
   }
 
@@ -342,8 +382,11 @@ export class ShardMap {
     const key = PLACEMENTS + shard;
     const leftover = (group: ShardGroup, at: number): TxnOp =>
       put(`${LEFTOVERS}${shard}/${at}`, { shard, epoch: at, group });
-    return this.#changeMove(placement, options, ({ owner, cancelled, ...stored }, to) => {
-      if (stored.phase !== phase) return null;
+    return this.#changeMove(placement, options, ({ owner, cancelled, ...move }, to) => {
+      if (move.phase !== phase) return null;
+
+      // After a cancellation the owner stays, and the target's copy is left over. Otherwise the target becomes the
+      // owner, and the old owner's copy is left over, unless the shard is new.
       const ops =
         phase === "cancelled"
           ? [put(key, { owner, epoch: resumedEpoch(epoch), to: null, cancelled }), leftover(to, epoch + 1)]
@@ -367,11 +410,15 @@ export class ShardMap {
       const stored = JSON.parse(record) as StoredPlacement;
       const ops = stored.epoch === epoch && stored.to !== null ? change(stored, stored.to) : null;
       if (ops === null) return false;
-      const [[, , next]] = ops as [["put", string, string]];
-      this.#records.set(shard, next);
+
+      // The first op is `["put", key, value]`. Cache its value for the next compare-and-swap.
+      const [[, , nextRecord]] = ops as [["put", string, string]];
+      this.#cachedPlacements.set(shard, nextRecord);
       return this.#write([[key, "value", "=", record]], ops, options);
     };
-    if (await swap(this.#records.get(shard))) return true;
+
+    // Try the cached placement first, and read the stored one only if that fails.
+    if (await swap(this.#cachedPlacements.get(shard))) return true;
     const entry = await this.clerk.entry(key, options);
     return entry !== null && swap(String(entry.value));
   }

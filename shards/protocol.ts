@@ -1,10 +1,15 @@
-// The protocol of a sharded store: the commands and queries that a key/value group takes in addition to its own, from
-// cluster version 2 on.
+// The protocol of a sharded store: the commands and queries that a key/value group takes in addition to its own. They
+// need cluster version 2. The cluster version is the feature level that all servers of a group have agreed on.
 //
-// A routed call wraps an ordinary write or query, and names a shard and its epoch. The other kinds come from the mover,
-// which reads an *export*, the shard as one byte stream, from the owner, and installs it in parts at the target. Each
-// of these calls may be repeated by any mover at any time. The kinds continue the numbering of `OpKind` and
-// `QueryKind`, and are part of the log format.
+// A shard's *epoch* numbers its periods of ownership (map.ts). There are three sorts of calls:
+//
+// - A *routed* call comes from a client. It wraps an ordinary write or query, and names a shard and its epoch.
+// - The mover's calls move a shard. The mover reads an *export*, the shard as one byte stream, from the owner, and
+//   installs it in parts at the target. Any mover may repeat any of these calls at any time.
+// - *Repair* commands guard against a *diverged* replica, whose state differs from that of the others in its group.
+//
+// Every call is a tuple that begins with its kind. The kinds continue the numbering of `OpKind` and `QueryKind`, and
+// are part of the log format. Each constant whose name ends in `At` gives the positions of a tuple's fields.
 
 import { isBytes, isCount } from "../runtime/index.js";
 import { isCommandFor, isQuery, isShardKind, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
@@ -32,7 +37,10 @@ export const RepairKind = { digest: 30, recall: 31 } as const;
 export type RepairCommand =
   /** Makes each replica hash a shard that is about to be exported. */
   | readonly [kind: typeof RepairKind.digest, shard: number, epoch: number, token: string]
-  /** Ends the watches and paged reads that a diverged replica may have served up to the entry `index`. */
+  /**
+   * Follows the discovery of a diverged replica, which may have served wrong data up to the log entry `index`. It ends
+   * the watches and paged reads that may hold such data. `revisions` are those of the diverged replica.
+   */
   | readonly [kind: typeof RepairKind.recall, index: number, revisions: Revisions];
 
 /**
@@ -55,18 +63,20 @@ export const MAP_EPOCH = 1;
  */
 export const resumedEpoch = (epoch: number): number => epoch + 2;
 
-/** The id of a sharded store, and a group's name in it. A group refuses the commands of any other store or name. */
+/**
+ * A whole group's identity as a member of a sharded store: the store's id, and the group's name in it. It is not a Raft
+ * member. A group refuses the commands of any other store or name.
+ */
 export type Member = readonly [store: string, name: string];
-/** Each constant whose name ends in `At` gives the positions of a tuple's fields. */
 export const ShardMemberAt = { store: 0, name: 1 } as const;
 
 export type Routed<T> = readonly [kind: typeof ShardKind.routed, shard: number, epoch: number, inner: T];
 export const RoutedAt = { shard: 1, epoch: 2, inner: 3 } as const;
 
 /**
- * One part of a shard's export, which `source` identifies. Exports of different leaders may differ in their history, so
- * a target takes the parts of one export only. Another export replaces it only from offset 0, and with a higher
- * `attempt`.
+ * One part of a shard's export, which `source` identifies. Two leaders' exports of the same shard may have different
+ * bytes, because replicas keep different amounts of past revisions. So a target takes the parts of one export only.
+ * Another export replaces it only from offset 0, and with a higher `attempt`.
  *
  * The last two fields need cluster version 3. `checksum` is the CRC-32 of the export up to the end of this part. With
  * `isLive`, the last part leaves the shard "installed", and it serves only after `activate`.
@@ -114,7 +124,7 @@ export type AdminCommand =
    */
   | readonly [kind: typeof ShardKind.drop, member: Member, shard: number, epoch: number];
 
-/** Every command but `enroll` names a shard and an epoch after the member. */
+/** The positions shared by `freeze`, `install`, `activate`, `resume` and `drop`. The next two tables repeat them. */
 export const AdminCommandAt = { member: 1, shard: 2, epoch: 3 } as const;
 export const FreezeAt = { member: 1, shard: 2, epoch: 3 } as const;
 export const DropAt = { member: 1, shard: 2, epoch: 3 } as const;
@@ -145,7 +155,10 @@ export type ShardQuery =
     ];
 export const ExportQueryAt = { shard: 1, epoch: 2, offset: 3, maxBytes: 4 } as const;
 
-/** The results that are strings. No result of a plain store is one. */
+/**
+ * The status with which a group answers a call of this file. An ordinary write or query never returns a string, so a
+ * caller can tell an outcome from the result of a routed call by its type.
+ */
 export const Outcome = {
   /** The command has taken effect, now or earlier. */
   done: "done",
@@ -205,8 +218,9 @@ export interface ShardReport {
   /** The part of `bytes` that lies on V8's heap. Default: all. */
   readonly heapBytes?: number;
   /**
-   * The shard's sizes in a group at cluster version 4 or later. If this is set, `bytes` and `heapBytes` above are its
-   * sizes at earlier versions.
+   * The shard's sizes in a group at cluster version 4 or later, which packs its keys more tightly. If this is set,
+   * `bytes` and `heapBytes` above are the sizes in a group at an earlier version. A move may cross versions, so the
+   * mover needs both.
    */
   readonly packed?: { readonly bytes: number; readonly heapBytes: number };
   /**
@@ -268,7 +282,7 @@ export function minVersionOfShardCommand(command: ShardCommand): number {
 const MAX_TEXT_LENGTH = 4096;
 
 const isShard = (value: unknown): boolean => isCount(value) && value < MAX_SHARDS;
-const isEpoch = (value: unknown): boolean => isCount(value) && value > 0;
+const isPositive = (value: unknown): boolean => isCount(value) && value > 0;
 const isText = (value: unknown): boolean => typeof value === "string" && value.length <= MAX_TEXT_LENGTH;
 const isMember = (value: unknown): boolean => Array.isArray(value) && value.length === 2 && value.every(isText);
 const isFlag = (value: unknown): boolean => typeof value === "boolean";
@@ -277,28 +291,34 @@ const isInnerCommand = (op: unknown): boolean => isCommandFor("shard", op);
 const isInnerQuery = (query: unknown): boolean =>
   isQuery(query) ? (query as Query)[0] !== QueryKind.readIndex : isStreamQuery(query);
 
+/** For each kind of call, the checks of the fields that follow the kind, in order. */
 type Fields = ReadonlyMap<unknown, readonly ((value: unknown) => boolean)[]>;
 
-const INSTALL_FIELDS = [isMember, isShard, isEpoch, isEpoch, isText, isCount, isBytes, isFlag];
-const CHECKED_INSTALL_FIELDS: Fields = new Map([[ShardKind.install, [...INSTALL_FIELDS, isCount, isFlag]]]);
+/** The fields are member, shard, epoch, attempt, source, offset, bytes and isLast. */
+const INSTALL_FIELDS = [isMember, isShard, isPositive, isPositive, isText, isCount, isBytes, isFlag];
+/** A table allows one length for each kind, so the form with the optional `checksum` and `isLive` has its own. */
+const INSTALL_WITH_CHECKSUM_FIELDS: Fields = new Map([[ShardKind.install, [...INSTALL_FIELDS, isCount, isFlag]]]);
 
 const COMMAND_FIELDS: Fields = new Map([
   [ShardKind.createMap, []],
-  [ShardKind.enroll, [isMember, (count: unknown) => isEpoch(count) && (count as number) <= MAX_SHARDS, isText]],
-  [ShardKind.freeze, [isMember, isShard, isEpoch]],
+  [ShardKind.enroll, [isMember, (count: unknown) => isPositive(count) && (count as number) <= MAX_SHARDS, isText]],
+  [ShardKind.freeze, [isMember, isShard, isPositive]],
   [ShardKind.install, INSTALL_FIELDS],
-  [ShardKind.activate, [isMember, isShard, isEpoch]],
-  [ShardKind.resume, [isMember, isShard, isEpoch]],
-  [ShardKind.drop, [isMember, isShard, isEpoch]],
+  [ShardKind.activate, [isMember, isShard, isPositive]],
+  [ShardKind.resume, [isMember, isShard, isPositive]],
+  [ShardKind.drop, [isMember, isShard, isPositive]],
 ]);
 
 const QUERY_FIELDS: Fields = new Map([
-  [ShardKind.claim, [isShard, isEpoch, isCount]],
+  [ShardKind.claim, [isShard, isPositive, isCount]],
   [ShardKind.report, []],
-  [ShardKind.export, [isShard, isEpoch, isCount, isEpoch]],
+  [ShardKind.export, [isShard, isPositive, isCount, isPositive]],
 ]);
 
-const VOTED_EXPORT_FIELDS: Fields = new Map([[ShardKind.export, [isShard, isEpoch, isCount, isEpoch, isFlag]]]);
+/** The form of `export` with the optional `needsVote`. */
+const EXPORT_WITH_VOTE_FIELDS: Fields = new Map([
+  [ShardKind.export, [isShard, isPositive, isCount, isPositive, isFlag]],
+]);
 
 function hasFields(what: unknown, kinds: Fields): boolean {
   if (!Array.isArray(what)) return false;
@@ -312,15 +332,15 @@ function hasFields(what: unknown, kinds: Fields): boolean {
  */
 function isRouted(what: unknown): what is Routed<unknown> {
   if (!Array.isArray(what) || what[0] !== ShardKind.routed || what.length !== 4) return false;
-  return (isShard(what[RoutedAt.shard]) || what[RoutedAt.shard] === MAP_SHARD) && isEpoch(what[RoutedAt.epoch]);
+  return (isShard(what[RoutedAt.shard]) || what[RoutedAt.shard] === MAP_SHARD) && isPositive(what[RoutedAt.epoch]);
 }
 
 export function isShardCommand(command: unknown): boolean {
   if (isRouted(command)) return isInnerCommand(command[RoutedAt.inner]);
-  return hasFields(command, COMMAND_FIELDS) || hasFields(command, CHECKED_INSTALL_FIELDS);
+  return hasFields(command, COMMAND_FIELDS) || hasFields(command, INSTALL_WITH_CHECKSUM_FIELDS);
 }
 
 export function isShardQuery(query: unknown): boolean {
   if (isRouted(query)) return isInnerQuery(query[RoutedAt.inner]);
-  return hasFields(query, QUERY_FIELDS) || hasFields(query, VOTED_EXPORT_FIELDS);
+  return hasFields(query, QUERY_FIELDS) || hasFields(query, EXPORT_WITH_VOTE_FIELDS);
 }

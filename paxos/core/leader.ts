@@ -22,23 +22,30 @@ const NO_DATA = new Uint8Array(0);
  * the new members (stop-sign.ts).
  */
 export function becomeLeader(state: PaxosState): void {
-  // `adopted` holds the votes that the promises reported. The instances up to `chosenBefore` were reported as chosen.
   state.preparedAt = -Infinity;
   state.electedAt = state.now;
+
+  // `adopted` holds the votes that the promises reported. Up to `chosenBefore` every instance is known to be chosen,
+  // from a promise or from this server's own commit index, so the leader proposes only after it.
   const { adopted, log, term: ballot } = state;
   const chosenBefore = Math.max(state.chosenBefore, state.commitIndex);
   state.becomeLeader();
   state.chosenBefore = chosenBefore;
-  // `log.lastIndex` also covers instances that this server, as an earlier leader, knew to be chosen but never received.
+
+  // Find the last instance in use. `log.lastIndex` counts too, and may lie beyond the last vote: `extendTo` raises it
+  // without storing a value, as it may have done in an earlier leadership of this server.
   let last = Math.max(chosenBefore, log.lastIndex);
   for (const instance of adopted.keys()) if (instance > last) last = instance;
   log.extendTo(last);
+
   const noop = makeEntry(ballot, EntryType.noop, NO_DATA);
   const entries: Entry[] = [];
   for (let i = chosenBefore + 1; i <= last && i <= state.stopAt; i++) {
     entries.push(adopted.get(i)?.entry ?? noop);
     if (entries.at(-1)?.type === EntryType.members) state.stopAt = i;
   }
+
+  // `lastProposed` is derived from the log's end and `stopAt`, so it already covers `entries`.
   state.recoveredTo = state.lastProposed;
   adopted.clear();
   voteAsLeader(state, chosenBefore + 1, entries);
@@ -52,12 +59,18 @@ function voteAsLeader(state: PaxosState, first: number, entries: readonly Entry[
   state.persistVotes(votes);
 }
 
-/** Proposes new values and returns the instance of the first, or returns 0 while the members are changing. */
+/**
+ * Like `propose`, but refuses while a membership change is pending (`stopAt` is set). Returns the instance of the first
+ * value, or 0 if it has refused.
+ */
 export function append(state: PaxosState, type: EntryType, data: readonly Uint8Array[]): number {
   return state.stopAt === Infinity ? propose(state, type, data) : 0;
 }
 
-/** Proposes new values in the next unused instances. Returns the first of those instances. */
+/**
+ * Proposes new values in the next unused instances, even while a membership change is pending. Returns the first of
+ * those instances.
+ */
 export function propose(state: PaxosState, type: EntryType, data: readonly Uint8Array[]): number {
   const first = state.log.lastIndex + 1;
   const { term } = state;
@@ -74,6 +87,7 @@ export function heartbeat(state: PaxosState): void {
     state[Internal.electionReason] = "timeout";
     return prepare(state);
   }
+
   requestChosen(state);
   for (const acceptor of state.followers) {
     sendAccepts(state, acceptor);
@@ -91,6 +105,7 @@ export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): bool
   while (acceptor.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
     const first = firstToSend(state, acceptor);
     if (first > lastProposed) break;
+
     const entries: Entry[] = [];
     let bytes = 0;
     for (let i = first; i <= lastProposed && !hasVoted(state, acceptor, i); i++) {
@@ -99,7 +114,10 @@ export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): bool
       if (bytes > config.maxAppendBytes && entries.length > 0) break;
       entries.push(entry);
     }
+
+    // Remember the last chosen instance that was skipped. The acceptor must fetch it as a learner.
     if (first > acceptor.nextIndex) acceptor.skippedTo = Math.min(first - 1, state.commitIndex);
+
     const seq = send(state, acceptor, first, entries);
     acceptor.nextIndex = first + entries.length;
     acceptor.sent({ seq, firstIndex: first, lastIndex: acceptor.nextIndex - 1, bytes, sentAt: state.now });
@@ -125,8 +143,12 @@ export function sendHeartbeat(state: PaxosState, acceptor: AcceptorProgress): vo
 
 function send(state: PaxosState, acceptor: AcceptorProgress, first: number, entries: readonly Entry[]): number {
   const seq = state.nextSeq();
-  // Only an empty Accept makes the acceptor fetch the instances that were skipped.
+
+  // While `sentCommit` lags, the leader owes the acceptor a heartbeat with the commit index. An acceptor fetches
+  // skipped instances only on a heartbeat, so an Accept with entries settles that debt only if `sentCommit` already
+  // covers all that was skipped.
   if (entries.length === 0 || acceptor.sentCommit >= acceptor.skippedTo) acceptor.sentCommit = state.commitIndex;
+
   const accept: Accept = {
     type: "accept",
     ballot: state.term,
@@ -144,21 +166,32 @@ function send(state: PaxosState, acceptor: AcceptorProgress, first: number, entr
 /** Adds the leader's address to a heartbeat. A server that joins or lags needs it to request the chosen values. */
 function withAddress({ me, members: { list } }: PaxosState, accept: Accept): Accept {
   const leader = list.members.find(({ id }) => id === me);
+
+  // Generation 0 is the member list that the cluster began with. It is stored as plain ids, without addresses.
   return list.generation === 0 || leader === undefined ? accept : { ...accept, leader };
 }
 
 export function handleAcceptReply(state: PaxosState, from: number, message: AcceptReply): void {
-  // A reply with a higher ballot deposes this leader, because that ballot's proposer may already have more promises.
+  // Record the reply, and look up its sender's progress. There is none if the reply is stale. There is also none if it
+  // has a higher ballot: `state.acceptReply` then deposes this leader, because that ballot's proposer may already have
+  // more promises.
   const acceptor = state.acceptReply(from, message.ballot, message.seq);
   if (acceptor === undefined) return;
+
   acceptor.answered(message.seq);
   acceptor.knowsMembers = message.commitIndex >= state.campaignMembersIndex;
   if (message.readContext > acceptor.readContext) acceptor.readContext = message.readContext;
+
   // The acceptor's log has no holes up to `wholeTo`. An acceptor drops votes only when a snapshot covers them, so a
   // value below what it has acknowledged suggests data loss.
-  const isShort = message.wholeTo < acceptor.matchIndex;
-  if (isShort && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);
-  if (!isShort) acceptor.learned(message.commitIndex, state.seq);
+  const lacksAcknowledged = message.wholeTo < acceptor.matchIndex;
+  if (lacksAcknowledged && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);
+
+  // The acceptor's `matchIndex` advances in two ways. First, it has the chosen values up to its commit index.
+  // `state.seq` is the leader's latest request, and dates the new `matchIndex` for `detectDataLoss`.
+  if (!lacksAcknowledged) acceptor.learned(message.commitIndex, state.seq);
+
+  // Second, it has cast votes in this reply. They also count towards choosing their instances.
   const last = message.first + message.count - 1;
   if (message.count > 0 && last <= state.log.lastIndex) {
     acceptor.voted(message.first, Math.min(last, message.wholeTo), state.seq);

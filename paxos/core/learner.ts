@@ -8,6 +8,9 @@ import type { Accept, InstanceVote, Learn, LearnReply, SnapshotChunk } from "./m
 // the gap. The learner then pulls the values with Learn requests, doubling the batch size after each useful reply. If
 // the source has compacted them, it sends its snapshot in pipelined chunks instead. After a failure the learner tries
 // the next server.
+//
+// The "source" is the server that the learner asks. `state.learnFrom` is the source to ask next, and `state.learnAsked`
+// is the source that got the previous requests. A large snapshot is "spooled": its chunks go to a file as they arrive.
 
 /**
  * The maximum `scale` of a Learn request, which is the multiple of `maxAppendBytes` that its reply may hold.
@@ -22,6 +25,8 @@ const MAX_TIMEOUT_FACTOR = 8;
 /** On a reliable network, the server that was asked counts as stalled after this many election timeouts. */
 const STALLED_TIMEOUTS = 5;
 
+// ---- requesting chosen values ----------------------------------------------------------------------------------------
+
 /**
  * Advances the commit index from the leader's, which every Accept carries. A vote in the leader's ballot is for the
  * chosen value, because a ballot has one value per instance. An older vote may be for a value that was never chosen.
@@ -31,8 +36,11 @@ export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entrie
   while (index < commitIndex && state.log.voteAt(index + 1)?.ballot === ballot) index++;
   if (index > state.commitIndex) state.advanceCommit(index);
   noteChosen(state, commitIndex, sender);
+
   // Request missing values only on a heartbeat. While entries are arriving, the missing ones may be in flight.
   if (entries.length > 0) return;
+
+  // A heartbeat may carry the leader's address, which `sendLearn` needs if this server's member list lacks it.
   state.leaderMember = leader;
   requestChosen(state);
 }
@@ -50,22 +58,31 @@ export function noteChosen(state: PaxosState, index: number, from: number): void
 export function requestChosen(state: PaxosState): void {
   const { config, learnRequests } = state;
   if (state.commitIndex >= state.knownCommit || state.learnFrom === null) return;
+
   if (isOverdue(state)) {
     state.learnTimeouts++;
     tryNextSource(state);
   }
-  // `learnFrom` is the server to ask now, and `learnAsked` the one that got the previous requests.
+
+  // Only the source that began a snapshot can continue it. From any other source, the learner starts at offset 0.
   const { learnFrom } = state;
   const incoming = state.incomingSnapshot?.source === learnFrom ? state.incomingSnapshot : null;
-  const received = incoming?.received ?? 0;
-  if (learnFrom !== state.learnAsked || received !== learnRequests.offset) {
+  const receivedBytes = incoming?.received ?? 0;
+
+  // `learnRequests.offset` is where the window of requests begins in the snapshot. Restart the window if the source has
+  // membershipFields, or if the window does not begin at the first missing byte.
+  if (learnFrom !== state.learnAsked || receivedBytes !== learnRequests.offset) {
     // Wait for the requests in flight, which another server may still answer.
     if (learnRequests.inflightMessages > 0) return;
-    learnRequests.restartAt(received);
+    learnRequests.restartAt(receivedBytes);
   }
   state.learnAsked = learnFrom;
+
+  // The window admits a single request until a snapshot chunk has been acknowledged. So this loop requests values one
+  // batch at a time, and pipelines only chunks.
   while (learnRequests.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
-    // A snapshot that is spooled to disk takes one more request after its last chunk: see `IncomingSnapshot`.
+    // Stop once all chunks are requested. When none is in flight any more, one further request goes out: a spooled
+    // snapshot is installed only on a reply that arrives after its last chunk is on disk.
     if (incoming !== null && learnRequests.nextOffset >= incoming.size && learnRequests.inflightMessages > 0) return;
     sendLearn(state, learnFrom, incoming);
   }
@@ -74,8 +91,8 @@ export function requestChosen(state: PaxosState): void {
 /**
  * Whether to give up on the Learn requests in flight. On a reliable network a late reply usually means a slow link,
  * which a retry would only clog. But a source whose disk is full or hangs never replies. So the learner gives up after
- * a long time, if the group waits for it, or if another server has the values. That time doubles with each attempt, so
- * that even the slowest link succeeds.
+ * a long time, in two cases: if it is the leader, for which the whole group waits, or if another server has reported
+ * that it has the values. That time doubles with each attempt, so that even the slowest link succeeds.
  */
 function isOverdue(state: PaxosState): boolean {
   const { config, learnAsked, learnFrom, learnRequests, now } = state;
@@ -90,8 +107,11 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
   const snapshotIndex = incoming?.index ?? 0;
   const offset = learnRequests.nextOffset;
   const message: Learn = { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale };
-  // The members that this server has learned so far may lack the leader, or name an address that it has left.
+
+  // To reach the leader, use the address from its heartbeat. The member list that this server has learned so far may
+  // lack the leader, or have its old address.
   const member = learnFrom === state.leader && state.leaderMember?.id === learnFrom ? state.leaderMember : undefined;
+
   // The next chunk of a spooled snapshot is requested once the earlier ones are written, so that the disk paces the
   // transfer.
   const after = incoming?.spool ? state.lastWrite : 0;
@@ -102,7 +122,7 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
 
 /**
  * Switches to the next server after a failed Learn request; the next heartbeat sends the retry. The source of a partly
- * received snapshot gets a second attempt, because switching would restart the transfer.
+ * receivedBytes snapshot gets a second attempt, because switching would restart the transfer.
  */
 function tryNextSource(state: PaxosState): void {
   state.learnRequests.restartAt(state.learnRequests.offset);
@@ -110,7 +130,10 @@ function tryNextSource(state: PaxosState): void {
   state.learnScale = 1;
   // Another server has meanwhile reported that it has the values, so try that one.
   if (state.learnFrom !== state.learnAsked) return;
+
+  // An odd count is the first failure of a pair, after which the source of a partial snapshot is asked again.
   if (state.incomingSnapshot?.source === state.learnFrom && state.learnFailures % 2 === 1) return;
+
   const { others } = state.members;
   const at = others.indexOf(state.learnFrom as number);
   state.learnFrom = others[(at + 1) % others.length] ?? state.learnFrom;
@@ -130,6 +153,9 @@ export function isLearningStuck(state: PaxosState): boolean {
   return state.commitIndex < state.chosenBefore && state.learnFailures >= attempts;
 }
 
+// ---- serving another server's learner --------------------------------------------------------------------------------
+
+/** Replies with the requested values, or with a chunk of the snapshot if they have been compacted. */
 export function handleLearn(state: PaxosState, request: number, message: Learn): void {
   const { commitIndex, config, log } = state;
   const { from, scale, sender, seq } = message;
@@ -139,14 +165,17 @@ export function handleLearn(state: PaxosState, request: number, message: Learn):
     const chosen = log.votesFrom(from, commitIndex, maxBytes);
     return state.reply(request, { type: "learnReply", seq, commitIndex, chosen, snapshot: null });
   }
+
   const empty = { type: "learnReply", seq, commitIndex, chosen: [], snapshot: null } as const;
-  // The service has found that snapshots up to `withheldIndex` may be wrong. An empty reply makes the learner ask the
-  // next server.
+
+  // If this replica's state machine has diverged from the others, its snapshots up to `withheldIndex` may be wrong and
+  // must not spread. An empty reply makes the learner ask the next server.
   if (state.snapshotIndex <= state.withheldIndex) return state.reply(request, empty);
   const { slice, ...fields } = chunkFor(state, message);
   state.reply(request, { ...empty, ...fields }, slice);
 }
 
+/** Picks the snapshot for a learner, and returns the requested chunk of it. */
 function chunkFor(
   state: PaxosState,
   { offset, sender, snapshotIndex }: Learn,
@@ -158,18 +187,23 @@ function chunkFor(
   const found = isInProgress ? served : state.snapshot;
   assert(found !== null, "values were compacted but there is no snapshot");
   state.served.set(sender, { snapshot: found, at: state.now });
+
   const { index, memberList, members, membersIndex, term } = found;
   const size = found.data.length;
   const start = snapshotIndex === index ? Math.min(offset, size) : 0;
   const { data, slice } = chunkAt(found.data, start, state.config.snapshotChunkBytes);
   const ballot = state.log.lastIncludedBallot;
-  const changed = memberList && { memberList, membersIndex };
-  const snapshot = { index, term, members, ballot, size, offset: start, data, ...changed };
+  // `members` has only the voters' ids. The full `memberList` and its instance exist once the membership has changed.
+  const membershipFields = memberList && { memberList, membersIndex };
+  const snapshot = { index, term, members, ballot, size, offset: start, data, ...membershipFields };
   return { snapshot, ...state.checksumOf(found), slice };
 }
 
+// ---- handling the source's replies -----------------------------------------------------------------------------------
+
 export function handleLearnReply(state: PaxosState, from: number, message: LearnReply): void {
   if (!state.learnRequests.isInflight(message.seq)) return noteLateReply(state);
+
   const before = state.commitIndex;
   if (message.snapshot !== null) {
     if (!receiveChunk(state, from, message, message.snapshot)) return tryNextSource(state);
@@ -178,9 +212,11 @@ export function handleLearnReply(state: PaxosState, from: number, message: Learn
     takeChosen(state, message.chosen);
     if (state.commitIndex === before) return tryNextSource(state);
   }
+
   state.learnTimeouts = 0;
   if (state.commitIndex >= state.knownCommit) state.learnTimeoutFactor = 1;
   state.learnScale = Math.min(state.learnScale * 2, MAX_SCALE);
+
   if (message.commitIndex > state.knownCommit) noteChosen(state, message.commitIndex, from);
   if (state.isLeader()) maybeCommit(state);
   requestChosen(state);
@@ -206,16 +242,19 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
     if (instance <= index) continue;
     if (instance !== index + 1) break;
     const own = log.voteAt(instance);
-    const isVoted = own !== undefined && own.ballot >= ballot;
-    // Every later ballot proposes the chosen value, so a correct server never sends a conflicting one.
-    if (isVoted && own.entry.term !== entry.term) break;
+    const hasCurrentVote = own !== undefined && own.ballot >= ballot;
+
+    // `entry.term` is the ballot that first proposed a value, so it identifies the value within an instance. Every
+    // later ballot proposes the chosen value, so a correct server never sends a conflicting one.
+    if (hasCurrentVote && own.entry.term !== entry.term) break;
     index = instance;
     state.observeTerm(ballot);
-    if (isVoted) continue;
+    if (hasCurrentVote) continue;
     const vote = { instance, ballot, entry };
     log.set(vote);
     fresh.push(vote);
   }
+
   state.persistVotes(fresh);
   if (index > state.commitIndex) state.advanceCommit(index);
 }
@@ -228,6 +267,7 @@ function receiveChunk(state: PaxosState, from: number, { seq, checksum }: LearnR
     state.incomingSnapshot = null;
     return false;
   }
+
   const incoming = state.incomingFrom(from, index, size);
   // The other requests in flight are for a snapshot that has been replaced.
   if (incoming !== before) learnRequests.restartAt(0);
@@ -235,19 +275,21 @@ function receiveChunk(state: PaxosState, from: number, { seq, checksum }: LearnR
   learnRequests.acknowledgeChunk(seq, incoming.received);
   state.learnFailures = 0;
   if (!incoming.isComplete(state.durableWrite)) return true;
+
   const whole = state.takeIncoming(from, checksum);
   learnRequests.restartAt(0);
   if (whole === null) return false;
   state.observeTerm(ballot);
-  const changed = memberList && { memberList, membersIndex };
-  install(state, { index, term, data: whole, members, ...changed }, ballot);
+  // `members` has only the voters' ids. The full `memberList` and its instance exist once the membership has changed.
+  const membershipFields = memberList && { memberList, membersIndex };
+  install(state, { index, term, data: whole, members, ...membershipFields }, ballot);
   return true;
 }
 
 function install(state: PaxosState, snapshot: Snapshot, ballot: number): void {
   state.log.compactTo(snapshot.index, snapshot.term, ballot);
   for (const instance of state.acks.keys()) if (instance <= snapshot.index) state.acks.delete(instance);
-  state.persistSnapshot(snapshot, true, false);
+  state.persistSnapshot(snapshot, /* isInstalled */ true, /* truncates */ false);
   state.effects.push({ type: "restore", after: state.lastWrite, snapshot });
   state.advanceCommit(snapshot.index);
 }

@@ -1,5 +1,8 @@
 // The messages that Multi-Paxos servers exchange, and their wire codecs: Prepare (phase 1), Accept (phase 2 and
 // heartbeats), Learn (catching up) and TakeOver (leadership transfer).
+//
+// A `Field` is the codec of one field: a function that validates a received value and returns it. For example, `count`
+// accepts a non-negative integer, and `positive` one above 0. `message` builds a message's codec from its fields.
 
 import {
   BadMessageError,
@@ -55,7 +58,7 @@ const votes: Field<readonly InstanceVote[]> = (value, name) => {
     if (instance <= last) throw new BadMessageError(`a vote of instance ${instance} cannot follow one of ${last}`);
     last = instance;
     const ballot = positive(flat[i + 1], "ballot");
-    found.push({ instance, ballot, entry: entryAt(flat, i + 2, 1, ballot) });
+    found.push({ instance, ballot, entry: entryAt(flat, i + 2, /* minTerm */ 1, /* maxTerm */ ballot) });
   }
   return found;
 };
@@ -63,8 +66,8 @@ votes.write = (sent) =>
   sent.flatMap(({ ballot, entry, instance }) => [instance, ballot, entry.term, entry.type, entry.data]);
 
 /**
- * The instance of the sender's newest chosen membership entry. It is the last field, and is left out until the members
- * have changed, so that the message stays that of cluster version 1.
+ * The codec for the instance of the sender's newest chosen membership entry. This field comes last, and is left out
+ * until the members have changed. Until then, releases without membership changes can still read the message.
  */
 const membersIndex: Field<number | undefined> = optionalCount;
 
@@ -101,7 +104,8 @@ const accept: MessageKind<Accept> = {
   type: "accept",
   encode(m) {
     const wire: unknown[] = [m.ballot, m.sender, m.seq, m.first, m.commitIndex, m.readContext, flatten(m.entries)];
-    // The leader is sent as a list of one member, which has a codec and its checks already.
+    // The leader is sent as a list of one member, which has a codec and its checks already. The receiver
+    // ignores the generation, but it must not be 0, because such a list is packed without addresses.
     if (m.leader !== undefined) wire.push(packMembers({ generation: 1, members: [m.leader] }));
     return wire;
   },
@@ -111,7 +115,7 @@ const accept: MessageKind<Accept> = {
     const flat = list(w[AcceptAt.entries], "entries");
     const entries: Entry[] = [];
     // A value's author ballot is never higher than the ballot in which it is proposed.
-    for (let i = 0; i < flat.length; i += 3) entries.push(entryAt(flat, i, 1, ballot));
+    for (let i = 0; i < flat.length; i += 3) entries.push(entryAt(flat, i, /* minTerm */ 1, /* maxTerm */ ballot));
     const decoded: Accept = {
       type: "accept",
       ballot,
@@ -212,8 +216,11 @@ const learn = message("learn", {
   scale: positive,
 });
 
+/** One chunk of a snapshot, with the snapshot's metadata. */
 const chunk = tuple({
+  /** The last instance in the snapshot. */
   index: positive,
+  /** The author of that instance's value: the ballot in which it was first proposed. */
   term: count,
   /** The highest ballot of the votes in the snapshot. */
   ballot: count,
@@ -221,7 +228,9 @@ const chunk = tuple({
   size: count,
   offset: count,
   data: bytes,
+  /** The ids of the voters. */
   members,
+  /** The full member list, with addresses. It is absent until the members have changed. */
   memberList,
   membersIndex,
 });
@@ -260,6 +269,7 @@ export const WIRE = new Wire<Request, Reply>(
     Learn: [learn, learnReply],
     TakeOver: [takeOver, takeOverReply],
   },
+  // The type of the request that carries entries, and the test for a heartbeat, which gets an RPC method of its own.
   "accept",
   (sent) => sent.type === "accept" && sent.entries.length === 0,
 );

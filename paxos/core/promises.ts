@@ -22,12 +22,14 @@ export function checkProposer(ballot: number, sender: number): void {
 export function handlePrepare(state: PaxosState, request: number, message: Prepare): void {
   checkProposer(message.ballot, message.sender);
   const granted = decidePromise(state, message);
+
   let votes: InstanceVote[] = [];
   // A long promise is sent in pages. `next` is the first instance of the next page, or 0 if this is the last.
   let next = 0;
   if (granted && !message.probe) {
     const isNew = message.ballot > state.term;
     if (isNew) state.becomeFollower(message.ballot, null);
+
     // The proposer fetches chosen values as a learner. It needs every vote after the commit index.
     const from = Math.max(message.from, state.commitIndex + 1);
     votes = state.log.votesFrom(from, state.log.lastIndex, state.config.maxAppendBytes);
@@ -35,11 +37,18 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
     if (last < state.log.lastIndex) next = last + 1;
     // Give the candidate time, also for each further page of a promise. Otherwise two servers with slow promises would
     // livelock, preempting each other with new ballots forever.
+    // The wait is capped at a quarter of what a proposer allows its own phase 1.
     if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
   }
+
+  // When the leader seems to have crashed, this server sends probes of its own before its election timer fires
+  // (`earlyElection`). After granting another server's probe, it stops them, so that the two do not compete.
   if (granted && message.probe) state.stopPreVotesInFavorOf(message.sender);
-  // A proposer that lags may have noticed the leader's crash late, and would now grant this server's probe.
+
+  // A refused probe shows that its sender now suspects the leader too. The sender may therefore grant a probe that it
+  // refused earlier, so this server resumes its own.
   if (!granted && message.probe) state.earlyElection?.resume(state.now);
+
   const reply = makePrepareReply(state, message, granted, votes, next);
   // A probe promises nothing, so its reply does not wait for the votes that a slow disk is syncing. If it did, this
   // server's own timer would fire meanwhile, and the two proposers would duel.
@@ -62,21 +71,29 @@ function makePrepareReply(
   return membersIndex === 0 ? reply : { ...reply, membersIndex };
 }
 
+/** Returns whether to grant a Prepare or a probe. */
 function decidePromise(
   state: PaxosState,
   { ballot, from, handover, membersIndex = 0, probe, sender }: Prepare,
 ): boolean {
   if (ballot < state.term) return false;
+
   // A promise omits the chosen instances. A proposer with older members would miss the membership change among them
   // (stop-sign.ts), and go on with a majority of the old members.
   if (membersIndex < state.membersIndex) return false;
+
   // Refusing is always safe. An acceptor with a live leader refuses higher ballots, unless they come from that leader
   // or from its leadership transfer. A delayed transfer from an earlier ballot does not count.
   const isLeaderApproved = sender === state.leader || (handover !== 0 && handover === state.term);
   if (ballot > state.term && !isLeaderApproved && state.leaderIsAlive()) return false;
-  // The ballot for which a slow disk is syncing this server's promise may still succeed.
+
+  // `isSyncingVote` means that this server's last promise is still waiting for a slow disk. The ballot that it promised
+  // may yet succeed, so the server encourages no rival.
   if (probe && state.isSyncingVote) return false;
-  // Deny the pre-vote of a candidate that would first need this server's snapshot. Another server can lead sooner.
+
+  // A real Prepare is granted at this point. A probe must meet two more conditions:
+  // - Its ballot is higher than the promised one.
+  // - Its sender would not first need this server's snapshot. Otherwise another server can lead sooner.
   return !probe || (ballot > state.term && from > state.log.lastIncludedIndex);
 }
 
@@ -92,6 +109,7 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
     vote(state, message);
     learnFromLeader(state, message);
   }
+
   const isHeartbeat = entries.length === 0;
   const reply: AcceptReply = {
     type: "acceptReply",
@@ -101,10 +119,14 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
     first,
     // The sender may meanwhile lead in the ballot that this reply carries, so a refusal must not look like votes.
     count: isAccepted ? entries.length : 0,
+    // A heartbeat's reply may leave before the votes are durable, so it reports only the durable part.
     commitIndex: isHeartbeat ? Math.min(state.commitIndex, state.durableIndex) : state.commitIndex,
     wholeTo: state.log.wholeTo,
   };
-  // The leader takes the commit index as proof that this server will still know the members after a restart.
+
+  // A heartbeat's reply normally waits only for the promise to be durable. But it waits for all writes while the write
+  // that records new members is pending, because the leader takes the reported commit index as proof that this server
+  // will still know those members after a restart.
   if (isHeartbeat && state.durableWrite >= state.membersWrite) {
     state.replyAfterHardState(request, reply);
   } else {
@@ -123,9 +145,13 @@ function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first 
   if (entries.length > 0 && first > commitIndex + MAX_AHEAD) {
     throw new RefusedMessageError(`instance ${first} is too far ahead of ${commitIndex}, this server's commit index`);
   }
+
+  // An entry's `term` is the ballot that first proposed it, so within an instance, equal terms mean the same value.
   for (const [i, { term }] of entries.entries()) {
     const before = log.voteAt(first + i);
     if (before === undefined || before.entry.term === term) continue;
+
+    // A different value may replace a vote of a lower ballot, unless the instance is already chosen.
     if (before.ballot < ballot && first + i > commitIndex) continue;
     throw new RefusedMessageError(
       `ballot ${ballot} proposes another value for instance ${first + i} than ballot ${before.ballot}`,
@@ -139,7 +165,9 @@ function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first 
  */
 function checkMemory(state: PaxosState, { entries, first }: Accept): void {
   const { log, memoryBytes } = state;
+  // The log has no hole up to `wholeTo`. `bytesBehindHole` counts the votes in the instances after the first hole.
   if (log.wholeTo >= log.lastIndex) state.bytesBehindHole = 0;
+
   if (entries.length === 0 || first <= log.wholeTo + 1) return;
   if (state.bytesBehindHole > memoryBytes) {
     throw new KvraftError("BUSY", `this server must learn instance ${log.wholeTo + 1} before it votes in ${first}`);
@@ -157,6 +185,7 @@ function vote(state: PaxosState, { ballot, entries, first }: Accept): void {
     if (instance <= log.lastIncludedIndex) continue;
     const before = log.voteAt(instance);
     if (before !== undefined && (before.ballot >= ballot || instance <= state.commitIndex)) continue;
+
     const fresh = { instance, ballot, entry };
     log.set(fresh);
     votes.push(fresh);

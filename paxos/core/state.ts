@@ -20,15 +20,18 @@ export const MAX_PREPARE_TIMEOUTS = 32;
 
 /**
  * The state of a Multi-Paxos server, which is acceptor, learner and, at times, proposer. One ballot serves all
- * instances (log positions). In the words of "Paxos Made Simple", and of the state that all engines share:
+ * instances (log positions). The base class is shared with Raft, so its fields have Raft's names:
  *
- *     the highest ballot promised (last_rnd)     term
- *     votes by instance (vrnd, vval)             log
- *     promises for the own ballot (phase 1)      votes
- *     votes for the own ballot (phase 2)         acks, and durableIndex for this server's own
+ *     in Paxos                                                  field
+ *     the highest ballot that this acceptor has promised        term
+ *     the values that it has accepted (its votes), by instance  log
+ *     the promises that this proposer has received (phase 1)    votes, as in a Raft election
+ *     the acceptors that have accepted its values (phase 2)     acks, and durableIndex for this server itself
  */
 export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, Instances> {
-  // Learners. `learnFrom` is the server to ask for chosen values, at first the one that reported `knownCommit`.
+  // The learner (learner.ts).
+
+  /** The server to ask for chosen values. At first it is the one that reported `knownCommit`. Null until one has. */
   learnFrom: number | null = null;
   /** The Learn requests in flight: one for values, or several for snapshot chunks. `learnAsked` is their recipient. */
   readonly learnRequests = new Window();
@@ -47,24 +50,29 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   /** The leader's address, while this server has not learned the members that name it. */
   leaderMember: Member | undefined;
 
-  /** @internal The bytes of the votes that this acceptor has cast behind a hole, since its log last had none. */
+  /** @internal The bytes of the votes that this acceptor has cast after a hole, since its log last had none. */
   bytesBehindHole = 0;
 
-  // Proposers in phase 1.
+  // The proposer, in phase 1.
+
   /** The index of the members with which the current campaign, and the leadership that follows it, began. */
   campaignMembersIndex = 0;
   /** For each instance, the vote with the highest ballot that the promises reported. */
   readonly adopted = new Map<number, Vote>();
   /** For each acceptor, the first instance of the next page of its promise. */
   readonly missingFrom = new Map<number, number>();
-  /** Consecutive ballots that won the pre-vote but timed out in phase 1, which happens if the promises are large. */
+  /**
+   * The number of consecutive ballots that timed out in phase 1 after winning the pre-vote, which happens if the
+   * promises are large. `waitForPromises` doubles its wait for each.
+   */
   unheardBallots = 0;
   /** The time at which this server last started phase 1. */
   preparedAt = -Infinity;
   /** The ballot of the leader that is transferring leadership to this server, or 0. */
   handover = 0;
 
-  // Leaders, in phase 2.
+  // The leader, in phase 2.
+
   /** @internal The time at which this server last became the leader. */
   electedAt = -Infinity;
   /** For each instance not known to be chosen, a bit mask of the other servers that have voted in this ballot. */
@@ -80,8 +88,12 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
    */
   heldMembers: Uint8Array | null = null;
 
-  /** The write that records that the members in effect are chosen. */
+  /**
+   * The sequence number of the storage write that records the current members as chosen. Once `durableWrite` has
+   * reached it, this server will still know them after a restart.
+   */
   membersWrite = 0;
+  /** The value of `membersIndex` at that write. */
   #storedMembersIndex: number;
 
   /** The commit index in the last hard state written. */
@@ -105,10 +117,12 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
       }
       return log;
     });
+
     const chosen = (head?.[HeadAt.chosen] as number | undefined) ?? 0;
     // `entryAt` throws if storage lacks the value of a chosen instance.
     for (let instance = this.commitIndex + 1; instance <= chosen; instance++) this.log.entryAt(instance);
     if (chosen > this.commitIndex) this.commitIndex = chosen;
+
     this.updateMembers();
     this.#storedMembersIndex = this.membersIndex;
     if (this.isVoter && this.members.others.length === 0) this.electionDeadline = this.now;
@@ -123,7 +137,10 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     return this.heldMembers !== null || super.isChangingMembers();
   }
 
-  /** The last instance that this leader has proposed. Its log may hold votes of earlier ballots behind a stop sign. */
+  /**
+   * The last instance that this leader has proposed. The log may go on beyond `stopAt`, with votes of earlier ballots
+   * that this leader does not propose.
+   */
   get lastProposed(): number {
     return Math.min(this.log.lastIndex, this.stopAt);
   }
@@ -147,6 +164,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     return this.commitIndex >= this.recoveredTo;
   }
 
+  /** Whether another server is catching up from this one: it has recently requested a chunk of a snapshot. */
   isCatchingUp(): boolean {
     const isRecent = ({ at }: { readonly at: number }): boolean => this.now - at < this.config.electionTimeoutMaxMs;
     return [...this.served.values()].some(isRecent);
@@ -162,8 +180,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   }
 
   /**
-   * Keeps no acceptor's progress, because its bit in `acks` depends on the member list. A new list ends the ballot
-   * anyway.
+   * Discards the votes that the leader has counted, along with the acceptors' progress. An acceptor's bit in `acks`
+   * depends on the member list, and a new list ends the ballot anyway.
    */
   protected override resetProgress(): void {
     this.acks.clear();
@@ -204,22 +222,27 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
    */
   #persistMembers(): void {
     this.#storedMembersIndex = this.membersIndex;
-    this.persist(null, false, 0, 0, []);
+    // A write without a snapshot or votes stores only the hard state, which includes the commit index.
+    this.persist(/* snapshot */ null, /* isForeign */ false, /* no truncation */ 0, /* firstIndex */ 0, /* rows */ []);
     this.membersWrite = this.lastWrite;
   }
 
   persistVotes(votes: readonly InstanceVote[]): void {
     const [first] = votes;
     if (first === undefined) return;
-    this.persist(null, false, 0, first.instance, rowsOf(votes));
+    this.persist(/* snapshot */ null, /* isForeign */ false, /* no truncation */ 0, first.instance, rowsOf(votes));
+
     const entries: (Entry | undefined)[] = [];
     for (const { entry, instance } of votes) entries[instance - first.instance] = entry;
     this.logChanged(first.instance, entries);
   }
 
   /**
-   * Returns the hard state, including the commit index so that a restarted server need not learn chosen values again.
-   * The commit index piggybacks on other writes, and the values that it covers are in earlier ones.
+   * Returns the hard state for the next write, which storage calls the "head", or null if the write can omit it.
+   * `isChanged` says that the promised ballot has changed since the last write.
+   *
+   * The hard state includes the commit index, so that a restarted server need not learn chosen values again. The commit
+   * index piggybacks on other writes, and the values that it covers are in earlier ones.
    */
   protected override head(isChanged: boolean): Row | null {
     if (!isChanged && this.commitIndex === this.#storedCommit) return null;

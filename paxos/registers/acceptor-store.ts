@@ -40,6 +40,7 @@ class KeyRegisters {
    */
   readonly chosen = new Set<number>();
 
+  /** Raises `top` to `version` if that register has a vote. */
   note(version: number, { votedBallot }: AcceptorState): void {
     // Proposer ids start at 1, so a ballot with the id 0 means that there is no vote.
     if (version > this.top && votedBallot.proposerId > 0) this.top = version;
@@ -106,6 +107,7 @@ export class AcceptorStore {
   async read(key: string, version?: number): Promise<ReadReply> {
     const registers = this.#keys.get(key);
     const at = version ?? registers?.top ?? -1;
+    // Only an explicit version can have been trimmed. The reply then says so, instead of reporting a vote.
     const reply = (version === undefined ? null : this.#trimmed({ key, version })) ?? reportOf(registers, at);
     await this.#durable();
     return reply;
@@ -113,13 +115,13 @@ export class AcceptorStore {
 
   async versions(key: string): Promise<VersionsReply> {
     const registers = this.#keys.get(key);
-    const voted = [...(registers?.acceptors.keys() ?? [])].map((version) => reportOf(registers, version));
-    const versions = voted.filter(({ votedBallot }) => votedBallot.proposerId > 0);
+    const reports = [...(registers?.acceptors.keys() ?? [])].map((version) => reportOf(registers, version));
+    const withVote = reports.filter(({ votedBallot }) => votedBallot.proposerId > 0);
     await this.#durable();
     const floor = registers?.trimmedBelow ?? 0;
     return {
       floor,
-      versions: versions.map(({ version, votedBallot, isChosen }) => ({ version, votedBallot, isChosen })),
+      versions: withVote.map(({ version, votedBallot, isChosen }) => ({ version, votedBallot, isChosen })),
     };
   }
 
@@ -136,6 +138,7 @@ export class AcceptorStore {
     return { registers, keys: this.#keys.size, journalBytes, snapshotBytes };
   }
 
+  /** Returns the reply for a register that has been trimmed, or null if it has not. */
   #trimmed({ key, version }: Register): { trimmedBelow: number } | null {
     const trimmedBelow = this.#keys.get(key)?.trimmedBelow ?? 0;
     return version < trimmedBelow ? { trimmedBelow } : null;
@@ -147,7 +150,7 @@ export class AcceptorStore {
     const acceptor = this.#find(register);
     const { state } = acceptor;
     const reply = acceptor.prepare(ballot);
-    if (acceptor.state !== state) this.#keep(register, acceptor, { kind: "promise", ...register, ballot });
+    if (acceptor.state !== state) this.#installAndJournal(register, acceptor, { kind: "promise", ...register, ballot });
     return reply;
   }
 
@@ -155,13 +158,14 @@ export class AcceptorStore {
     const acceptor = this.#find(register);
     const { state } = acceptor;
     const lastBallot = acceptor.accept(ballot, value, author);
-    if (acceptor.state !== state) this.#keep(register, acceptor, { kind: "vote", ...register, ballot, value, author });
+    if (acceptor.state !== state)
+      this.#installAndJournal(register, acceptor, { kind: "vote", ...register, ballot, value, author });
     return { lastBallot };
   }
 
   #trim(key: string, below: number): void {
     this.#registersOf(key).trim(below);
-    this.#write({ kind: "trim", key, below });
+    this.#appendToJournal({ kind: "trim", key, below });
   }
 
   /** Returns a register's acceptor. A new one is kept only once it changes, so a refusal stores nothing. */
@@ -169,12 +173,12 @@ export class AcceptorStore {
     return this.#keys.get(key)?.acceptors.get(version) ?? new Acceptor();
   }
 
-  #keep(register: Register, acceptor: Acceptor, record: JournalRecord): void {
-    this.#put(register, acceptor);
-    this.#write(record);
+  #installAndJournal(register: Register, acceptor: Acceptor, record: JournalRecord): void {
+    this.#install(register, acceptor);
+    this.#appendToJournal(record);
   }
 
-  #put({ key, version }: Register, acceptor: Acceptor): void {
+  #install({ key, version }: Register, acceptor: Acceptor): void {
     const registers = this.#registersOf(key);
     registers.acceptors.set(version, acceptor);
     registers.note(version, acceptor.state);
@@ -186,15 +190,16 @@ export class AcceptorStore {
 
   // ---- storage ------------------------------------------------------------------------------------------------------
 
-  #write(record: JournalRecord): void {
-    this.#store({ ...NO_CHANGE, firstIndex: ++this.#index, rows: [encodeRow(record)] });
+  #appendToJournal(record: JournalRecord): void {
+    this.#startWrite({ ...NO_CHANGE, firstIndex: ++this.#index, rows: [encodeRow(record)] });
     if (this.#storage.stateSize() > Math.max(this.#snapshotFrom, 2 * this.#snapshotBytes)) this.#snapshot();
   }
 
   #snapshot(): void {
     const data = encodeSnapshot(this.#storedKeys());
     this.#snapshotBytes = data.length;
-    this.#store({ ...NO_CHANGE, snapshot: { index: this.#index, about: [], data: new SnapshotBlob([data]) } });
+    // `about` is the snapshot's metadata, of which an acceptor needs none.
+    this.#startWrite({ ...NO_CHANGE, snapshot: { index: this.#index, about: [], data: new SnapshotBlob([data]) } });
   }
 
   #storedKeys(): StoredKey[] {
@@ -204,8 +209,9 @@ export class AcceptorStore {
     });
   }
 
-  #store(write: StorageWrite): void {
+  #startWrite(write: StorageWrite): void {
     this.#lastWrite = new Promise((resolve, reject) => {
+      // The first failure is kept in `#failure`, and every later failure is reported as that one.
       this.#storage.write(write, (error) => (error === null ? resolve() : reject((this.#failure ??= failed(error)))));
     });
     // Avoid an unhandled rejection. `#durable` reports the failure to current and later requests.
@@ -222,7 +228,7 @@ export class AcceptorStore {
     this.#snapshotBytes = snapshot.length;
     for (const { key, trimmedBelow, registers } of decodeSnapshot(snapshot)) {
       this.#registersOf(key).trim(trimmedBelow);
-      for (const [version, state] of registers) this.#put({ key, version }, new Acceptor(state));
+      for (const [version, state] of registers) this.#install({ key, version }, new Acceptor(state));
     }
   }
 
@@ -235,7 +241,7 @@ export class AcceptorStore {
     } else {
       acceptor.accept(record.ballot, record.value, record.author);
     }
-    this.#put(record, acceptor);
+    this.#install(record, acceptor);
   }
 }
 

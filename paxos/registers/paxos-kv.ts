@@ -109,6 +109,7 @@ class Store implements PaxosKV {
 
   async set(key: string, version: number, value: unknown, options: CallOptions = {}): Promise<Outcome> {
     checkOptions("set", options, CALL_OPTIONS);
+    // Encode only to validate: this throws for a value that cannot be stored.
     encodeValue(value);
     return this.#proposer(key, version).runPaxos(value, options);
   }
@@ -123,12 +124,16 @@ class Store implements PaxosKV {
     checkOptions("put", options, CALL_OPTIONS);
     checkKey(key);
     const copy = copyOf(value);
+
     let proposer: Proposer | null = null;
     const work = async (signal: AbortSignal): Promise<number> => {
       for (;;) {
         // Decide the latest version first. Then `put` leaves no gaps, and the next version is higher than all others.
         const top = await this.#readLatest(key, signal);
+
+        // If the latest version has a vote, complete its write. Start over if it was trimmed meanwhile.
         if (top.proposal !== null && (await this.#repair(key, top, signal)) === null) continue;
+
         const version = top.version + 1;
         if (!Number.isSafeInteger(version)) {
           throw new InvalidArgumentError(`${JSON.stringify(key)} has reached the maximum version; use another key`);
@@ -139,26 +144,29 @@ class Store implements PaxosKV {
         proposer = null;
       }
     };
-    return this.#within(`putting ${JSON.stringify(key)}`, options, work, () => proposer?.hasProposed ?? false);
+
+    // If the call times out or is aborted, the last argument tells its error whether the put may still take effect.
+    return this.#withDeadline(`putting ${JSON.stringify(key)}`, options, work, () => proposer?.hasProposed ?? false);
   }
 
   async latest(key: string, options: CallOptions = {}): Promise<Versioned | null> {
     checkOptions("latest", options, CALL_OPTIONS);
     checkKey(key);
-    return this.#within(`reading ${JSON.stringify(key)}`, options, (signal) => this.#latest(key, signal));
+    return this.#withDeadline(`reading ${JSON.stringify(key)}`, options, (signal) => this.#latest(key, signal));
   }
 
   async versions(key: string, options: CallOptions = {}): Promise<number[]> {
     checkOptions("versions", options, CALL_OPTIONS);
     checkKey(key);
     const what = `listing the versions of ${JSON.stringify(key)}`;
-    return this.#within(what, options, (signal) => this.#versions(key, signal));
+    return this.#withDeadline(what, options, (signal) => this.#versions(key, signal));
   }
 
   async trim(key: string, below: number, options: CallOptions = {}): Promise<void> {
     checkOptions("trim", options, CALL_OPTIONS);
     checkKey(key);
     checkVersion(below, "below");
+
     let isSent = false;
     const what = `trimming ${JSON.stringify(key)}`;
     const work = async (signal: AbortSignal): Promise<void> => {
@@ -170,10 +178,11 @@ class Store implements PaxosKV {
       isSent = true;
       await this.#callQuorum(METHODS.trim, { key, below }, signal);
     };
-    return this.#within(what, options, work, () => isSent);
+    return this.#withDeadline(what, options, work, () => isSent);
   }
 
-  #within<T>(
+  /** Runs `work` under the call's signal and timeout. `maybeApplied` supplies the field of that name in the error. */
+  #withDeadline<T>(
     what: string,
     options: CallOptions,
     work: (signal: AbortSignal) => Promise<T>,
@@ -183,8 +192,9 @@ class Store implements PaxosKV {
   }
 
   /** Retries with backoff until an attempt returns a result other than null. */
-  async #until<T>(signal: AbortSignal, attempt: () => Promise<T | null>): Promise<T> {
+  async #retryUntilResult<T>(signal: AbortSignal, attempt: () => Promise<T | null>): Promise<T> {
     const backoff = proposerBackoff(this.#random);
+    // The loop's update clause sleeps before each retry.
     for (; ; await this.#runtime.clock.sleep(backoff.next(), signal)) {
       signal.throwIfAborted();
       const result = await attempt();
@@ -201,9 +211,16 @@ class Store implements PaxosKV {
   }
 
   /**
-   * Returns the latest version as of the start of the last quorum read. It reads until a read shows no version above
-   * one that was decided before that read began, because a quorum would have shown any higher one. One read is not
-   * enough: while it is in flight, a higher version may be chosen first, and the version that it finds only afterwards.
+   * Returns the latest version, linearizably. It alternates two steps:
+   *
+   * 1. A quorum read finds the highest version with a vote.
+   * 2. If that version is above `settled`, read repair decides it, and it becomes `settled`.
+   *
+   * It ends when a read finds nothing above `settled`. That version was decided before the read began, and the read
+   * would have found any higher one that was chosen by then. So it was the latest at that moment.
+   *
+   * One read is not enough. While it is in flight, version 6 may be chosen unseen, and the version 5 that it finds only
+   * afterwards. Version 5 was then never the latest.
    */
   async #latest(key: string, signal: AbortSignal): Promise<Versioned | null> {
     let settled: Versioned | null = null;
@@ -229,28 +246,31 @@ class Store implements PaxosKV {
   }
 
   #readLatest(key: string, signal: AbortSignal): Promise<QuorumRead> {
-    return this.#until(signal, () => quorumRead(this.#acceptors, { key }));
+    return this.#retryUntilResult(signal, () => quorumRead(this.#acceptors, { key }));
   }
 
   async #versions(key: string, signal: AbortSignal): Promise<number[]> {
     const replies = await this.#callQuorum<VersionsReply>(METHODS.versions, { key }, signal);
     const floor = Math.max(...replies.map((reply) => reply.floor));
-    const seen = new Map<number, boolean>();
+    const isChosenByVersion = new Map<number, boolean>();
     for (const { version, isChosen } of replies.flatMap(({ versions }) => versions)) {
-      if (version >= floor) seen.set(version, isChosen || (seen.get(version) ?? false));
+      if (version >= floor) isChosenByVersion.set(version, isChosen || (isChosenByVersion.get(version) ?? false));
     }
+
     const found: number[] = [];
-    for (const [version, isChosen] of [...seen].sort(([a], [b]) => a - b)) {
-      const isKnown = isChosen || (await orTrimmed(this.#proposer(key, version).runPaxos(undefined, { signal })));
-      if (isKnown) found.push(version);
+    for (const [version, isChosen] of [...isChosenByVersion].sort(([a], [b]) => a - b)) {
+      // If no acceptor knows the version to be chosen, a Paxos read decides. It returns null if there is no value.
+      const hasValue = isChosen || (await orTrimmed(this.#proposer(key, version).runPaxos(undefined, { signal })));
+      if (hasValue) found.push(version);
     }
     return found;
   }
 
   #callQuorum<R>(method: Method, args: { key: string; below?: number }, signal: AbortSignal): Promise<readonly R[]> {
-    return this.#until(signal, async () => {
+    return this.#retryUntilResult(signal, async () => {
       const responses = await this.#acceptors.callQuorum<R>(method, args);
-      const replies = this.#acceptors.untrimmed<R>(JSON.stringify(args.key), responses, false);
+      // `untrimmed` extracts the replies, and throws for a permanent failure. It uses the key only in its errors.
+      const replies = this.#acceptors.untrimmed<R>(JSON.stringify(args.key), responses, /* maybeApplied */ false);
       return replies.length >= this.#acceptors.quorum ? replies : null;
     });
   }

@@ -45,8 +45,11 @@ export interface Outcome {
 }
 
 /**
- * The value for `finish` to propose. `author` is the ballot in which it was first proposed, which tells equal values of
- * two writers apart. Null means that the value is new, and this proposer's ballot becomes its author.
+ * The value that a call wants chosen, unless phase 1 finds another. `author` is the ballot in which the value was first
+ * proposed, which tells equal values of two writers apart:
+ *
+ * - Null: the value is the caller's and is new. This proposer's ballot becomes its author.
+ * - A ballot: the value is another proposer's, whose unfinished write the call completes.
  */
 interface Own {
   readonly value: unknown;
@@ -99,7 +102,9 @@ export class Proposer {
     this.#ballot = { ...this.#ballot, n: n + 1 };
   }
 
-  /** Phase 1: asks for promises, and learns what may have been chosen. */
+  /**
+   * Phase 1: asks for promises, and learns what may have been chosen. `ends` are the acceptors to ask, by default all.
+   */
   async phase1(ends?: readonly ClientEnd[]): Promise<Phase1> {
     const ballot = this.#ballot;
     const isPromise = ({ lastBallot }: AcceptorState): boolean => compareBallots(ballot, lastBallot) > 0;
@@ -107,12 +112,14 @@ export class Proposer {
       METHODS.prepare,
       { ...this.register, ballot },
       isPromise,
-      this.#hasProposed,
+      /* maybeApplied, for the error if this fails */ this.#hasProposed,
       ends,
     );
+
     const promises = replies.filter(isPromise);
     const highest = highestBallot(replies.map(({ lastBallot }) => lastBallot));
     if (promises.length < this.#acceptors.quorum) return { ok: false, highest, found: null };
+
     const last = promises.reduce((a, b) => (compareBallots(b.votedBallot, a.votedBallot) > 0 ? b : a));
     // Proposer ids start at 1, so a ballot with the id 0 means that there is no vote.
     const found = last.votedBallot.proposerId === 0 ? null : { value: last.votedValue, author: last.author };
@@ -129,13 +136,17 @@ export class Proposer {
     const promised = this.#promised;
     const ballot = this.#ballot;
     if (promised?.ballot !== ballot) throw new InvalidArgumentError("phase 2 needs a phase 1 that reached a quorum");
+
     const bytes = encodeValue(value);
     promised.value ??= bytes;
     promised.author ??= author;
     if (Buffer.compare(promised.value, bytes) !== 0) {
       throw new InvalidArgumentError("this ballot is for another value: propose what phase 1 found, or outbid it");
     }
-    const isVote = ({ lastBallot }: Known): boolean => compareBallots(ballot, lastBallot) >= 0;
+
+    // A reply's `lastBallot` is the highest ballot that the acceptor had promised or voted in before the request.
+    const isVote = ({ lastBallot }: Pick<AcceptorState, "lastBallot">): boolean =>
+      compareBallots(ballot, lastBallot) >= 0;
     const request = { ...this.register, ballot, value, author: promised.author };
     const replies = await this.#acceptors.seekQuorum(METHODS.accept, request, isVote, this.#hasProposed, ends);
     const ok = replies.filter(isVote).length >= this.#acceptors.quorum;
@@ -167,6 +178,7 @@ export class Proposer {
     if (this.#isBusy) {
       throw new InvalidArgumentError("a proposer handles one call at a time; create one for each concurrent call");
     }
+
     this.#hasProposed = false;
     const what = `${own === null ? "reading" : "writing"} ${nameOf(this.register)}`;
     const maybeApplied = (): boolean => this.#hasProposed;
@@ -176,30 +188,45 @@ export class Proposer {
     });
   }
 
+  /** Runs rounds of Paxos until the register is decided. If `own` is null, the call is a read. */
   async #run(own: Own | null, signal: AbortSignal): Promise<Outcome | null> {
     const backoff = proposerBackoff(this.#random);
     /** Ballots under which the value was proposed as this call's own. */
     const authored: Ballot[] = [];
+
+    // The loop's update clause sleeps before each retry, so every `continue` backs off.
     for (; ; await this.#runtime.clock.sleep(backoff.next(), signal)) {
       signal.throwIfAborted();
+
+      // A read first tries to do without Paxos.
       if (own === null) {
-        const seen = await quorumRead(this.#acceptors, this.register);
-        if (seen?.isDecided) return seen.proposal && { value: seen.proposal.value, ours: false };
-        if (seen === null) continue;
+        const read = await quorumRead(this.#acceptors, this.register);
+        // A decided read without a proposal means that the register has no value.
+        if (read?.isDecided) return read.proposal && { value: read.proposal.value, ours: false };
+        // No quorum has replied.
+        if (read === null) continue;
         signal.throwIfAborted();
       }
+
       const promises = await this.phase1();
       signal.throwIfAborted();
       if (!promises.ok) {
         this.outbid(promises.highest);
         continue;
       }
+
+      // No acceptor of the quorum has voted, so nothing is chosen, and a read has nothing to propose.
       if (promises.found === null && own === null) return null;
+
+      // The register is free, so the caller's new value goes out with this ballot as its author.
       if (promises.found === null && own?.author === null) {
         authored.push(this.#ballot);
         this.#hasProposed = true;
       }
+
+      // A value that phase 1 found takes precedence, because it may already be chosen.
       const { value, author } = promises.found ?? (own as Own);
+
       const votes = await this.phase2(value, undefined, author ?? this.#ballot);
       if (votes.ok) {
         this.#acceptors.notify(METHODS.learn, { ...this.register, ballot: this.#ballot });
@@ -209,6 +236,3 @@ export class Proposer {
     }
   }
 }
-
-/** Every reply carries the highest ballot that the acceptor had promised or voted in before the request. */
-type Known = Pick<AcceptorState, "lastBallot">;
