@@ -70,7 +70,7 @@ export function requestChosen(state: PaxosState): void {
   const receivedBytes = incoming?.received ?? 0;
 
   // `learnRequests.offset` is where the window of requests begins in the snapshot. Restart the window if the source has
-  // membershipFields, or if the window does not begin at the first missing byte.
+  // changed, or if the window does not begin at the first missing byte.
   if (learnFrom !== state.learnAsked || receivedBytes !== learnRequests.offset) {
     // Wait for the requests in flight, which another server may still answer.
     if (learnRequests.inflightMessages > 0) return;
@@ -122,7 +122,7 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
 
 /**
  * Switches to the next server after a failed Learn request; the next heartbeat sends the retry. The source of a partly
- * receivedBytes snapshot gets a second attempt, because switching would restart the transfer.
+ * received snapshot gets a second attempt, because switching would restart the transfer.
  */
 function tryNextSource(state: PaxosState): void {
   state.learnRequests.restartAt(state.learnRequests.offset);

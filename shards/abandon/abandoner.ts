@@ -46,7 +46,8 @@ export interface AbandonRun {
   readonly onPlaced: (fate: Fate) => void;
 }
 
-type Read = (offset: number, maxBytes: number) => ExportPart | Outcome | Promise<ExportPart | Outcome>;
+/** Reads one part of a shard's byte stream, from a live group or from a backup. */
+type ReadPart = (offset: number, maxBytes: number) => ExportPart | Outcome | Promise<ExportPart | Outcome>;
 
 /** The timeout of each request to another group. Those groups replied while the plan was made, but may fail as well. */
 const REQUEST_MS = 30_000;
@@ -85,15 +86,24 @@ export class Abandoner {
   }: AbandonRun): Promise<boolean> {
     const targets = groupsOf(before);
     // A claim reserves disk space for one shard at the group that will get it.
-    for (const { to, report, ...size } of claims) {
-      await this.#groups.claim(targets.get(to) as ShardGroup, report, { ...size, epoch: floor + 1 }, this.#request);
+    for (const { to, report, ...shardAndBytes } of claims) {
+      await this.#groups.claim(
+        targets.get(to) as ShardGroup,
+        report,
+        { ...shardAndBytes, epoch: floor + 1 },
+        this.#request,
+      );
     }
+
     if (!(await this.#records.fence(before, group, floor, fates, this.#call))) return false;
     onFenced();
-    const state = await this.#readInTurn(group, floor);
+    const state = await this.#readUnlessTakenOver(group, floor);
     const groups = groupsOf(state);
-    let isDone = true;
-    const place = async (fate: Fate & { readonly to: string }, read: Read): Promise<void> => {
+    let areAllPlaced = true;
+
+    // Installs a shard at its new group, and then points the map there. If either step fails, the run goes on with the
+    // other shards, but clears `areAllPlaced`, so that the caller makes a new plan.
+    const place = async (fate: Fate & { readonly to: string }, read: ReadPart): Promise<void> => {
       const { shard } = fate.placement;
       const owner = groups.get(fate.to);
       const placement = state.placements[shard] as Placement;
@@ -105,10 +115,13 @@ export class Abandoner {
         (await this.#install(state, owner, shard, floor + 1, read)) &&
         (await this.#records.place(state, group, placement, { owner, epoch: floor + 1 }, this.#call));
       if (isPlaced) return onPlaced(fate);
-      await this.#readInTurn(group, floor);
-      isDone = false;
+
+      // This read serves only to throw if the failure was caused by another command that has taken over.
+      await this.#readUnlessTakenOver(group, floor);
+      areAllPlaced = false;
     };
-    const streamOf = (chunks: Iterable<Uint8Array>): Read => {
+
+    const streamOf = (chunks: Iterable<Uint8Array>): ReadPart => {
       const stream = new Export(randomToken(this.#options.runtime), chunks);
       return (offset, maxBytes) => stream.read(offset, maxBytes);
     };
@@ -123,16 +136,21 @@ export class Abandoner {
         await place(fate, await this.#freeze(state, fate.placement));
       }
     }
+
+    // Index the refills by shard. Those that the backup has are placed first, and the remaining ones start empty.
     const refills = new Map(fates.flatMap((fate) => (fate.kind === "refill" ? [[fate.placement.shard, fate]] : [])));
     await saved?.([...refills.keys()], async (shard, store) => {
+      // The snapshot's revisions are raised to `floor`. The empty set says that no key is left out.
       await place(refills.get(shard) as Fate & { to: string }, streamOf(rebasedSnapshot(store, floor, new Set())));
       refills.delete(shard);
     });
     for (const fate of refills.values()) await place(fate, streamOf(emptySnapshot(floor)));
+
+    // A move that was to be completed is unfinished if the lost group still owns its shard.
     const { placements } = await this.#map.read(this.#call);
-    const isOpen = ({ kind, placement }: Fate): boolean =>
+    const isUnfinishedMove = ({ kind, placement }: Fate): boolean =>
       kind === "complete" && placements[placement.shard]?.owner?.name === group.name;
-    return isDone && !fates.some(isOpen);
+    return areAllPlaced && !fates.some(isUnfinishedMove);
   }
 
   close(): Promise<void> {
@@ -143,7 +161,7 @@ export class Abandoner {
    * Reads the map, and checks that it is still this command's turn: throws BUSY if a later command has fenced the
    * group. If both went on, they would fence each other forever.
    */
-  async #readInTurn(group: ShardGroup, floor: number): Promise<ShardMapState> {
+  async #readUnlessTakenOver(group: ShardGroup, floor: number): Promise<ShardMapState> {
     const state = await this.#map.read(this.#call);
     if (!state.abandoned?.some((each) => keyOf(each.group) === keyOf(group) && each.epoch > floor)) return state;
     throw new KvraftError("BUSY", `another command is abandoning group ${group.name}, and has taken over`);
@@ -152,11 +170,15 @@ export class Abandoner {
   /** Takes the last steps of a move whose target has the whole shard. The mover would wait for the lost owner first. */
   async #complete(state: ShardMapState, placement: Placement): Promise<void> {
     const { shard, epoch, phase } = placement;
-    // A move without a phase froze the shard first. Its target already serves, so only the map must change.
+
+    // Only a live move, which copies while the owner serves, has a phase. In any other move the target serves as soon
+    // as it has the shard, so only the map must change.
     if (phase === undefined) return void (await this.#map.finish(placement, undefined, this.#call));
+
     await this.#map.publish(placement, this.#call);
     const now = (await this.#map.read(this.#call)).placements[shard] as Placement;
     if (now.epoch !== epoch || now.phase !== "published") return;
+
     const to = now.to as ShardGroup;
     const activate = [ShardKind.activate, [state.store.id, to.name], shard, epoch + 1] as const;
     if ((await this.#groups.submit(to, activate, this.#request)) !== Outcome.done) {
@@ -166,7 +188,7 @@ export class Abandoner {
   }
 
   /** Stops a shard's reads and writes at its owner, and returns the function that reads its data from there. */
-  async #freeze(state: ShardMapState, { shard, owner, epoch }: Placement): Promise<Read> {
+  async #freeze(state: ShardMapState, { shard, owner, epoch }: Placement): Promise<ReadPart> {
     const group = owner as ShardGroup;
     await this.#groups.submit(group, [ShardKind.freeze, [state.store.id, group.name], shard, epoch], this.#request);
     return (offset, maxBytes) =>
@@ -174,7 +196,7 @@ export class Abandoner {
   }
 
   /** Copies a shard to the group `to`. Returns false if the copy was interrupted, or that group has a newer copy. */
-  async #install(state: ShardMapState, to: ShardGroup, shard: number, epoch: number, read: Read): Promise<boolean> {
+  async #install(state: ShardMapState, to: ShardGroup, shard: number, epoch: number, read: ReadPart): Promise<boolean> {
     const member = [state.store.id, to.name] as const;
     const { shards, partBytes, clusterVersion = 0 } = await this.#groups.enroll(state, to, this.#request);
     const old = shards.find((each) => each.shard === shard);
@@ -183,6 +205,7 @@ export class Abandoner {
     if (old?.state === "serving" && old.epoch < epoch) {
       await this.#groups.submit(to, [ShardKind.freeze, member, shard, old.epoch], this.#request);
     }
+
     const attempt = (old?.attempt ?? 0) + 1;
     const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
       const plain = [ShardKind.install, member, shard, epoch, attempt, source, offset, bytes, isLast] as const;
@@ -191,6 +214,7 @@ export class Abandoner {
       // The last field is `isLive`: false lets the shard serve as soon as it is installed.
       return this.#groups.submit(to, isChecked ? [...plain, checksum, false] : plain, this.#request);
     };
+
     const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });
     return (await copy.finish()) === "installed";
   }

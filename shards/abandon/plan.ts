@@ -73,15 +73,18 @@ export function planAbandon(
   saved: ReadonlyMap<number, Size>,
 ): AbandonPlan {
   const isMember = state.config.groups.some((group) => group.name === name);
-  const left = isMember ? leaveGroups(state.config, [name]) : state.config;
-  if (left.groups.length === 0) {
+  const remaining = isMember ? leaveGroups(state.config, [name]) : state.config;
+  if (remaining.groups.length === 0) {
     const advice = 'join another first, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
     throw new InvalidArgumentError(`group "${name}" is the last one, and its shards need an owner; ${advice}`);
   }
-  const targets = new Targets(left, reports);
-  const shards = [...left.shards];
+
+  const targets = new Targets(remaining, reports);
+  // The shards' groups in the new configuration. Deciding a shard's fate below may change its entry.
+  const shards = [...remaining.shards];
   const fates = placementsAt(state, name).map((placement): Fate => {
     const { shard, owner, epoch, to, phase } = placement;
+
     // The shard was moving to the lost group. Only a live move has a `phase`.
     if (owner !== null && owner.name !== name) {
       if (phase !== undefined) return { kind: "cancel", placement };
@@ -89,20 +92,27 @@ export function planAbandon(
       if (size === undefined) return { kind: "undecided", placement, other: owner.name };
       return { kind: "divert", placement, to: targets.choose(shard, size, owner.name) };
     }
+
     // The shard was moving away from the lost group.
     if (to !== null && to.name !== name && phase !== "cancelled") {
       const report = reports.get(to.name);
-      // Sending the shard elsewhere would cancel the move, and with it what may be the only copy.
-      if (phase === "copying" && left.groups.some((group) => group.name === to.name)) shards[shard] = to.name;
+
+      // Make the new configuration name the move's target. Any other group there would make the mover cancel the move,
+      // and drop what may be the only copy.
+      if (phase === "copying" && remaining.groups.some((group) => group.name === to.name)) shards[shard] = to.name;
+
       if (report?.shards.some((each) => isWholeCopy(each, placement))) return { kind: "complete", placement };
       if (report === undefined && !isAbandoned(state, to.name)) return { kind: "undecided", placement, other: to.name };
     }
+
+    // No other group has the shard.
     shards[shard] = targets.choose(shard, saved.get(shard) ?? NOTHING, null);
     return { kind: "refill", placement, to: shards[shard] };
   });
-  const isSame = !isMember && shards.every((owner, shard) => owner === left.shards[shard]);
+
+  const isSame = !isMember && shards.every((owner, shard) => owner === remaining.shards[shard]);
   return {
-    config: isSame ? state.config : { ...left, number: state.config.number + 1, shards },
+    config: isSame ? state.config : { ...remaining, number: state.config.number + 1, shards },
     fates,
     claims: targets.claims,
   };
@@ -122,12 +132,15 @@ class Targets {
   readonly claims: Claim[] = [];
   readonly #config: ShardConfig;
   readonly #reports: Reports;
+  /** Each group's free capacity, which `choose` reduces as it assigns shards. */
   readonly #groups: {
     readonly name: string;
+    /** The keys that still fit. The next three fields are likewise free bytes: of state, of heap, and of disk. */
     keys: number;
     bytes: number;
     heapBytes: number;
     diskBytes: number;
+    /** The number of shards that the group is to own. */
     shards: number;
   }[];
 
@@ -157,32 +170,43 @@ class Targets {
    */
   choose(shard: number, size: Size, except: string | null): string {
     const { keys, historyBytes = 0 } = size;
+    // A shard's size in memory depends on its group's cluster version. `countedBy` picks the size for that version.
     const sizeAt = (name: string): Size => countedBy(this.#reports.get(name), size);
     const others = this.#groups.filter(({ name }) => name !== except);
     // An install also frees the disk space of the parts that an interrupted install has left.
-    const diskBytesAt = (name: string): number =>
-      sizeAt(name).bytes + historyBytes - (this.#reportAt(name, shard)?.bytes ?? 0);
-    const roomy = others.filter((group) => {
-      if (this.#reports.get(group.name)?.isDiskFull || diskBytesAt(group.name) > group.diskBytes) return false;
+    const diskNeededAt = (name: string): number =>
+      sizeAt(name).bytes + historyBytes - (this.#existingCopyAt(name, shard)?.bytes ?? 0);
+
+    // A group has room if the shard fits within each of four limits: disk, heap, keys and bytes. An install replaces
+    // any copy that the group already has, so the memory of that copy counts as free.
+    const withRoom = others.filter((group) => {
+      if (this.#reports.get(group.name)?.isDiskFull || diskNeededAt(group.name) > group.diskBytes) return false;
       const { bytes, heapBytes = bytes } = sizeAt(group.name);
-      const old = this.#copyAt(group.name, shard);
-      const fitsHeap = heapBytes <= Math.max(0, group.heapBytes + (old.heapBytes ?? 0));
-      return fitsHeap && keys <= Math.max(0, group.keys + old.keys) && bytes <= Math.max(0, group.bytes + old.bytes);
+      const freed = this.#memoryFreedAt(group.name, shard);
+      const fitsHeap = heapBytes <= Math.max(0, group.heapBytes + (freed.heapBytes ?? 0));
+      return (
+        fitsHeap && keys <= Math.max(0, group.keys + freed.keys) && bytes <= Math.max(0, group.bytes + freed.bytes)
+      );
     });
-    const wanted = roomy.find(({ name }) => name === this.#config.shards[shard]);
-    const target = wanted ?? roomy.toSorted((a, b) => a.shards - b.shards)[0];
+
+    const wanted = withRoom.find(({ name }) => name === this.#config.shards[shard]);
+    const target = wanted ?? withRoom.toSorted((a, b) => a.shards - b.shards)[0];
     if (target !== undefined) {
       const { bytes, heapBytes = bytes } = sizeAt(target.name);
-      const old = this.#copyAt(target.name, shard);
+      const freed = this.#memoryFreedAt(target.name, shard);
       const report = this.#reports.get(target.name) as GroupReport;
+
+      // The claim names the shard's full size, because the group itself subtracts what it already has of the shard. The
+      // deductions below are net of that.
       this.claims.push({ shard, bytes: bytes + historyBytes, to: target.name, report });
-      target.diskBytes -= diskBytesAt(target.name);
-      target.keys -= keys - old.keys;
-      target.bytes -= bytes - old.bytes;
-      target.heapBytes -= heapBytes - (old.heapBytes ?? 0);
+      target.diskBytes -= diskNeededAt(target.name);
+      target.keys -= keys - freed.keys;
+      target.bytes -= bytes - freed.bytes;
+      target.heapBytes -= heapBytes - (freed.heapBytes ?? 0);
       if (wanted === undefined) target.shards++;
       return target.name;
     }
+
     const join = 'join another group, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
     if (others.length > 0) {
       const what = `shard ${shard} has ${keys} keys and ${size.bytes} bytes, and no group has capacity for it`;
@@ -192,13 +216,17 @@ class Targets {
     throw new MoveBlockedError(`no group replies that could take shard ${shard}${why}; start one, or ${join}`);
   }
 
-  /** Returns the size of the copy that an install would replace, such as one that an interrupted command has left. */
-  #copyAt(name: string, shard: number): Size {
-    const copy = this.#reportAt(name, shard);
+  /**
+   * Returns the memory that an install frees by replacing an existing copy, such as one that an interrupted command has
+   * left. A copy that is still arriving counts as nothing.
+   */
+  #memoryFreedAt(name: string, shard: number): Size {
+    const copy = this.#existingCopyAt(name, shard);
     return copy === undefined || copy.state === "arriving" ? NOTHING : copy;
   }
 
-  #reportAt(name: string, shard: number): ShardReport | undefined {
+  /** Returns a group's report of its copy of a shard, whole or partial, if it has one. */
+  #existingCopyAt(name: string, shard: number): ShardReport | undefined {
     const group = this.#reports.get(name);
     const copy = group?.shards.find((each) => each.shard === shard);
     return copy && countedBy(group, copy);

@@ -1,7 +1,13 @@
-// Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which orders the
-// calls on each key, also those of transactions, and enforces their deadlines, as in any store. Each group is reached
-// through a further `Client`. A `Relay` tracks one call, and its `inner` call is the one at the group. A `Target` is a
-// group that has been called. A placement is the map's entry for a shard: its owner and its epoch.
+// Sends each call of a clerk to the group that owns the call's shard, and sends it again if the shard has moved.
+//
+//     clerk -> outer Client -> Router -> one inner Client for each group -> the group's servers
+//
+// The outer client (`call.owner`) orders the calls on each key and enforces their deadlines, as in an unsharded store.
+// An inner client finds its group's leader, and retries.
+//
+// - A `Relay` tracks one outer call. While that call is at a group, `relay.inner` is the inner client's call for it.
+// - A `Target` is a group that has been called, with its connection.
+// - A placement is the shard map's entry for a shard: its owner, and its epoch, which rises with each move.
 //
 // Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has
 // answered `moved`. A timeout is no such proof. A query may go anywhere at any time.
@@ -44,9 +50,12 @@ const SILENT_POLL_TICKS = 25;
 /** The pause before a call goes again to a group that has refused it, although the map shows no move. */
 const REFUSED_MS = 100;
 
-/** The error that cancels the inner call of a relay that must be sent again. It never reaches a caller. */
+/**
+ * The error that cancels a relay's inner call, so that the relay leaves its group. The relay is then sent again, unless
+ * its outer call is over. This error never reaches a caller.
+ */
 const RECALLED = new Error("the shard has another owner");
-/** The error that cancels the inner call of a relay whose client takes its call back. It never reaches a caller. */
+/** The error that cancels an inner call in `#takeBackUnsent`. It never reaches a caller. */
 const TAKEN_BACK = new Error("the client orders this call again");
 
 export class Router implements CallRouter {
@@ -56,7 +65,7 @@ export class Router implements CallRouter {
   readonly #targets = new Map<string, Target>();
   readonly #queues = new WeakMap<CallOwner, Map<number, ShardQueue>>();
   /** The calls that came before the map was known. */
-  readonly #unplaced = new Set<Relay>();
+  readonly #awaitingMap = new Set<Relay>();
   /** The queries and queues whose shard has no usable owner. */
   readonly #waiting = new Set<Relay | ShardQueue>();
   /** For each shard, the epoch that its owner has refused, and when. */
@@ -67,7 +76,7 @@ export class Router implements CallRouter {
   #waitingTicks = 0;
   #timer: TimerHandle | undefined;
   /** The callbacks of all inner calls. An inner call's options object is its relay. */
-  readonly #ends: Pick<Call, "resolve" | "reject"> = {
+  readonly #innerCallbacks: Pick<Call, "resolve" | "reject"> = {
     resolve: (result, inner) => this.#onResult(inner?.options as Relay, result),
     reject: (error, inner) => this.#onError(inner?.options as Relay, error),
   };
@@ -100,15 +109,18 @@ export class Router implements CallRouter {
       void MICROTASK.then(() => fail(call, error as Error));
       return;
     }
+
     call.carrier = relay;
     this.#timer ??= this.#options.runtime.clock.setTimeout(this.#tick, TICK_MS);
     if (this.#directory.view !== null) {
-      this.#place(relay);
+      this.#route(relay);
     } else {
-      this.#unplaced.add(relay);
+      this.#awaitingMap.add(relay);
       this.#directory.refresh();
     }
-    // A `goesFirst` query must not see its client's later writes. From here on, only its shard's queue delays them.
+
+    // A `goesFirst` query must not see its client's later writes, so the outer client has been holding those back. The
+    // shard's queue now keeps that order, and `onRouted` tells the client to release them.
     if (call.options.goesFirst === true) call.owner.onRouted();
   }
 
@@ -118,6 +130,7 @@ export class Router implements CallRouter {
    */
   onLimit(): void {}
 
+  /** Drops a relay whose outer call has timed out or was aborted. */
   cancel(relay: Relay): void {
     if (relay.inner === undefined) {
       this.#finish(relay);
@@ -131,13 +144,18 @@ export class Router implements CallRouter {
     const placement = this.#directory.view?.placements[shard];
     if (placement === undefined) return [{ server: "the shard map", said: "no configuration has been read from it" }];
     const { owner, to, problem } = placement;
+
+    // Quote the last replies of the group that has the call. For an unsent call, quote those of the shard's owner,
+    // unless the shard is moving.
     const asked = target ?? (to === null ? this.#targets.get(owner?.name ?? "") : undefined);
     const replies = asked?.link.pool.lastReplies.describe(this.#options.runtime.clock.now()) ?? [];
     if (this.#options.isMap === true) return replies;
+
     const refusal = this.#usable(shard) === undefined ? ', which does not serve it; see "kvraft shards"' : "";
-    const place =
+    const whereabouts =
       owner === null ? 'no group has it yet; see "kvraft shards"' : `it is in group ${owner.name}${refusal}`;
-    const said = to === null ? place : `it is moving to group ${to.name}${problem === null ? "" : ` (${problem})`}`;
+    const said =
+      to === null ? whereabouts : `it is moving to group ${to.name}${problem === null ? "" : ` (${problem})`}`;
     return [{ server: `shard ${shard}`, said }, ...replies];
   }
 
@@ -160,20 +178,25 @@ export class Router implements CallRouter {
 
   // ---- sending ------------------------------------------------------------------------------------------------------
 
-  #shardAt(place: string | number): number {
-    return typeof place === "number" ? place : (this.#options.shardOf ?? hashFolder)(place, this.shardCount as number);
+  /** Returns the shard of a call that names either a shard, or a folder: the part of a key that decides its shard. */
+  #shardAt(folderOrShard: string | number): number {
+    return typeof folderOrShard === "number"
+      ? folderOrShard
+      : (this.#options.shardOf ?? hashFolder)(folderOrShard, this.shardCount as number);
   }
 
   /** Finds a call's shard, and sends or queues the call. */
-  #place(relay: Relay): void {
+  #route(relay: Relay): void {
     const { call } = relay;
     const shard = (relay.shard = this.#shardAt(relay.place));
     if (!call.isCommand && call.options.goesFirst !== true) return this.#sendQuery(relay);
+
     let queues = this.#queues.get(call.owner);
     if (queues === undefined) this.#queues.set(call.owner, (queues = new Map<number, ShardQueue>()));
     const queue = (relay.queue = getOrMake(queues, shard, newQueue));
     queue.relays.add(relay);
     const placement = this.#usable(shard);
+
     // A write may follow those in flight only if it goes to the same owner, under the same epoch.
     const mayFollow = !queue.isHeld && (queue.inFlight === 0 || queue.epoch === placement?.epoch);
     if (call.isCommand && mayFollow && placement !== undefined) return this.#send(relay, placement);
@@ -204,6 +227,7 @@ export class Router implements CallRouter {
   #flush(queue: ShardQueue): void {
     if (!queue.isHeld || queue.inFlight > 0) return;
     for (const relay of queue.relays) {
+      // A query in the queue is a `goesFirst` query. The commands after it wait until it has finished.
       if (!relay.call.isCommand) return;
       const placement = this.#usable(relay.shard);
       if (placement === undefined) return this.#wait(queue);
@@ -224,13 +248,15 @@ export class Router implements CallRouter {
     try {
       target ??= this.#openTarget(owner as ShardGroup);
     } catch (error) {
-      void MICROTASK.then(() => this.#end(relay, error as Error));
+      void MICROTASK.then(() => this.#failCall(relay, error as Error));
       return;
     }
+
     let client = target.clients.get(call.owner);
     if (client === undefined) target.clients.set(call.owner, (client = target.link.newClient()));
     const routed = [ShardKind.routed, this.#options.isMap === true ? MAP_SHARD : relay.shard, epoch, call.what];
-    relay.inner = client.relay(call.isCommand, routed, call.bytes, relay, this.#ends);
+    relay.inner = client.relay(call.isCommand, routed, call.bytes, relay, this.#innerCallbacks);
+
     relay.target = target;
     relay.epoch = epoch;
     if (target.relays.size === 0) target.silentTicks = 0;
@@ -245,13 +271,16 @@ export class Router implements CallRouter {
   // ---- replies ------------------------------------------------------------------------------------------------------
 
   #onResult(relay: Relay, result: unknown): void {
-    this.#leaveTarget(relay).silentTicks = 0;
+    // The group has replied, so its count of silent ticks starts over.
+    this.#detachFromTarget(relay).silentTicks = 0;
+
     // A string is an `Outcome`: the group's reason for refusing the call. Anything else is the call's own result.
     if (typeof result !== "string") {
       this.#finish(relay);
       return settle(relay.call, result);
     }
-    if (result !== Outcome.moved) return this.#end(relay, errorOfOutcome(result, relay.shard));
+
+    if (result !== Outcome.moved) return this.#failCall(relay, errorOfOutcome(result, relay.shard));
     if (this.#directory.view?.placements[relay.shard]?.epoch === relay.epoch) {
       this.#refused.set(relay.shard, { epoch: relay.epoch, at: this.#options.runtime.clock.now() });
     }
@@ -259,14 +288,18 @@ export class Router implements CallRouter {
   }
 
   #onError(relay: Relay, error: Error): void {
-    const target = this.#leaveTarget(relay);
+    const target = this.#detachFromTarget(relay);
     // Close a refused link, so that the next call connects anew. Another cluster may have joined under the group's
     // name, which the map shows only if it records the clusters' identities.
     if ((error as Partial<KvraftError>).code === "REFUSED" && target.relays.size === 0) this.#closeTarget(target);
+
     if (error === RECALLED) return this.#resend(relay);
     if (error === TAKEN_BACK) return;
+
+    // The group's cluster version is too low for this command. The outer client may replace it with another, which the
+    // later commands must not overtake. In that case `onTooNew` takes those commands back, to submit them again.
     if (error instanceof VersionError) relay.call.owner.onTooNew(relay.call, () => this.#takeBackUnsent(relay));
-    this.#end(relay, error);
+    this.#failCall(relay, error);
   }
 
   /** Forgets the other unsent commands in the queue of a failed one, and returns them in order. */
@@ -279,7 +312,8 @@ export class Router implements CallRouter {
     return unsent.map(({ call }) => call).filter((call) => !call.isOver);
   }
 
-  #leaveTarget(relay: Relay): Target {
+  /** Records that a relay is no longer in flight, and returns the group that had it. */
+  #detachFromTarget(relay: Relay): Target {
     const target = relay.target as Target;
     relay.target = relay.inner = undefined;
     target.relays.delete(relay);
@@ -297,7 +331,7 @@ export class Router implements CallRouter {
     this.#flush(queue);
   }
 
-  #end(relay: Relay, error: Error): void {
+  #failCall(relay: Relay, error: Error): void {
     this.#finish(relay);
     fail(relay.call, error);
   }
@@ -305,7 +339,10 @@ export class Router implements CallRouter {
   /** Forgets a call that is not in flight at any group, and lets the commands behind it go. */
   #finish(relay: Relay): void {
     const { queue } = relay;
-    if (this.#unplaced.size + this.#waiting.size > 0 && !this.#unplaced.delete(relay)) this.#waiting.delete(relay);
+
+    // Remove the relay from whichever of the two sets has it. Both are usually empty.
+    if (this.#awaitingMap.size + this.#waiting.size > 0 && !this.#awaitingMap.delete(relay))
+      this.#waiting.delete(relay);
     if (queue === undefined || !queue.relays.delete(relay)) return;
     if (queue.relays.size > 0) return this.#flush(queue);
     this.#waiting.delete(queue);
@@ -317,7 +354,8 @@ export class Router implements CallRouter {
   /** Acts on a map that has just been read. Returns whether calls are still waiting for an owner. */
   #onMap(): boolean {
     const { view } = this.#directory;
-    if (view === null) return this.#unplaced.size + this.#waiting.size > 0;
+    if (view === null) return this.#awaitingMap.size + this.#waiting.size > 0;
+
     // A refusal holds while the shard moves. Without a move, the group may have been restored, so it is worth another
     // try.
     const now = this.#options.runtime.clock.now();
@@ -325,6 +363,7 @@ export class Router implements CallRouter {
       const placement = view.placements[shard];
       if (placement?.epoch !== epoch || (placement.to === null && now - at >= REFUSED_MS)) this.#refused.delete(shard);
     }
+
     const groups = groupsOf(view);
     const isRestored = this.#storeId !== undefined && this.#storeId !== view.store?.id;
     this.#storeId = view.store?.id;
@@ -334,6 +373,7 @@ export class Router implements CallRouter {
       target.leftAt = group === undefined ? (target.leftAt ?? this.#options.runtime.clock.now()) : undefined;
       this.#recall(target, view.placements);
     }
+
     for (const waiter of drain(this.#waiting)) {
       if (waiter instanceof ShardQueue) {
         this.#flush(waiter);
@@ -341,7 +381,7 @@ export class Router implements CallRouter {
         this.#sendQuery(waiter);
       }
     }
-    for (const relay of drain(this.#unplaced)) this.#place(relay);
+    for (const relay of drain(this.#awaitingMap)) this.#route(relay);
     return this.#waiting.size > 0;
   }
 
@@ -349,10 +389,13 @@ export class Router implements CallRouter {
   #recall(target: Target, placements: readonly Placement[]): void {
     const { runtime, inDoubtMs = LEAVE_GRACE_MS } = this.#options;
     const isOverdue = runtime.clock.now() - (target.leftAt ?? Infinity) >= inDoubtMs;
-    // An abandoned group's reply would mean nothing, because its writes are lost.
+
+    // To abandon a group is to give it up as lost, which raises its shards to a "fence" epoch. A write is lost with the
+    // group if it was sent at or below a fence that its shard has since reached. A reply to it would mean nothing.
     const fences = (this.#directory.view?.abandoned ?? []).filter(({ group }) => group.name === target.link.name);
-    const isAbandoned = (sent: number, placement: Placement | undefined): boolean =>
-      fences.some(({ epoch }) => sent <= epoch && epoch <= (placement?.epoch ?? 0));
+    const isAbandoned = (sentEpoch: number, placement: Placement | undefined): boolean =>
+      fences.some(({ epoch }) => sentEpoch <= epoch && epoch <= (placement?.epoch ?? 0));
+
     // Queries and unsent writes go to the new owner. A sent write may have been applied, so it waits for its reply. It
     // fails once its group is abandoned, or left the store `inDoubtMs` ago.
     for (const { call, inner, shard, epoch } of target.relays) {
@@ -369,8 +412,8 @@ export class Router implements CallRouter {
   #failWaiting(error: Error): void {
     const waiting = [...this.#waiting].flatMap((each) => (each instanceof ShardQueue ? [...each.relays] : each));
     // The last call ends first, so that none of the others is sent when the one before it leaves the queue.
-    for (const relay of [...this.#unplaced, ...waiting].reverse()) {
-      if (relay.target === undefined) this.#end(relay, error);
+    for (const relay of [...this.#awaitingMap, ...waiting].reverse()) {
+      if (relay.target === undefined) this.#failCall(relay, error);
     }
   }
 
@@ -378,6 +421,7 @@ export class Router implements CallRouter {
     const target = new Target(new GroupLink(group, this.#options, ROUTED_GATE));
     const ownerOf = (key: string) => this.#directory.view?.placements[this.shardOf(key) as number]?.owner;
     target.link.onRestored = () => {
+      // A key is lost if this group owns its shard. A key whose owner is unknown counts as lost too.
       this.#options.onRestored?.((key) => (ownerOf(key)?.name ?? group.name) === group.name);
       // A restore makes a new store. The cached placements may lead to groups of the old one that are still running.
       this.#directory.stop();
@@ -401,7 +445,7 @@ export class Router implements CallRouter {
 
   /** Reads the map again if a group is silent, because it may have been switched off after its shards left. */
   readonly #tick = (): void => {
-    const [waiter] = this.#unplaced.size > 0 ? this.#unplaced : this.#waiting;
+    const [waiter] = this.#awaitingMap.size > 0 ? this.#awaitingMap : this.#waiting;
     let isBusy = waiter !== undefined;
     this.#waitingTicks = isBusy ? this.#waitingTicks + 1 : 0;
     if (waiter !== undefined && this.#waitingTicks === WAITING_MS / TICK_MS) this.#reportWaiting(waiter);
@@ -410,11 +454,13 @@ export class Router implements CallRouter {
       isBusy = true;
       const ticks = target.silentTicks++;
       const hasRequests = target.relays.size > target.longPolls;
+      // The divisors of `SILENT_TICKS` are the early ticks 1, 2 and 4, and its multiples are the later ones.
       const isDue = hasRequests
         ? ticks % SILENT_TICKS === 0 || SILENT_TICKS % ticks === 0
         : ticks % SILENT_POLL_TICKS === 0;
       if (ticks > 0 && isDue) this.#directory.refresh();
     }
+
     this.#timer = isBusy ? this.#options.runtime.clock.setTimeout(this.#tick, TICK_MS) : undefined;
     if (!isBusy) this.#directory.stop();
   };

@@ -9,8 +9,9 @@
 // move is recorded.
 //
 // Below cluster version 3, a move cannot be cancelled. If the target's disk fills up, the shard stays frozen until
-// there is room. If the target is abandoned (given up as lost), the move needs a third shard group. An abandon then
-// fails with GROUP_IN_USE if any cluster at the shard group's addresses has one of its shards.
+// there is room. If an operator abandons the target (gives it up as lost, see abandon/), the shard cannot return to its
+// owner, and must go to a third group. That abandon fails with GROUP_IN_USE if any cluster at the abandoned group's
+// addresses has one of the group's shards.
 
 import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
@@ -26,6 +27,7 @@ import type { Groups } from "./groups.js";
 
 /** A step that a mover has completed, or the reason why a move makes no progress. */
 export interface MoveEvent {
+  /** "published" means that the move is complete, and that the map points the clients to the target. */
   readonly step: "recorded" | "frozen" | "installed" | "published" | "dropped" | "blocked" | "cancelled";
   readonly shard: number;
   /** The shard's epoch at `from`. The target gets the next one. */
@@ -147,22 +149,29 @@ export class Move {
     if (disputes > 0) {
       await clock.sleep(Math.min(DISPUTE_RETRY_MS * 2 ** (disputes - 1), MAX_DISPUTE_RETRY_MS), options.signal);
     }
-    const source = owner && (await this.#report(owner));
-    const size = source && this.#find(source);
+
+    // A shard that is being created has no owner, and so no reports.
+    const ownerReport = owner && (await this.#report(owner));
+    const shardReport = ownerReport && this.#findServing(ownerReport);
     // A target that does not reply stops the move here, while the shard still serves.
     const target = await this.#enroll();
-    if (size !== null) {
-      this.#reserve(size, target);
-      const claim = { shard, epoch: size.epoch + 1, bytes: countedBy(target, size).bytes + (size.historyBytes ?? 0) };
-      await this.#at(this.#to, this.#context.groups.claim(this.#to, target, claim, options));
+    if (shardReport !== null) {
+      this.#reserve(shardReport, target);
+      const claim = {
+        shard,
+        epoch: shardReport.epoch + 1,
+        bytes: countedBy(target, shardReport).bytes + (shardReport.historyBytes ?? 0),
+      };
+      await this.#track(this.#to, this.#context.groups.claim(this.#to, target, claim, options));
     }
+
     const isLive =
-      source !== null &&
-      [source, target].every(hasLiveMoves) &&
+      ownerReport !== null &&
+      [ownerReport, target].every(hasLiveMoves) &&
       supports(await map.clusterVersion(options), "liveMoves");
     if (!(await map.begin(this.#state, this.#placement, this.#to, options, isLive))) return;
     this.emit("recorded");
-    return isLive ? this.#runLive(source, target) : this.#runFrozen(target);
+    return isLive ? this.#runLive(ownerReport, target) : this.#runFrozen(target);
   }
 
   /** Runs a move that freezes first. Its target serves as soon as it has the shard. */
@@ -177,15 +186,16 @@ export class Move {
 
   // ---- live moves ---------------------------------------------------------------------------------------------------
 
-  async #runLive(source?: GroupReport, target?: GroupReport): Promise<void> {
+  async #runLive(ownerReport?: GroupReport, target?: GroupReport): Promise<void> {
     const { map } = this.#context;
     const placement = this.#placement;
     if (isUnwanted(this.#state, placement)) {
       return this.#cancel(`the configuration no longer gives the shard to group ${this.#to.name}`);
     }
+
     let bytes: number | null;
     try {
-      bytes = await this.#copyLive(source, target);
+      bytes = await this.#copyLive(ownerReport, target);
     } catch (error) {
       if (!(error instanceof Cancellation || error instanceof MoveBlockedError)) throw error;
       await this.#cancel(error.message);
@@ -193,6 +203,7 @@ export class Move {
       if (error.cause instanceof KvraftError) throw error.cause;
       return;
     }
+
     if (bytes === null) return;
     this.emit("installed", { bytes });
     if (await map.publish(placement, this.#options)) await this.#activate({ bytes });
@@ -202,37 +213,48 @@ export class Move {
    * Returns the size of the copy once the target has the whole shard. Returns null if it must start over, or is no
    * longer needed.
    */
-  async #copyLive(knownSource?: GroupReport, knownTarget?: GroupReport): Promise<number | null> {
+  async #copyLive(knownOwnerReport?: GroupReport, knownTargetReport?: GroupReport): Promise<number | null> {
     const { groups } = this.#context;
     const { shard, epoch } = this.#placement;
     const owner = this.#placement.owner as ShardGroup;
     // The owner is asked first, because the time that the target gets depends on whether the shard is frozen.
-    const source = knownSource ?? (await this.#report(owner));
-    this.#isFrozen = this.#find(source) === null;
-    this.#needsVote = supports(source.clusterVersion ?? 0, "confirmedMoves");
-    const target = knownTarget ?? (await this.#atTarget((limits) => groups.report(this.#to, limits)));
+    const ownerReport = knownOwnerReport ?? (await this.#report(owner));
+    // If the shard no longer serves at this epoch, an earlier try has frozen it, or another mover has ended the move.
+    this.#isFrozen = this.#findServing(ownerReport) === null;
+    this.#needsVote = supports(ownerReport.clusterVersion ?? 0, "confirmedMoves");
+
+    const target = knownTargetReport ?? (await this.#askTargetOrCancel((limits) => groups.report(this.#to, limits)));
     const arrived = target.shards.find((each) => each.shard === shard && each.epoch === epoch + 1);
     if (arrived?.state === "installed") return arrived.bytes;
+
     // A part that is not full shows the end of the export, so both groups must mean the same size.
-    const partBytes = Math.min(source.partBytes, target.partBytes);
+    const partBytes = Math.min(ownerReport.partBytes, target.partBytes);
     const copy = this.#copyTo({ ...target, partBytes }, true);
+
     // An earlier try may have frozen the shard. One part then shows whether the target can continue that try's copy: if
     // so, `copy.offset` skips ahead. An offset within the first part means that the copy has started over.
     let result = await (this.#isFrozen ? copy.step() : copy.catchUp());
     if (result === "caughtUp" && !this.#isFrozen) {
-      // A shard may have outgrown its target during a long copy.
+      // The usual case: the target has all writes so far, so it is time to freeze. But a shard may have outgrown its
+      // target during a copy of several parts. Check again if the target reports any limit on disk, bytes or keys.
       if (copy.offset > partBytes && (target.freeDiskBytes ?? target.freeBytes ?? target.freeKeys) !== null) {
-        const size = this.#find(await this.#report(owner));
-        if (size !== null) this.#reserve(size, await this.#atTarget((limits) => groups.report(this.#to, limits)));
+        const shardReport = this.#findServing(await this.#report(owner));
+        if (shardReport !== null)
+          this.#reserve(shardReport, await this.#askTargetOrCancel((limits) => groups.report(this.#to, limits)));
         result = await copy.catchUp();
       }
       if (result === "caughtUp" && !(await this.#freeze())) return null;
     } else if (result === "caughtUp" && copy.offset <= partBytes) {
+      // The shard was already frozen, and the copy has started over.
       result = "interrupted";
     }
+
+    // The shard is frozen now. Copy its last writes.
     if (result === "caughtUp") result = await copy.finish();
     if (result === "installed") return copy.offset;
-    // To start the copy over on a frozen shard would make the pause as long as the whole copy.
+
+    // The copy was interrupted, for example because the owner's new leader lacks the old leader's byte stream. The
+    // shard's data is intact. But starting over on a frozen shard would make the pause as long as the whole copy.
     if (this.#isFrozen) throw new Cancellation(`group ${owner.name} has lost its copy, as after a change of leader`);
     return null;
   }
@@ -266,7 +288,7 @@ export class Move {
   }
 
   /** Sends a request to the target of a live move. @throws Cancellation if it fails, or has no reply in time. */
-  async #atTarget<T>(send: (limits: CallOptions) => Promise<T>): Promise<T> {
+  async #askTargetOrCancel<T>(send: (limits: CallOptions) => Promise<T>): Promise<T> {
     const factor = 2 ** (this.#context.cancellations.get(this.shard) ?? 0);
     const { clock, replyTimes } = this.#context;
     const usualMs = this.#isFrozen
@@ -274,9 +296,10 @@ export class Move {
       : factor * SERVING_TIMEOUT_MS;
     const slowMs = REPLY_TIME_FACTOR * (replyTimes.get(this.#to.name) ?? 0);
     const timeoutMs = Math.min(Math.max(usualMs, slowMs), MAX_TIMEOUT_MS);
+
     const sentAt = clock.now();
     try {
-      const reply = await this.#at(this.#to, send({ ...this.#options, timeoutMs }));
+      const reply = await this.#track(this.#to, send({ ...this.#options, timeoutMs }));
       // Reads are quick on a slow disk too, so the estimate falls only gradually.
       replyTimes.set(
         this.#to.name,
@@ -299,7 +322,7 @@ export class Move {
   }
 
   /** Returns the shard in its owner's report, or null if it no longer serves there at this epoch. */
-  #find({ shards }: GroupReport): ShardReport | null {
+  #findServing({ shards }: GroupReport): ShardReport | null {
     const { shard, epoch, owner } = this.#placement;
     const found = shards.find((each) => each.shard === shard);
     if (found === undefined || found.epoch < epoch) throw this.#missing(owner as ShardGroup);
@@ -314,8 +337,8 @@ export class Move {
   /**
    * Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits.
    */
-  #reserve(size: ShardReport, target: GroupReport): void {
-    const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = countedBy(target, size);
+  #reserve(shardReport: ShardReport, target: GroupReport): void {
+    const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = countedBy(target, shardReport);
     const { reservations } = this.#context;
     const to = this.#to.name;
     if (target.isDiskFull) {
@@ -323,6 +346,7 @@ export class Move {
         `the disk of group ${to} is full; free disk space, or move the shard to another group`,
       );
     }
+
     let freeBytes = target.freeBytes ?? Infinity;
     let freeHeapBytes = target.freeHeapBytes ?? Infinity;
     let freeKeys = target.freeKeys ?? Infinity;
@@ -330,16 +354,19 @@ export class Move {
     const arrived = new Map(target.shards.map((each) => [each.shard, each.state === "arriving" ? each.bytes : 0]));
     let freeDiskBytes = (target.freeDiskBytes ?? Infinity) + (arrived.get(shard) ?? 0);
     const diskBytes = bytes + historyBytes;
-    const counted = new Set(
+
+    // Deduct the other moves' reservations, except for shards that the target's free capacity already reflects.
+    const alreadyInReport = new Set(
       target.shards.flatMap((each) => (["serving", "installed"].includes(each.state) ? each.shard : [])),
     );
     for (const [other, reserved] of reservations) {
-      if (other === shard || reserved.to !== to || counted.has(other)) continue;
+      if (other === shard || reserved.to !== to || alreadyInReport.has(other)) continue;
       freeBytes -= reserved.bytes;
       freeHeapBytes -= reserved.heapBytes;
       freeKeys -= reserved.keys;
       freeDiskBytes -= Math.max(0, reserved.diskBytes - (arrived.get(other) ?? 0));
     }
+
     const limits = [
       [keys, freeKeys, "keys", "maxKeys"],
       [bytes, freeBytes, "bytes", "maxStateBytes"],
@@ -355,11 +382,11 @@ export class Move {
   }
 
   #report(group: ShardGroup): Promise<GroupReport> {
-    return this.#at(group, this.#context.groups.report(group, this.#options));
+    return this.#track(group, this.#context.groups.report(group, this.#options));
   }
 
   #enroll(): Promise<GroupReport> {
-    return this.#at(this.#to, this.#context.groups.enroll(this.#state, this.#to, this.#options));
+    return this.#track(this.#to, this.#context.groups.enroll(this.#state, this.#to, this.#options));
   }
 
   #submit(
@@ -368,7 +395,7 @@ export class Move {
     epoch: number,
   ): Promise<Outcome> {
     const command = [kind, this.#member(group), this.shard, epoch] as const;
-    return this.#at(group, this.#context.groups.submit(group, command, this.#options));
+    return this.#track(group, this.#context.groups.submit(group, command, this.#options));
   }
 
   /** Returns false if the owner no longer has the shard at this epoch, because another mover has ended the move. */
@@ -388,7 +415,7 @@ export class Move {
     const to = this.#to;
     const { partBytes } = target;
     const attempt = (target.shards.find((each) => each.shard === shard)?.attempt ?? 0) + 1;
-    const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
+    const install = (offset: number, [exportId, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
       const [, checksum] = checksums ?? [];
       const plain = [
         ShardKind.install,
@@ -396,14 +423,15 @@ export class Move {
         shard,
         epoch + 1,
         attempt,
-        source,
+        exportId,
         offset,
         bytes,
         isLast,
       ] as const;
+      // An install takes its last two fields from cluster version 3 on, the version that also brings live moves.
       const command = checksum !== undefined && hasLiveMoves(target) ? ([...plain, checksum, isLive] as const) : plain;
       const send = (limits: CallOptions): Promise<InstallResult> => this.#context.groups.submit(to, command, limits);
-      return isLive ? this.#atTarget(send) : this.#at(to, send(this.#options));
+      return isLive ? this.#askTargetOrCancel(send) : this.#track(to, send(this.#options));
     };
     return new Copy({ shard, to: to.name, partBytes, read: (offset) => this.#read(offset, partBytes), install });
   }
@@ -414,7 +442,7 @@ export class Move {
     const { disputes, groups } = this.#context;
     const plain = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
     const query = this.#needsVote ? ([...plain, true] as const) : plain;
-    const part = await this.#at(owner, groups.query<ExportPart | Outcome>(owner, query, this.#options));
+    const part = await this.#track(owner, groups.query<ExportPart | Outcome>(owner, query, this.#options));
     if (part === Outcome.unconfirmed) {
       throw new Cancellation(
         `no majority of group ${owner.name} has confirmed the copy of shard ${shard}; start all its nodes`,
@@ -431,7 +459,7 @@ export class Move {
   }
 
   /** Notes which group a request waits for, so that a stalled move can name it. */
-  async #at<T>(group: ShardGroup, reply: Promise<T>): Promise<T> {
+  async #track<T>(group: ShardGroup, reply: Promise<T>): Promise<T> {
     const request = { group, isSlow: false };
     this.#requests.add(request);
     try {

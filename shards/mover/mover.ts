@@ -124,6 +124,7 @@ export class Mover {
         this.#isStale = false;
         const state = await this.#read(signal);
         if (state !== null) this.#options.onState?.(state);
+        // Keep the state for `#report`, and act on it. `#reconcile` returns true once the mover is done.
         if (state !== null && this.#reconcile((this.#state = state))) return;
         await this.#pause(this.#jobs.size > 0 || until !== undefined || state === null ? POLL_MS : Infinity);
         if (this.#failure !== undefined) throw this.#failure.error;
@@ -194,9 +195,14 @@ export class Mover {
     const { cancellations, disputes, groups, map, reservations } = this.#context;
     const { until, runtime } = this.#options;
     const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
-    // The first configuration is current from the start, before its shards have been created.
-    const hasArrived = until !== undefined && state.current >= until && (isSettled || state.config.number > until);
-    const wanted = new Map(hasArrived ? [] : this.#moves(state));
+
+    // The mover has reached its goal once configuration `until` is current. That alone does not suffice, because the
+    // first configuration is current before its shards have been created. So all shards must also be in place, unless a
+    // newer configuration has set them moving again.
+    const hasReachedGoal = until !== undefined && state.current >= until && (isSettled || state.config.number > until);
+
+    // Collect the jobs that the map calls for, by key: moves, marking the configuration as current, and drops.
+    const wanted = new Map(hasReachedGoal ? [] : this.#moves(state));
     if (isSettled && state.current < state.config.number) {
       wanted.set(
         `current ${state.config.number}`,
@@ -206,25 +212,37 @@ export class Mover {
     for (const leftover of state.leftovers) {
       wanted.set(JSON.stringify(leftover), (job) => this.#drop(state, leftover, job));
     }
+
+    // Abort the jobs that are no longer wanted.
     for (const [key, job] of this.#jobs) {
       if (wanted.has(key)) continue;
       job.stop.abort();
       this.#jobs.delete(key);
     }
-    // A leftover that cannot be dropped now is left to the next mover.
-    if (hasArrived && [...wanted.keys()].every((key) => (this.#jobs.get(key)?.failures ?? 0) > 0)) return true;
+
+    // The mover ends when each remaining job has failed at least once, or none remains. So it tries to drop each
+    // leftover, but leaves one that cannot be dropped now to the next mover.
+    if (hasReachedGoal && [...wanted.keys()].every((key) => (this.#jobs.get(key)?.failures ?? 0) > 0)) return true;
+
+    // Keep connections only to the groups that the map still mentions.
     const known = groupsOf(state);
     for (const { group } of state.leftovers) known.set(group.name, group);
     groups.retain(known);
+
+    // Release the capacity reserved for a shard that is neither going to that group nor there.
     for (const [shard, { to }] of reservations) {
       const placement = state.placements[shard] as Placement;
       if ((targetOf(state, placement) ?? placement.owner)?.name !== to) reservations.delete(shard);
     }
+
+    // Reset the backoff of the shards that are where they belong.
     for (const counts of [cancellations, disputes]) {
       for (const shard of counts.keys()) {
         if (targetOf(state, state.placements[shard] as Placement) === null) counts.delete(shard);
       }
     }
+
+    // Start each wanted job that is not running.
     for (const [key, work] of wanted) {
       const backoff = (): Backoff =>
         new Backoff(forkRandom(runtime.random, "mover"), INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
@@ -248,14 +266,19 @@ export class Mover {
       const to = targetOf(state, placement);
       if (to === null) return [];
       const pair = `${owner?.name ?? ""} ${to.name}`;
-      // An abandon (giving a group up as lost) cancels even a move that was decided for that group. The move's job
-      // would wait for the group forever. So its key includes the abandon's epoch, and the changed key replaces the
-      // job.
+
+      // A job is replaced whenever its key changes, so the key holds all that makes a running move obsolete. That
+      // includes an abandon of the target (giving it up as lost), which the map records with an epoch. Otherwise the
+      // job would wait for the lost group forever.
       const fences = state.abandoned?.flatMap((each) => (each.group.name === to.name ? each.epoch : []));
       const key = JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement), ...(fences ?? [])]);
+
+      // Each try makes a new `Move`. The job keeps it, to report its problems.
       const work: Work = (job) => (job.move = new Move(this.#context, state, placement, to, job.stop.signal)).run();
+
       // A shard that does not fit its target must not keep the pair's other shards from moving.
       if (placement.to === null && (this.#jobs.get(key)?.failures ?? 0) > 0) return [[key, work]];
+
       const count = (perPair.get(pair) ?? 0) + 1;
       perPair.set(pair, count);
       return count > (owner === null ? CREATIONS_PER_GROUP : 1) ? [] : [[key, work]];
@@ -293,6 +316,7 @@ export class Mover {
     } catch (error) {
       if (job.stop.signal.aborted) return;
       if (!(error instanceof KvraftError)) return this.#fail(error);
+      // A damaged copy has the code MOVE_BLOCKED too, but a retry starts the copy over and may succeed.
       const isPermanent = PERMANENT.includes(error.code) && !(error instanceof DamagedCopyError);
       if (until !== undefined && job.move !== undefined && isPermanent) return this.#fail(error);
       job.failures++;

@@ -8,8 +8,8 @@
 //
 // A restore, an abandon and the servers of `startShardServer` do without this confirmation.
 //
-// The confirmation needs cluster version 4 in the owner, version 3 in the target and the map's cluster, and release
-// 0.4.0 on the map's nodes.
+// The confirmation needs cluster version 4 in the shard's owner, and version 3 in the target and in the map's cluster.
+// The mover must also ask for it, which it does if the map's nodes run kvraft 0.4.0 or later.
 
 import { callPeer } from "../../labrpc/internal.js";
 import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";
@@ -65,13 +65,17 @@ export class Confirmations {
   refusalOf(store: KvStore): Outcome | undefined {
     const { exports, peers } = this.#options;
     const vote = exports.voteOn(store);
+    // This server has no confirmed export of the store, as after a change of leader. The mover must start over.
     if (vote === undefined) return Outcome.superseded;
     if (!peers.hasConflict()) return vote.refusal;
     this.#compare();
     return Outcome.disputed;
   }
 
-  /** Runs inside `apply`, where all replicas have the same state. */
+  /**
+   * Begins to hash a shard, at the entry that `begin` has logged. It runs inside `apply`, where all replicas have the
+   * same state. `isFrozen` says that the shard has already stopped taking writes.
+   */
   onEntry(store: KvStore, token: string, isFrozen: boolean): void {
     const { exports, replica } = this.#options;
     this.delete(store);
@@ -79,14 +83,21 @@ export class Confirmations {
     digest.isFrozen = isFrozen;
     const stop = new AbortController();
     this.#running.set(store, { digest, stop });
+
+    // `replica.freeze` captures a view that later entries do not change. It is unrelated to freezing a shard. The view
+    // yields the snapshot's chunks, and hashes each one as it is read. The argument of `snapshotWith` is the bytes of
+    // history to include: the leader exports all of it, and a follower, which only hashes, needs none.
     const { isLeader } = replica.raft.getState();
-    const frozen = replica.freeze(() => digest.hashing(store.snapshotWith(isLeader ? Infinity : 0)));
-    const stopListening = onAbort(frozen.signal, () => this.delete(store));
+    const captured = replica.freeze(() => digest.hashing(store.snapshotWith(isLeader ? Infinity : 0)));
+
+    // If the view becomes invalid, stop the hashing. If the hashing stops first, remove that listener.
+    const stopListening = onAbort(captured.signal, () => this.delete(store));
     onAbort(stop.signal, stopListening);
+
     if (isLeader) {
-      exports.start(store, frozen, this.#newVote(digest, stop.signal));
+      exports.start(store, captured, this.#newVote(digest, stop.signal));
     } else {
-      this.#drain(frozen.view, stop.signal).catch(() => stop.abort());
+      this.#hashAllChunks(captured.view, stop.signal).catch(() => stop.abort());
     }
   }
 
@@ -114,8 +125,12 @@ export class Confirmations {
   }
 
   /**
-   * Answers the leader's request for this replica's digest, with `[digest or null, isPending]`. The token identifies
-   * the log entry that began the hashing, which is at `index` or before it.
+   * Answers the leader's request for this replica's digest. The request's token identifies the log entry that began the
+   * hashing, which is at `index` or before it. The reply is `[digest, isPending]`:
+   *
+   *     [digest, false]   the digest is ready
+   *     [null, true]      it is not ready yet, so the leader should ask again
+   *     [null, false]     this replica is not hashing the shard, and will not be
    */
   async answer(args: unknown): Promise<DigestReply> {
     const { replica, runtime } = this.#options;
@@ -123,6 +138,8 @@ export class Confirmations {
     if ((stage !== "base" && stage !== "final") || !isCount(index)) {
       throw new InvalidArgumentError("malformed request: expected a token, a stage and a log index");
     }
+
+    // The poll repeats while the callback returns undefined, and yields undefined itself if it times out.
     const reply = await poll(runtime.clock, DIGEST_WAIT, (): DigestReply | undefined => {
       const running = [...this.#running.values()].find(({ digest }) => digest.token === token);
       if (running === undefined) {
@@ -134,7 +151,8 @@ export class Confirmations {
     return reply ?? [null, true];
   }
 
-  async #drain(chunks: Iterator<Uint8Array>, signal: AbortSignal): Promise<void> {
+  /** Reads and discards the chunks, because reading is what hashes them. Other work may run between two chunks. */
+  async #hashAllChunks(chunks: Iterator<Uint8Array>, signal: AbortSignal): Promise<void> {
     do await this.#options.runtime.clock.sleep(0, signal);
     while (chunks.next().done !== true);
   }
@@ -151,6 +169,6 @@ export class Confirmations {
 
   /** Makes the replicas compare their whole states, which finds the wrong replica and has it rebuilt. */
   #compare(): void {
-    this.#options.replica.compare(false).catch(ignoreExpected);
+    this.#options.replica.compare(/* isUrgent */ false).catch(ignoreExpected);
   }
 }

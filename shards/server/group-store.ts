@@ -6,6 +6,8 @@
 // Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved`
 // then stays in the client's session like any other, and a retry of a write that was applied before the shard stopped
 // serving gets its first result.
+//
+// `rules` is the cluster version in force at an entry: the feature level that all replicas have agreed on.
 
 import { Internal, type Steps } from "../../runtime/index.js";
 import { highestNumberOf, isRefusal, isShardKind, KvStore, OpAt, OpKind, Refused } from "../../kvraft/internal.js";
@@ -38,8 +40,12 @@ export class GroupStore extends KvStore {
   onSlots: ((changed?: Slot, old?: Slot) => void) | undefined;
   /** Called after each write to a shard that was not refused, while it is still being applied. */
   onWrite: ((store: KvStore, op: WriteOp, context: WriteContext) => void) | undefined;
-  /** Called while a `RepairCommand` is being applied. */
+  /** Called while the command is being applied that makes each replica hash a moving shard (confirmations.ts). */
   onDigest: ((store: KvStore, token: string, isFrozen: boolean) => void) | undefined;
+  /**
+   * Called while the command is being applied that invalidates the reads which a diverged replica has served
+   * (recaller.ts).
+   */
   onRecall: ((index: number, revisions: Revisions) => void) | undefined;
   readonly usage = new Usage();
   readonly #slots = new Map<number, Slot>();
@@ -64,11 +70,16 @@ export class GroupStore extends KvStore {
     return this.enrollment !== null || this.#slots.size > 0;
   }
 
-  /** Null if the group holds no map. Otherwise the id of the map's store, or "" before its first configuration. */
+  /**
+   * The id of the sharded store whose map this group holds. It is null if the group holds no map, and "" if the map has
+   * no configuration yet.
+   */
   get mapOf(): string | null {
     const map = this.#slots.get(MAP_SHARD)?.store;
     if (map === undefined) return null;
-    // An operator can write any value to the key, and `apply` must not throw.
+
+    // The value is JSON. But an operator can write anything to the key, and `apply` must not throw, so a regular
+    // expression extracts the id instead of `JSON.parse`.
     const [, id = ""] = /"id":"([^"]*)"/.exec(String(map.query(STORE_KEY)?.[0])) ?? [];
     return id;
   }
@@ -104,14 +115,14 @@ export class GroupStore extends KvStore {
 
   override onRules(clusterVersion: number): void {
     super.onRules(clusterVersion);
-    this.#passOn(clusterVersion);
+    this.#passVersionToShards(clusterVersion);
   }
 
   /**
-   * Tells the shards' stores the cluster version ("rules"). The version decides how a store counts its bytes, so all
-   * replicas must do this at the same entry.
+   * Tells the shards' stores the cluster version. The version decides how a store counts its bytes, so all replicas
+   * must do this at the same entry.
    */
-  #passOn(clusterVersion: number): void {
+  #passVersionToShards(clusterVersion: number): void {
     if (clusterVersion === this.#shardsVersion) return;
     this.#shardsVersion = clusterVersion;
     for (const { store } of this.#slots.values()) store?.onRules(clusterVersion);
@@ -119,7 +130,8 @@ export class GroupStore extends KvStore {
   }
 
   override [Internal.isQuick](op: WriteOp): boolean {
-    // Every write comes here twice, and V8 has no inline cache for `super[key]`.
+    // This is `super[Internal.isQuick](op)`. It runs twice for every write, and V8 has no inline cache for
+    // `super[key]`.
     return !this.isSharded && KvStore.prototype[Internal.isQuick].call(this, op);
   }
 
@@ -128,7 +140,7 @@ export class GroupStore extends KvStore {
     context: WriteContext,
   ): Steps<WriteResult> {
     if (!isShardKind(op[0]) && !this.isSharded) return super[Internal.applyInSteps](op as WriteOp, context);
-    this.#passOn(context.rules);
+    this.#passVersionToShards(context.rules);
     // The base class declares only the results of plain writes.
     if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as Steps<WriteResult>;
     if (isRepairCommand(op)) return this.#applyRepair(op) as Steps<never>;
@@ -141,6 +153,8 @@ export class GroupStore extends KvStore {
     // The map is small, and a node reads it at any time, so its commands do not pause.
     if (shard === MAP_SHARD) return store.apply(op, { rules: context.rules, limits: MAP_LIMITS });
     if (!this.#belongs(op, shard)) return Outcome.misplaced;
+
+    // A caller may set or clear this hook on the group at any time, so hand it to the shard's store before each write.
     store[Internal.hooks].onDamagedCopy = this[Internal.hooks].onDamagedCopy;
     const result = yield* this.usage.apply(store, op, context);
     if (!isRefusal(result)) this.onWrite?.(store, op, context);
@@ -155,13 +169,15 @@ export class GroupStore extends KvStore {
   }
 
   *#applyAdmin(op: AdminCommand, context: WriteContext): Steps<InstallResult | Refusal> {
-    // A plain write has reached a sharded group.
+    // Despite its type, `op` may be a plain write that has reached a sharded group, because every unrouted command ends
+    // up here. The zeros are a refusal's `wanted` and `limit`, which do not apply.
     if (!isShardKind(op[0])) return [Refused.sharded, 0, 0];
     if (op[0] === ShardKind.createMap) return yield* this.#createMap();
     if (op[0] === ShardKind.enroll) {
       const [, member, count, mapAddress] = op;
       return yield* this.#enroll({ member, count, mapAddress });
     }
+
     const [, member, shard, epoch] = op;
     if (!this.#isMember(member)) return Outcome.inUse;
     if (shard >= (this.enrollment as Enrollment).count) return Outcome.conflict;
@@ -219,8 +235,10 @@ export class GroupStore extends KvStore {
 
   *#enroll(enrollment: Enrollment): Steps<Outcome> {
     if (this.enrollment !== null) return this.#isMember(enrollment.member) ? Outcome.done : Outcome.inUse;
-    const [store] = enrollment.member;
-    if ((yield* this.#isInUse()) || (this.mapOf ?? store) !== store) return Outcome.inUse;
+
+    // The group must be empty. If it holds a map, that must be the map of the store that it joins.
+    const [storeId] = enrollment.member;
+    if ((yield* this.#isInUse()) || (this.mapOf ?? storeId) !== storeId) return Outcome.inUse;
     this.enrollment = enrollment;
     this.onSlots?.();
     return Outcome.done;
@@ -238,7 +256,9 @@ export class GroupStore extends KvStore {
   *#install(op: Install, context: WriteContext): Steps<InstallResult> {
     const [, , shard, epoch, attempt, source, offset, bytes, isLast, checksum, isLive = false] = op;
     const slot = this.#slots.get(shard);
-    // A mover of release 0.2.0 would point the clients to a shard that it has not activated.
+
+    // A live move has installed the shard, which serves only after `activate`. A mover of release 0.2.0 knows no live
+    // moves: it would take `done` to mean that the shard serves, and point the clients here.
     if (slot?.epoch === epoch && slot.state === "installed" && !isLive) return Outcome.conflict;
     // A late copy must not lay old content over newer writes, or revive a shard that has left.
     if (slot !== undefined && (slot.epoch > epoch || (slot.epoch === epoch && slot.state !== "arriving"))) {
@@ -246,6 +266,7 @@ export class GroupStore extends KvStore {
     }
     // Neither may an install replace the only copy: one that is serving, or the source of this very move.
     if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
+
     let arrival = slot?.epoch === epoch ? slot.arrival : undefined;
     // `source` identifies the owner's byte stream. Another stream must begin at offset 0, with a higher `attempt`.
     if (arrival?.source !== source) {
@@ -253,8 +274,10 @@ export class GroupStore extends KvStore {
       arrival = new Arrival(attempt, source);
       this.#set(shard, { epoch, state: "arriving", arrival });
     }
+
     // A numeric result tells the mover the offset of the part to send next.
     if (offset !== arrival.received) return arrival.received;
+
     let restored: RestoredState | null = null;
     try {
       yield* arrival.addInSteps(bytes, checksum);
@@ -267,14 +290,18 @@ export class GroupStore extends KvStore {
       this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
       return Outcome.damaged;
     }
-    // Release 0.2.0 discards the clock by which a shard's TTLs expire, and 0.3.0 discards its deadlines. If the cluster
-    // version (`rules`) allows those releases, every replica does the same, so that all stay equal.
+
+    // All replicas must end up with the same state, even if some run an older release that discards part of what has
+    // arrived. So discard whatever the cluster version does not support.
     const { ttlClock } = restored.keyspace.leases;
     if (!supports(context.rules, "ttlDowntime")) {
+      // Release 0.2.0 discards the whole clock by which the shard's TTLs expire.
       ttlClock.set(0, 0);
     } else if (!supports(context.rules, "ttlDeadlines")) {
+      // Release 0.3.0 keeps the clock's time, but not its deadlines. `set` without a third argument clears them.
       ttlClock.set(ttlClock.ms, ttlClock.wallMs);
     }
+
     this.#set(shard, { epoch, state: isLive ? "installed" : "serving", store: this.#storeOf(restored) });
     this.usage.trimHistory(context.limits.historyBytes ?? 0);
     return Outcome.done;
@@ -303,11 +330,16 @@ export class GroupStore extends KvStore {
   #drop(shard: number, epoch: number, { rules }: WriteContext): Outcome {
     const slot = this.#slots.get(shard);
     if (slot !== undefined && slot.epoch > epoch) return Outcome.done;
+
+    // Never drop what may be the only copy: one that is serving, or the frozen source of the move to `epoch`.
     if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
+
+    // Without live moves no move is cancelled, so the only copy to drop is a former owner's, frozen at this epoch.
     if (!supports(rules, "liveMoves")) {
       if (slot === undefined || slot.state === "gone") return Outcome.done;
       if (slot.epoch < epoch || slot.state !== "frozen") return Outcome.conflict;
     }
+
     // The target of a cancelled move records the epoch even if no part has arrived, so that a late one starts no copy.
     if (slot?.epoch !== epoch || slot.state !== "gone") this.#set(shard, { epoch, state: "gone" });
     return Outcome.done;
@@ -335,6 +367,8 @@ export class GroupStore extends KvStore {
   }
 
   override canonicalSnapshot(): Iterable<Uint8Array> {
+    // `groupSnapshot` calls only `snapshot()` on a slot's store. So replace each store with a stand-in whose
+    // `snapshot()` returns the canonical form.
     const slots = Array.from(this.#slots, ([shard, { store, ...slot }]) => {
       return [shard, { ...slot, ...(store && { store: { snapshot: () => store.canonicalSnapshot() } }) }] as const;
     });

@@ -3,6 +3,10 @@
 // to the plain host that it wraps, or denies it once the group is sharded. It also exports the shards that are moving:
 // it serves their data to the mover, in parts.
 //
+// Finally, it connects the two safeguards against a replica whose state has diverged from the others' (`servePeers`).
+// A confirmation compares a moving shard between the replicas. A recall ends the watches and paged reads to which a
+// diverged replica may have served wrong data.
+//
 // "Plain" means unsharded. A slot is the group's state of one shard, and a frozen shard has stopped serving for a move.
 // The service calls the methods under "requests", which the interface `Host` describes.
 
@@ -121,11 +125,18 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
    */
   #recall(index: number, revisions: Revisions): void {
     const atMs = this.#options.runtime.clock.now();
-    // The revisions that the diverged replica had reached. They may be ahead of this replica's.
-    const wrong = new Map(revisions);
+
+    // A mark holds the recall's log index, this store's revision, and in `served` the last revision for which wrong
+    // data may have been served. The diverged replica may have been ahead of this one.
+    const divergedRevisions = new Map(revisions);
     for (const [shard, store] of this.#stores()) {
       const { revision } = store;
-      store[Internal.hooks].recall = { index, revision, served: Math.max(revision, wrong.get(shard) ?? 0), atMs };
+      store[Internal.hooks].recall = {
+        index,
+        revision,
+        served: Math.max(revision, divergedRevisions.get(shard) ?? 0),
+        atMs,
+      };
     }
     this.#plain.releaseWatches();
     for (const { host } of this.hosted.values()) host.releaseWatches();
@@ -166,9 +177,11 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     if (changed?.state === "frozen") {
       this.#confirmations?.onFrozen(changed.store as KvStore);
     } else if (old?.store !== undefined) {
+      // The shard was dropped, replaced, activated or resumed. Any export of its earlier state is obsolete.
       this.#exports.delete(old.store);
       this.#confirmations?.delete(old.store);
     }
+
     for (const [shard, { host, epoch }] of this.hosted) {
       if (this.#group.serving(shard, epoch) === host.store) continue;
       // A frozen shard's leases must not expire here. Its watches ask again, and learn that it has moved.
@@ -177,6 +190,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       this.hosted.delete(shard);
       this.#retired.set(shard, host.streams);
     }
+
     for (const [shard, { epoch, state, store }] of slots) {
       if (state === "serving" && !this.hosted.has(shard)) {
         this.hosted.set(shard, { host: this.#newHost(shard, epoch, store as KvStore), epoch, reads: 0 });
@@ -190,8 +204,11 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const guard = shard === MAP_SHARD ? undefined : this.#options.guard;
     const hub = new StreamHub({ ...this.#options, store, guard, totals: streams.totals });
     const propose = (op: unknown): Promise<unknown> => context.propose([ShardKind.routed, shard, epoch, op] as never);
+    // A shard needs no ReadIndex, because its followers serve no reads.
     const host = new StoreHost(hub, { ...context, propose, readIndex: undefined });
-    // The writes of a live move, or those before a cancelled one, may have left deferred work.
+
+    // A store defers some work, such as garbage collection, until its host runs it. Writes from before this host
+    // existed may have left such work, so ask for it now. At epoch 1 the shard is new and has none.
     if (epoch > 1) store[Internal.hooks].onWork?.();
     return host;
   }
@@ -211,6 +228,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
       ? "this store is sharded, and this client cannot route its calls; use connect() of a release with shards"
       : `this group holds shards as "${enrollment?.member[ShardMemberAt.name]}"; connect to the cluster with the shard map instead` +
         (enrollment?.mapAddress ? ` (${enrollment.mapAddress})` : "");
+    // A denial is `[index, why, isVersion, code, hasMap]`. `isVersion` is false, because no upgrade would help.
     return list.flatMap((what, index): Denial[] => (isPlain(what) ? [[index, why, false, SHARDED, hasMap]] : []));
   }
 
@@ -221,6 +239,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   admit(ops: readonly AnyOp[]): Promise<unknown> | null {
     if (this.#isAwaitingShards && ops.some(isPlain)) return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS);
     let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
+    // Writes wait here only for TTLs that ran out while there was no leader. Without wall clocks, TTLs stand still
+    // during that time, so no shard has to wait.
     if (wait !== null || this.#plain.context.wallClocks === undefined) return wait;
     // Ask every shard's host, even after one has returned a promise, so that their waits run at the same time.
     for (const op of ops) {
@@ -262,12 +282,20 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return this.#plain.throttle(writes as (WriteOp | null)[]);
   }
 
+  /**
+   * Runs after the read barrier. Returns null if the queries can be answered now. If it returns a promise, the service
+   * waits for it and then handles the queries again from the start.
+   */
   prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {
     if (!this.#group.isSharded) {
       return this.#plain.prepare((queries.some(isShardCall) ? queries.filter(isPlain) : queries) as readonly Query[]);
     }
-    // A new leader may learn only from the read barrier that the group is sharded. The retry screens the queries again.
+
+    // A new leader may learn only from the read barrier that the group is sharded. A resolved promise makes the service
+    // retry at once, and `denyUnserved` then denies the plain queries.
     if (queries.some(isPlain)) return Promise.resolve();
+
+    // `workDone` is a running count of the process's work. After one slice of it, yield to the event loop and retry.
     const waits: Promise<unknown>[] = [];
     const maxWork = workDone() + SLICE_WORK;
     for (const query of queries as readonly ShardQuery[]) {
@@ -299,8 +327,9 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   answer(query: AnyQuery, caller: Caller | undefined, mayHold?: boolean): unknown {
-    // A client cannot move a watch stream to a shard, so the query for changes with which each watch begins must wait.
-    // The client repeats it, so nothing is left waiting here once the client has gone.
+    // Each watch begins with a query for changes. Delay that query while the group is about to become sharded, because
+    // a client cannot transfer an open watch stream from the plain store to a shard. `ASK_AGAIN` makes the client
+    // repeat the query, so nothing is left waiting here once the client has gone.
     if (this.#isAwaitingShards && query[0] === QueryKind.changes) {
       return this.#options.runtime.clock.sleep(AWAIT_SHARDS_MS).then(() => ASK_AGAIN);
     }
@@ -311,11 +340,17 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     }
     if (query[0] === ShardKind.report) return this.#report();
     if (query[0] === ShardKind.export) return this.#export(query);
+
+    // The query is routed. Check that its shard is served here, and that its key belongs to that shard.
     const hosted = this.#hostedAt(query);
     if (hosted === undefined) return this.#group.absenceOf(query[RoutedAt.shard]);
     const key = keyOf(query[RoutedAt.inner]);
     if (key !== undefined && !this.#group.isInShard(key, query[RoutedAt.shard])) return Outcome.misplaced;
+
+    // Count the reads of data, for the shard's report.
     if (key !== undefined || query[RoutedAt.inner][0] === QueryKind.list) hosted.reads++;
+
+    // A list whose prefix spans folders is part of a scan of all shards, so its page gets only a share of the bytes.
     const [, , , inner] = query;
     if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[ListQueryAt.prefix])) {
       return hosted.host.listPage(inner, SCAN_BYTES / (this.#group.enrollment?.count ?? 1));

@@ -19,7 +19,7 @@ import { emptySnapshot } from "./transfer.js";
 /** The identity of the new store, and the new addresses and the identity of every group in the backup. */
 export interface NewStore extends StoreIdentity {
   readonly groups: ReadonlyMap<string, ShardGroup>;
-  /** Returns the keys that a shard's store loses. */
+  /** Returns the keys to leave out of a restored store. A restore that skips missed jobs drops their progress keys. */
   readonly droppedFrom: (store: KvStore) => ReadonlySet<string>;
 }
 
@@ -38,6 +38,7 @@ export type SavedGroup = Pick<GroupStore, "enrollment" | "mapOf" | "slots">;
 export function outlineOf({ enrollment, mapOf, slots }: GroupStore): SavedGroup {
   const empty = new KvStore();
   const outlined = Array.from(slots, ([shard, { epoch, state, store }]) => {
+    // A slot without a store stays without one. Only the map's store keeps its data.
     return [shard, { epoch, state, ...(store && { store: shard === MAP_SHARD ? store : empty }) }] as const;
   });
   return { enrollment, mapOf, slots: new Map(outlined) };
@@ -66,8 +67,11 @@ export class SavedStore {
   /** The shards that exist, but whose current copy is in none of the groups. */
   readonly missing: number[] = [];
   readonly mapGroup: SavedGroup;
-  /** The configuration with the number `state.current`, if the map has it. */
-  readonly #reached: ShardConfig | undefined;
+  /**
+   * The last configuration that all shards had reached, if the map has it. `state.config`, the newest, may be a later
+   * one.
+   */
+  readonly #currentConfig: ShardConfig | undefined;
 
   /** Returns the store of the first group that holds a map with a configuration, or null if there is none. */
   static find(groups: readonly SavedGroup[]): SavedStore | null {
@@ -84,26 +88,32 @@ export class SavedStore {
     this.mapGroup = mapGroup;
     // A malformed map must fail here, and not while a restore writes.
     checkConfig(state.config);
-    const [reached] = mapGroup.slots.get(MAP_SHARD)?.store?.query(CONFIGS + state.current) ?? [];
-    this.#reached = reached === undefined ? undefined : checkConfig(JSON.parse(String(reached)));
+    const [storedCurrent] = mapGroup.slots.get(MAP_SHARD)?.store?.query(CONFIGS + state.current) ?? [];
+    this.#currentConfig = storedCurrent === undefined ? undefined : checkConfig(JSON.parse(String(storedCurrent)));
+
+    // Find the store's members.
     for (const group of groups) {
       const [id, name = ""] = group.enrollment?.member ?? [];
-      // A group that has left keeps its name, which another group may have taken since.
+      // A group that has left keeps its name, which another group may have taken since. Of two such groups, the one
+      // that serves more shards counts.
       const namesake = this.members.get(name);
       if (id === state.store.id && (namesake === undefined || servingIn(namesake) <= servingIn(group))) {
         this.members.set(name, group);
       }
     }
+
+    // Find each shard's newest copy. The shard is missing if that copy is older than `minEpoch`, the highest epoch that
+    // the backup proves to have existed. The proof is the map's placement, or a group that has dropped the shard.
     for (const { shard, owner, epoch } of state.placements) {
       let newest: Copy | undefined;
-      let needed = owner === null ? 0 : epoch;
+      let minEpoch = owner === null ? 0 : epoch;
       for (const [name, { slots }] of this.members) {
         const slot = slots.get(shard);
         // A group drops a shard only after the next epoch has been published.
-        if (slot?.state === "gone" && slot.epoch >= epoch) needed = Math.max(needed, slot.epoch + 1);
+        if (slot?.state === "gone" && slot.epoch >= epoch) minEpoch = Math.max(minEpoch, slot.epoch + 1);
         if (slot?.store !== undefined && slot.epoch > (newest?.epoch ?? 0)) newest = { owner: name, epoch: slot.epoch };
       }
-      if ((newest?.epoch ?? 0) < needed) {
+      if ((newest?.epoch ?? 0) < minEpoch) {
         this.missing.push(shard);
       } else if (newest !== undefined) {
         this.copies.set(shard, newest);
@@ -125,14 +135,17 @@ export class SavedStore {
 
   /**
    * Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its
-   * shards. `whole` has the group's data. `group` is the same group as `find` was given it, which may be its
-   * `outlineOf`.
+   * shards.
+   *
+   * `whole` supplies the group's data. `group` only says which group it is, and must be the very object that was passed
+   * to `find`. The two differ if the caller passed an outline there (`outlineOf`), and has now loaded the data.
    */
   snapshotOf(whole: GroupStore, next: NewStore, group: SavedGroup = whole): Iterable<Uint8Array> {
     const { id, floor, address } = next;
     const plain = rebasedSnapshot(whole, floor, next.droppedFrom(whole));
     const name = this.nameOf(group);
     if (name === undefined && group !== this.mapGroup) return plain;
+
     const slots = new Map<number, SavedSlot>();
     if (group === this.mapGroup) slots.set(MAP_SHARD, { epoch: MAP_EPOCH, state: "serving", store: this.#map(next) });
     if (name === undefined) return groupSnapshot(plain, null, slots);
@@ -154,24 +167,31 @@ export class SavedStore {
    * Builds the new map. It has no pause, problems or leftovers, and of the configurations only the current and the
    * newest.
    */
-  #map({ id, floor, address, groups: identified }: NewStore): KvStore {
+  #map({ id, floor, address, groups: groupsWithIdentity }: NewStore): KvStore {
     const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
     const map = new KvStore();
     void map.restore(emptySnapshot(floor));
     const context = { rules: SINCE.shards, limits: MAP_LIMITS };
     const put = (key: string, value: unknown): unknown => map.apply([OpKind.put, key, JSON.stringify(value)], context);
+
+    // Keep the keys that are not the map's own state or configurations, which are rewritten below. Skip keys with a
+    // lease, because the new map has no leases.
     for (const { key, value, lease } of old.entries()) {
       if (!key.startsWith(STATE) && !key.startsWith(CONFIGS) && !lease) map.apply([OpKind.put, key, value], context);
     }
-    for (const [name, { clusterIdentity }] of identified) if (clusterIdentity) put(IDENTITIES + name, clusterIdentity);
-    const groups = new Map(Array.from(identified, ([name, group]) => [name, withoutIdentity(group)]));
+
+    for (const [name, { clusterIdentity }] of groupsWithIdentity)
+      if (clusterIdentity) put(IDENTITIES + name, clusterIdentity);
+    const groups = new Map(Array.from(groupsWithIdentity, ([name, group]) => [name, withoutIdentity(group)]));
     const relocated = (config: ShardConfig): ShardConfig => ({
       number: config.number,
       shards: config.shards.map((name) => (name !== null && groups.has(name) ? name : null)),
       groups: config.groups.flatMap(({ name }) => groups.get(name) ?? []),
     });
+
     const { config, current, placements } = this.state;
-    if (this.#reached !== undefined) put(CONFIGS + current, relocated(this.#reached));
+    if (this.#currentConfig !== undefined) put(CONFIGS + current, relocated(this.#currentConfig));
+
     // A group that was joining, and is not in the backup, has no new address. So it leaves.
     const absent = config.groups.map(({ name }) => name).filter((name) => !groups.has(name));
     const newest = relocated(absent.length === 0 ? config : leaveGroups(config, absent));
@@ -179,6 +199,7 @@ export class SavedStore {
     put(CONFIG_KEY, newest);
     put(CURRENT_KEY, current);
     put(STORE_KEY, { id, floor, address });
+
     for (const { shard } of placements) {
       const copy = this.copies.get(shard);
       put(PLACEMENTS + shard, { owner: copy === undefined ? null : groups.get(copy.owner), epoch: floor, to: null });

@@ -32,8 +32,8 @@ export class ShardServer extends KVServerBase {
   /** @internal This server's replica of the group. */
   readonly group: GroupStore;
   readonly #options: ShardServerOptions;
-  readonly #host: ShardHost;
-  /** The size of the shards that were installed or dropped since the last snapshot that they have caused. */
+  readonly #shardHost: ShardHost;
+  /** The size of the shards that were installed or dropped since `#snapshotSoon` last took a snapshot. */
   #movedBytes = 0;
   #snapshotTimer: TimerHandle | undefined;
   /**
@@ -49,26 +49,34 @@ export class ShardServer extends KVServerBase {
   /** @internal Use `startShardServer`. */
   constructor({ shardOf, ...options }: ShardServerOptions) {
     const group = new GroupStore(savedHistoryOf(options), maxReplyBytesOf(options), shardOf);
-    const isCurrent = (): boolean => this.hasCaughtUpAsLeader;
+    // A guard authorizes calls. `options.guard` is the user's, and `plain` is its form for the unsharded store.
+    // `withShards` extends it to routed calls. Checks of a lease's owner need the leader to have applied all entries
+    // of earlier leaders.
+    const hasCaughtUp = (): boolean => this.hasCaughtUpAsLeader;
     super(options, group, {
       isCommand: isShardCommand,
       isQuery: isShardQuery,
-      guard: (plain) => (options.guard === undefined ? plain : withShards(plain, options.guard, group, isCurrent)),
+      guard: (plain) => (options.guard === undefined ? plain : withShards(plain, options.guard, group, hasCaughtUp)),
     });
+
     this.group = group;
     this.#options = options;
-    this.#host = new ShardHost(this.host, group, options, () => this.#report());
+
+    // A host handles requests outside the state machine. `this.host` is the base class's, for the unsharded store. The
+    // shard host wraps it, and takes its place as the service's handler.
+    this.#shardHost = new ShardHost(this.host, group, options, () => this.#report());
     // The base class declares only plain commands, queries and results.
-    this[HANDLERS].host = this.#host as never;
-    this.#host.diskRoom = () => this.diskRoom?.() ?? Infinity;
+    this[HANDLERS].host = this.#shardHost as never;
+    this.#shardHost.diskRoom = () => this.diskRoom?.() ?? Infinity;
+
     group.onSlots = (changed, old) => this.#onSlots(changed, old);
     this.#onSlots();
-    this.raft.onStateChange(() => this.#host.onStateChange());
+    this.raft.onStateChange(() => this.#shardHost.onStateChange());
   }
 
   /** @internal */
   get diskClaims(): DiskClaims {
-    return this.#host.diskClaims;
+    return this.#shardHost.diskClaims;
   }
 
   /** Returns the shards that this server's replica has or had, by number. A follower's may be out of date. */
@@ -82,7 +90,7 @@ export class ShardServer extends KVServerBase {
       bytes: store?.bytes ?? arrival?.received ?? 0,
       ...(store !== undefined && { heapBytes: store.heapBytes, historyBytes: store.historyBytes }),
       revision: store?.revision ?? 0,
-      reads: this.#host.hosted.get(shard)?.reads ?? 0,
+      reads: this.#shardHost.hosted.get(shard)?.reads ?? 0,
       attempt: arrival?.attempt ?? 0,
     }));
   }
@@ -90,7 +98,7 @@ export class ShardServer extends KVServerBase {
   /** In a group with shards, the figures are sums over them. */
   override status(): KVServerStatus {
     const status = { uncountedBytes: 0, expiryLagMs: 0, ...super.status() };
-    for (const { host } of this.#host.hosted.values()) {
+    for (const { host } of this.#shardHost.hosted.values()) {
       status.expiryLagMs = Math.max(status.expiryLagMs, host.expiryLagMs);
     }
     for (const [shard, { store }] of this.group.slots) {
@@ -112,28 +120,28 @@ export class ShardServer extends KVServerBase {
    * Watches wait too.
    */
   awaitShards(): void {
-    this.#host.awaitsShards = true;
+    this.#shardHost.awaitsShards = true;
   }
 
   /** @internal See `ShardHost.servePeers`. */
   servePeers(peers: Peers): Service {
-    return this.#host.servePeers(this, peers);
+    return this.#shardHost.servePeers(this, peers);
   }
 
   override releaseWatches(): void {
     super.releaseWatches();
-    for (const { host } of this.#host.hosted.values()) host.releaseWatches();
+    for (const { host } of this.#shardHost.hosted.values()) host.releaseWatches();
   }
 
   override kill(): void {
     super.kill();
     this.group.onSlots = undefined;
-    this.#host.stop();
+    this.#shardHost.stop();
     if (this.#snapshotTimer !== undefined) this.#options.runtime.clock.clearTimeout(this.#snapshotTimer);
   }
 
   #onSlots(changed?: Slot, old?: Slot): void {
-    this.#host.onSlots(changed, old);
+    this.#shardHost.onSlots(changed, old);
     // A drop or an install may be worth a snapshot. An install at epoch 1 is not, because a new shard is empty.
     if (changed?.state === "gone") {
       this.#snapshotSoon(old?.store?.bytes ?? old?.arrival?.received ?? 0);
@@ -165,15 +173,17 @@ export class ShardServer extends KVServerBase {
   #report(): GroupReport {
     const { enrollment, mapOf, hasPlainData, usage } = this.group;
     usage.refresh();
-    // The log learns this leader's limits only with the next write, which a group that waits for a shard may never get.
+
+    // Report the size limits that this leader is configured with, rather than those in the replicated state. A leader
+    // logs its limits only with its next write, which a group that waits for a shard may never get.
     const { limits } = this[HANDLERS].proposer;
     const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
-    const freeDiskBytes = this.#host.diskRoom();
+    const freeDiskBytes = this.#shardHost.diskRoom();
     return {
       member: enrollment?.member ?? null,
       mapOf,
       hasPlainData,
-      partBytes: this.#host.partBytes,
+      partBytes: this.#shardHost.partBytes,
       clusterVersion: this.versions.cluster,
       shards: this.shards().map((report) => {
         const store = this.group.slots.get(report.shard)?.store;
@@ -199,6 +209,8 @@ export function startShardServer(options: ShardServerOptions): ShardServer {
   checkOptions("startShardServer", options, [...KV_SERVER_OPTIONS, "shardOf"]);
   // Every release with this function supports shards, so the group need not wait until all its servers have confirmed
   // that version. A later version needs their confirmation, because one of them may run an older release.
+  // So the server claims to have reached the version with shards, unless `maxClusterVersion` is lower. `isNew` lets an
+  // empty group choose its first version with the answers of a majority.
   const reached = Math.min(options.maxClusterVersion ?? SINCE.shards, SINCE.shards);
   return new ShardServer({ clusterView: { isNew: () => true, reachedVersion: () => reached }, ...options });
 }

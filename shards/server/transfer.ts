@@ -5,7 +5,7 @@
 // whatever the size of a value. A running CRC-32 is computed as each chunk is encoded, and every part carries it to the
 // target's log.
 //
-// Writers that outrun the copy are delayed by up to 0.5 s a request.
+// So that a live copy catches up, exports.ts delays writers that outrun it, by up to 0.5 s a request.
 
 import {
   concatBytes,
@@ -70,11 +70,16 @@ export class Export {
   /** Appends a write that has just been applied to `store`. */
   add(store: KvStore, op: WriteOp, { rules, limits: { historyBytes = 0 } }: WriteContext): void {
     const { length } = encodeIntoSharedBuffer(op);
+
+    // The write joins the last batch, unless that batch is full or has another context. A batch's tuple is `Changes`.
     let last = this.#unencoded.length === 0 ? undefined : this.#unencoded.at(this.#unencoded.length - 1);
     const [, , lastRules, lastHistoryBytes] = last?.changes ?? [];
     if (last === undefined || last.bytes >= CHANGES_BYTES || lastRules !== rules || lastHistoryBytes !== historyBytes) {
+      // The two zeros stand for the revision and the number of keys, which are set below.
       this.#unencoded.push((last = { changes: [0, 0, rules, historyBytes, []], bytes: 0 }));
     }
+
+    // Add the write, and record the store's revision and size after it, against which the target checks its replay.
     const [, , , , ops] = last.changes;
     ops.push(op);
     last.changes = [store.revision, store.size, rules, historyBytes, ops];
@@ -92,11 +97,14 @@ export class Export {
     const end = Math.min(offset + maxBytes, this.#length);
     const first = this.#pieces.findLastIndex((piece) => piece.offset <= offset);
     const last = this.#pieces.findLastIndex((piece) => piece.offset < end);
+
     const slices: Uint8Array[] = [];
     for (const { bytes, before, after, offset: at } of this.#pieces.slice(first, last + 1)) {
+      // Verify a piece only in the part in which it ends, so that a piece that spans many parts is hashed once.
       if (at + bytes.length <= end && extendChecksum(before, bytes) !== after) return Outcome.damaged;
       slices.push(bytes.subarray(Math.max(0, offset - at), end - at));
     }
+
     this.readBytes = Math.max(this.readBytes, end);
     const checksums = [this.#checksumAt(offset), this.#checksumAt(end)] as const;
     return [this.id, concatBytes(slices), isFrozen && end === this.#length, checksums];
@@ -120,9 +128,11 @@ export class Export {
       this.#append(next.value);
       return true;
     }
+
     this.#snapshot = null;
     const batch = this.#unencoded.shift();
     if (batch === undefined) return false;
+    // An empty chunk separates the snapshot from the first chunk of writes.
     if (!this.#hasChanges) this.#append(new Uint8Array(0));
     this.#hasChanges = true;
     this.#append(encodeIntoSharedBuffer(batch.changes));
@@ -151,11 +161,12 @@ export class Arrival {
   received = 0;
   #checksum = 0;
   readonly #restored = new RestoredState();
-  /** Replays the changes on `#restored`, once the snapshot is complete. */
-  #replica: KvStore | undefined;
+  /** A temporary store that applies the later writes to `#restored`. It exists once the snapshot is complete. */
+  #replayStore: KvStore | undefined;
   readonly #unread = new Queue<Uint8Array>();
-  /** The bytes of the first unread part that have been read, and the unread bytes of all parts. */
+  /** How many bytes of the first part in `#unread` have been read. */
   #skipped = 0;
+  /** The total of the bytes in `#unread` that have yet to be read. */
   #unreadBytes = 0;
   /** The length of the next chunk, or -1 if that length comes next. */
   #chunkBytes = -1;
@@ -173,12 +184,14 @@ export class Arrival {
   *addInSteps(bytes: Uint8Array, checksum?: number): Steps {
     this.#checksum = extendChecksum(this.#checksum, bytes);
     if (checksum !== undefined && checksum !== this.#checksum) throw new InvariantError("the part fails its checksum");
+
     // Copy the bytes: they are a view of a larger buffer, which they would otherwise keep alive.
     const part = new Uint8Array(bytes);
     this.parts.push(part);
     this.#unread.push(part);
     this.received += part.length;
     this.#unreadBytes += part.length;
+
     while (this.#unreadBytes >= (this.#chunkBytes < 0 ? LENGTH_BYTES : this.#chunkBytes)) {
       if (this.#chunkBytes < 0) {
         this.#chunkBytes = this.#take(LENGTH_BYTES).reduce((sum, byte) => sum * 256 + byte, 0);
@@ -193,7 +206,7 @@ export class Arrival {
   *finish(): Steps<RestoredState | null> {
     const restored = this.#restored;
     if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || !supports(restored.clusterVersion, "shards")) return null;
-    if (this.#replica === undefined) yield* this.#finishSnapshot();
+    if (this.#replayStore === undefined) yield* this.#finishSnapshot();
     // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each
     // lease that a client renews gets its whole TTL again, and the other leases keep their remaining time.
     restored.keyspace.leases.term = 0;
@@ -201,27 +214,30 @@ export class Arrival {
   }
 
   *#finishSnapshot(): Steps {
+    // Each call of `finish` does one step of the clean-up, and returns true while more remains.
     while (this.#restored.finish()) if (mustPause()) yield;
   }
 
   *#addChunk(chunk: Uint8Array): Steps {
     if (mustPause()) yield;
     const restored = this.#restored;
-    if (this.#replica !== undefined) return yield* this.#replay(this.#replica, decode(chunk) as Changes);
+    if (this.#replayStore !== undefined) return yield* this.#replay(this.#replayStore, decode(chunk) as Changes);
     if (chunk.length > 0) return restored.add(chunk);
+
+    // An empty chunk ends the snapshot. All later chunks hold writes.
     yield* this.#finishSnapshot();
-    this.#replica = new KvStore();
-    this.#replica[Internal.adopt](restored);
+    this.#replayStore = new KvStore();
+    this.#replayStore[Internal.adopt](restored);
   }
 
-  *#replay(replica: KvStore, [revision, keys, rules, historyBytes, ops]: Changes): Steps {
+  *#replay(store: KvStore, [revision, keys, rules, historyBytes, ops]: Changes): Steps {
     // The owner has accepted these writes, so no limit may refuse them here.
     const context = { rules, limits: { ...NO_LIMITS, historyBytes } };
     for (const op of ops) {
       if (mustPause()) yield;
-      yield* replica[Internal.applyInSteps](op, context);
+      yield* store[Internal.applyInSteps](op, context);
     }
-    if (replica.revision !== revision || replica.size !== keys) {
+    if (store.revision !== revision || store.size !== keys) {
       throw new InvariantError("the changes do not lead to the owner's state");
     }
     this.#restored.revision = revision;
