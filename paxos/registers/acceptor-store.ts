@@ -158,8 +158,9 @@ export class AcceptorStore {
     const acceptor = this.#find(register);
     const { state } = acceptor;
     const lastBallot = acceptor.accept(ballot, value, author);
-    if (acceptor.state !== state)
+    if (acceptor.state !== state) {
       this.#installAndJournal(register, acceptor, { kind: "vote", ...register, ballot, value, author });
+    }
     return { lastBallot };
   }
 

@@ -341,8 +341,9 @@ export class Router implements CallRouter {
     const { queue } = relay;
 
     // Remove the relay from whichever of the two sets has it. Both are usually empty.
-    if (this.#awaitingMap.size + this.#waiting.size > 0 && !this.#awaitingMap.delete(relay))
+    if (this.#awaitingMap.size + this.#waiting.size > 0 && !this.#awaitingMap.delete(relay)) {
       this.#waiting.delete(relay);
+    }
     if (queue === undefined || !queue.relays.delete(relay)) return;
     if (queue.relays.size > 0) return this.#flush(queue);
     this.#waiting.delete(queue);

@@ -239,8 +239,9 @@ export class Move {
       // target during a copy of several parts. Check again if the target reports any limit on disk, bytes or keys.
       if (copy.offset > partBytes && (target.freeDiskBytes ?? target.freeBytes ?? target.freeKeys) !== null) {
         const shardReport = this.#findServing(await this.#report(owner));
-        if (shardReport !== null)
+        if (shardReport !== null) {
           this.#reserve(shardReport, await this.#askTargetOrCancel((limits) => groups.report(this.#to, limits)));
+        }
         result = await copy.catchUp();
       }
       if (result === "caughtUp" && !(await this.#freeze())) return null;

@@ -180,8 +180,9 @@ export class SavedStore {
       if (!key.startsWith(STATE) && !key.startsWith(CONFIGS) && !lease) map.apply([OpKind.put, key, value], context);
     }
 
-    for (const [name, { clusterIdentity }] of groupsWithIdentity)
+    for (const [name, { clusterIdentity }] of groupsWithIdentity) {
       if (clusterIdentity) put(IDENTITIES + name, clusterIdentity);
+    }
     const groups = new Map(Array.from(groupsWithIdentity, ([name, group]) => [name, withoutIdentity(group)]));
     const relocated = (config: ShardConfig): ShardConfig => ({
       number: config.number,
