@@ -1,10 +1,15 @@
 // Authentication on the etcd port, with the policy of the native handshake (transport/auth/auth-policy.ts).
 //
-// With TLS, every caller needs a certificate. Without a secret, that certificate identifies it. With a secret, the
-// caller must also log in, and gets a token for its calls: as "root" with the node secret, under its own name with a
-// user's secret, or as "default" with the client secret, in which case a certificate that names a user takes
-// precedence. The settings can make a certificate or a login enough on its own (see `AuthHost`). A token then takes
-// precedence over the certificate.
+// With TLS, every caller needs a certificate. If the cluster has no secret, the certificate identifies the caller.
+// Otherwise the caller must also log in, and gets a token for its calls (auth-tokens.ts):
+//
+//   name       password            the caller becomes
+//   "root"     the node secret     the cluster's owner, who has every right
+//   its own    a user's secret     that user
+//   "default"  the client secret   the user that its certificate names, or else the default user
+//
+// The settings can make a certificate or a login enough on its own (see `AuthHost`). If a caller then shows both, its
+// token takes precedence over its certificate.
 //
 // The node's replica of the users may be stale until it is *confirmed* (confirmation.ts). Meanwhile the node accepts a
 // caller whom the last confirmed users allow, and waits before it refuses a caller.
@@ -35,7 +40,9 @@ const ROOT_USER = "root";
  */
 const VERIFY_INTERVAL_MS = 10;
 const MAX_WAITING_LOGINS = 256;
-const USER_KINDS = new Set<string | undefined>([TokenKind.clientSecret, TokenKind.userSecret, TokenKind.signed]);
+
+/** The kinds of token that stand for a user, and not for the owner. A token's first letter is its kind. */
+const USER_TOKEN_KINDS = new Set<string | undefined>([TokenKind.clientSecret, TokenKind.userSecret, TokenKind.signed]);
 
 /** The owner holds the node secret, or in a cluster without a secret a node's certificate. It has every right. */
 const OWNER: Login = { user: null };
@@ -43,7 +50,7 @@ const OWNER: Login = { user: null };
 type UserSecret = NonNullable<ReturnType<typeof parseUserSecret>>;
 
 /** One of the secrets that the nodes accept, with what derives from it. */
-interface Accepted {
+interface AcceptedSecret {
   readonly secret: Secret;
   readonly passwords: Passwords;
   readonly tokens: Tokens;
@@ -96,8 +103,11 @@ export function authService(replica: Replica, host: AuthHost): AuthService & { c
       checkCertificate(credentials, "call the etcd port");
       const rightsOf = (login: Login): Rights => new CallerRights(rightsHost, login, credentials);
       if (authenticator === null) return rightsOf(OWNER);
+
       const login = authenticator.identify(credentials);
       if (login !== undefined) return rightsOf(login);
+
+      // The verdict must wait until the users are confirmed, so return a function that waits (`PendingRights`).
       return (signal) => authenticator.identifyLater(credentials, signal).then(rightsOf);
     },
     close: () => authenticator?.confirmation.close(),
@@ -109,7 +119,7 @@ class Authenticator {
   readonly #host: AuthHost;
   readonly #users: AuthUsers;
   readonly #replica: Replica;
-  readonly #bySecrets = new WeakMap<readonly Secret[], readonly Accepted[]>();
+  readonly #acceptedSecretsCache = new WeakMap<readonly Secret[], readonly AcceptedSecret[]>();
   readonly #userPasswords = new UserPasswords();
   readonly #signed: SignedTokens;
   /** Parsing a certificate's names is too slow for every call. */
@@ -140,19 +150,23 @@ class Authenticator {
       if (this.#host.isCertificateEnough) this.#refuse(credentials, NO_CREDENTIALS, "userEmpty");
       throw etcdError("userEmpty");
     }
+
     const login = this.#loginOf(credentials);
     const isRefused = login instanceof Refusal;
-    const restsOnUsers = isRefused ? isByCertificate || USER_KINDS.has(token[0]) : login.user !== null;
-    return restsOnUsers && !this.confirmation.isFinal(!isRefused) ? undefined : this.#accept(credentials, login);
+    // Newer users could change the verdict if a user was accepted, or if a certificate or a user's token was refused.
+    const dependsOnUsers = isRefused ? isByCertificate || USER_TOKEN_KINDS.has(token[0]) : login.user !== null;
+    const mustWait = dependsOnUsers && !this.confirmation.isFinal(/* isAllowed */ !isRefused);
+    return mustWait ? undefined : this.#admitOrRefuse(credentials, login);
   }
 
-  /** @throws EtcdError */
+  /** Identifies a caller for which `identify` has returned undefined. @throws EtcdError */
   async identifyLater(credentials: Credentials, signal: AbortSignal): Promise<Login> {
     await this.confirmation.awaitFinal(signal);
-    return this.#accept(credentials, this.#loginOf(credentials));
+    return this.#admitOrRefuse(credentials, this.#loginOf(credentials));
   }
 
-  #accept(credentials: Credentials, login: Login | Refusal): Login {
+  /** Acts on a verdict: throws a refusal's error, or returns the login. It logs a certificate's first call. */
+  #admitOrRefuse(credentials: Credentials, login: Login | Refusal): Login {
     const { certificate, address } = credentials;
     const isByCertificate = this.#isByCertificate(credentials);
     if (login instanceof Refusal) {
@@ -177,22 +191,27 @@ class Authenticator {
     return keyring.secret === undefined || (isCertificateEnough && token === "" && certificate !== undefined);
   }
 
+  /** Checks a call's certificate or token against the users that the node has now. */
   #loginOf(credentials: Credentials): Login | Refusal {
     const { token = "", certificate } = credentials;
     if (this.#isByCertificate(credentials)) {
       return certificate !== undefined && this.#parse(certificate).isNode ? OWNER : this.#clientOf(certificate);
     }
+
+    // The token's kind says with which secret the caller has logged in.
     const kind = token[0];
     if (kind === TokenKind.nodeSecret) {
-      const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.ofOwner));
+      const accepted = this.#acceptedSecrets.find(({ tokens }) => isToken(token, tokens.ofOwner));
       return accepted ? { user: null, secret: accepted.secret } : new Refusal("the token is not of the nodes' secret");
     }
     if (kind === TokenKind.clientSecret) {
       const client = this.#clientOf(certificate);
       if (client instanceof Refusal) return client;
-      const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.of(kind, client.user)));
+      const accepted = this.#acceptedSecrets.find(({ tokens }) => isToken(token, tokens.of(kind, client.user)));
       return accepted ? { ...client, secret: accepted.secret } : outdatedToken(client.user);
     }
+
+    // A login with a user's secret gives one of two kinds: a token that the user has signed, or an HMAC token.
     if (kind !== TokenKind.userSecret && kind !== TokenKind.signed) return new Refusal("the token is malformed");
     const user = this.#users.find(nameInToken(token));
     if (user === undefined) return this.#noSuchUser(nameInToken(token));
@@ -200,7 +219,9 @@ class Authenticator {
       const verifier = this.#verifiersOf(user).find((each) => this.#signed.isValid(token, user, each));
       return verifier ? { user, verifier } : outdatedToken(user);
     }
-    const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.of(kind, user)));
+
+    // Only the HMAC token is left (`TokenKind.userSecret`).
+    const accepted = this.#acceptedSecrets.find(({ tokens }) => isToken(token, tokens.of(kind, user)));
     return accepted ? { user, secret: accepted.secret } : outdatedToken(user);
   }
 
@@ -221,13 +242,18 @@ class Authenticator {
 
   async #grantFor({ name, password }: AuthenticateRequest, call: Call): Promise<Grant | Refusal> {
     const { certificate, address } = call.credentials;
-    const ofOwner = name === ROOT_USER && this.#accepted.find(({ passwords }) => passwords.isNodeSecret(password));
-    if (ofOwner) return { user: null, token: ofOwner.tokens.ofOwner };
-    const ofClients = this.#accepted.find(({ passwords }) => passwords.isClientSecret(password));
-    if (ofClients !== undefined) return this.#decide(call, () => this.#grantForClient(name, ofClients, certificate));
+    const asNodeSecret =
+      name === ROOT_USER && this.#acceptedSecrets.find(({ passwords }) => passwords.isNodeSecret(password));
+    if (asNodeSecret) return { user: null, token: asNodeSecret.tokens.ofOwner };
+
+    const asClientSecret = this.#acceptedSecrets.find(({ passwords }) => passwords.isClientSecret(password));
+    if (asClientSecret !== undefined)
+      return this.#tryLogin(call, () => this.#grantForClient(name, asClientSecret, certificate));
+
     // `etcdctl --user SECRET` splits a user's secret at its first colon, into the name and the rest.
     const secret = parseUserSecret(password.trim()) ?? parseUserSecret(`${name}:${password.trim()}`);
-    if (secret?.name === name) return this.#decide(call, () => this.#grantForUser(secret, address));
+    if (secret?.name === name) return this.#tryLogin(call, () => this.#grantForUser(secret, address));
+
     const wrong = name === ROOT_USER ? "is not the nodes' secret" : "is neither a user's nor the clients' secret";
     return new Refusal(
       `the password ${secret ? "is the secret of another user" : wrong}`,
@@ -236,7 +262,7 @@ class Authenticator {
   }
 
   /** Tries a login against the node's present users. If they are unconfirmed and refuse it, waits and tries again. */
-  async #decide(call: Call, attempt: () => Grant | Refusal | Promise<Grant | Refusal>): Promise<Grant | Refusal> {
+  async #tryLogin(call: Call, attempt: () => Grant | Refusal | Promise<Grant | Refusal>): Promise<Grant | Refusal> {
     const { confirmation } = this;
     const wasConfirmed = confirmation.isConfirmed();
     // The revision is -1 until the node has confirmed its users for the first time.
@@ -248,7 +274,7 @@ class Authenticator {
     return attempt();
   }
 
-  #grantForClient(name: string, { tokens }: Accepted, certificate: X509Certificate | undefined): Grant | Refusal {
+  #grantForClient(name: string, { tokens }: AcceptedSecret, certificate: X509Certificate | undefined): Grant | Refusal {
     const client = this.#clientOf(certificate);
     if (client instanceof Refusal) return client;
     const { user } = client;
@@ -263,19 +289,25 @@ class Authenticator {
     if (!this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes)) {
       return new Refusal("the password is a secret of another cluster", this.#users.find(name)?.name);
     }
+
+    // A secret that has been verified before is cached. Any other secret must wait for its turn.
     const passwords = this.#userPasswords;
     if (passwords.findVerified(secret, this.#verifiersOf(this.#users.find(name))) === undefined) {
-      await this.#pace(address);
+      await this.#awaitTurnToVerify(address);
     }
+
+    // Look up the user and the cache again, because both may have changed during the wait.
     const user = this.#users.find(name);
     const verifiers = this.#verifiersOf(user);
     const verifier = passwords.findVerified(secret, verifiers) ?? passwords.verify(secret, verifiers);
     if (user === undefined) return this.#noSuchUser(name);
     if (verifier === undefined) return new Refusal("the password is not the user's present secret", name);
-    // Nodes of an older cluster version may be unable to check a token that the user has signed, and get an HMAC token.
+
+    // Nodes of an older cluster version may be unable to check a signed token, so the user then gets an HMAC token.
+    // But an HMAC token stands for the user's current secret, so a login with its previous secret is always signed.
     const maySign = supports(this.#replica.server.versions.cluster, "userDetails") || verifier !== user.verifier;
     if (maySign) return { user, token: this.#signed.issue(user, verifier, secret.seed) };
-    return { user, token: (this.#accepted[0] as Accepted).tokens.of(TokenKind.userSecret, user) };
+    return { user, token: (this.#acceptedSecrets[0] as AcceptedSecret).tokens.of(TokenKind.userSecret, user) };
   }
 
   /** A null user is the owner. */
@@ -284,9 +316,9 @@ class Authenticator {
   }
 
   /** The secrets that the nodes accept, the current one first. */
-  get #accepted(): readonly Accepted[] {
+  get #acceptedSecrets(): readonly AcceptedSecret[] {
     const { keyring, clusterId } = this.#host;
-    return getOrMake(this.#bySecrets, keyring.secrets, () =>
+    return getOrMake(this.#acceptedSecretsCache, keyring.secrets, () =>
       keyring.secrets.map((secret) => ({
         secret,
         passwords: new Passwords(secret),
@@ -314,7 +346,7 @@ class Authenticator {
   }
 
   /** Waits until one interval after the previous verification. @throws EtcdError if too many logins are waiting. */
-  async #pace(address: string): Promise<void> {
+  async #awaitTurnToVerify(address: string): Promise<void> {
     if (!this.#waiting.tryTake(address, 1)) throw etcdError("tooManyRequests");
     await this.#turn.take(address, 1);
     this.#waiting.change(address, -1);

@@ -39,7 +39,7 @@ const PROBE_DEADLINE = { timeoutMs: 1000 };
 const POLL_MS = 10;
 /** MoveLeader gives up this long before the client's deadline, so that the client learns the reason. */
 const REPLY_MS = 500;
-/** A small store counts as full if less than this fraction of it is free. */
+/** The store counts as full if its free space is below both this fraction of its limit and the largest request. */
 const FREE_FRACTION = 0.1;
 /** One page. etcd's database is never empty, and `etcdctl endpoint status` divides by its size from version 3.6 on. */
 const MIN_DB_BYTES = 4096;
@@ -53,6 +53,7 @@ export function memberIdOf(node: number): number {
 
 /** Derives etcd's cluster id, a positive safe integer, from the text that identifies a store. */
 export function clusterIdOf(identity: string): number {
+  // One 32-bit hash gives the low bits, and a second one, seeded with the first, 20 high bits. Adding 1 rules out 0.
   const low = hashString(identity);
   return (hashString(identity, low) >>> 12) * 2 ** 32 + low + 1;
 }
@@ -61,7 +62,9 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
   const { server } = replica;
   const { clock } = replica.runtime;
   const memberId = memberIdOf(host.id);
-  /** The health check in flight. Concurrent checks share it, because they need no authentication. */
+  /**
+   * The health check in flight. Anyone may ask for a check without authentication, so concurrent requests share one.
+   */
   let checking: Promise<boolean> | undefined;
 
   /**
@@ -80,7 +83,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
    * Returns the reasons why this node cannot serve calls. It waits for the replica to catch up, which also raises an
    * empty store to revision 1, where etcd begins.
    */
-  const troubles = async (): Promise<string[]> => {
+  const catchUpAndListErrors = async (): Promise<string[]> => {
     if (replica.leader === null) return [etcdError("noLeader").message];
     try {
       await withDeadline(clock, "catching up", PROBE_DEADLINE, replica.catchUp());
@@ -92,7 +95,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
   };
 
   const status = async (): Promise<StatusResponse> => {
-    const errors = await troubles();
+    const errors = await catchUpAndListErrors();
     if (isFull()) errors.push(`memberID:${memberId} alarm:NOSPACE `);
     const store = server.status();
     const { bytes, historyBytes, lastApplied } = store;
@@ -167,10 +170,16 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       if (action !== AlarmAction.get && action !== AlarmAction.deactivate) {
         throw new EtcdError(Status.invalidArgument, `kvraft: unknown alarm action ${action}; use GET or DEACTIVATE`);
       }
-      const isAsked = action === AlarmAction.get && (alarm === AlarmType.none || alarm === AlarmType.noSpace);
-      // The alarm follows the store's size, so it must reflect the writes that this node has answered.
-      await troubles();
-      return { header: replica.header(), alarms: isAsked && isFull() ? [{ memberId, alarm: AlarmType.noSpace }] : [] };
+
+      // DEACTIVATE succeeds but does nothing, and lists no alarm: NOSPACE clears by itself when space is freed.
+      const listsNoSpace = action === AlarmAction.get && (alarm === AlarmType.none || alarm === AlarmType.noSpace);
+      // The alarm follows the store's size, so catch up with the writes that this node has answered. If that fails,
+      // the reply uses the state that the replica has.
+      await catchUpAndListErrors();
+      return {
+        header: replica.header(),
+        alarms: listsNoSpace && isFull() ? [{ memberId, alarm: AlarmType.noSpace }] : [],
+      };
     },
     // The store has no fragments. A snapshot compacts the log, which is what frees disk space here.
     defragment: async (_request, { rights }) => {

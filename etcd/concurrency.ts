@@ -4,7 +4,9 @@
 // `NAME/` holds the lock, and every other contender waits until its predecessor is deleted. The locks of the Clerk
 // (kvraft's own client) are queues under `locks/` in the same order, so Clerks and etcd's clients exclude each other.
 // Unlike the Clerk, etcd counts every key under the prefix as a contender, including those of nested locks.
-// `untilConfirmed` waits until the node knows that its copy of the users is current (confirmation.ts).
+//
+// These calls can last long, and a user's rights may change meanwhile. So before a call reads again, it waits until the
+// node knows that its copy of the users is current (`untilConfirmed`).
 
 import { onAbort } from "../runtime/index.js";
 import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
@@ -25,11 +27,27 @@ const DEFAULT_TTL = 60;
 /** The removal of a cancelled contender's key is tried this often. Each attempt waits up to 7 s for a leader. */
 const CLEANUP_ATTEMPTS = 10;
 
-const NO_KEY = { key: "", rangeEnd: "", prevKv: false } as const;
-const RANGE: M.RangeRequest = { ...LOCAL_RANGE, limit: 1, sortOrder: SortOrder.ascend, sortTarget: SortTarget.created };
+// Templates of requests, into which each use spreads its own fields.
+
+/** The fields that a delete and a watch have in common. */
+const KEY_DEFAULTS = { key: "", rangeEnd: "", prevKv: false } as const;
+/** Reads the one key of a range that was created first. */
+const OLDEST_KEY: M.RangeRequest = {
+  ...LOCAL_RANGE,
+  limit: 1,
+  sortOrder: SortOrder.ascend,
+  sortTarget: SortTarget.created,
+};
 const PUT: M.PutRequest = { key: "", value: "", lease: 0, prevKv: false, ignoreValue: false, ignoreLease: false };
 const NO_OP: M.RequestOp = { requestRange: null, requestPut: null, requestDeleteRange: null, requestTxn: null };
-const WATCH = { ...NO_KEY, startRevision: 0, progressNotify: false, filters: [], watchId: 0, fragment: false } as const;
+const WATCH = {
+  ...KEY_DEFAULTS,
+  startRevision: 0,
+  progressNotify: false,
+  filters: [],
+  watchId: 0,
+  fragment: false,
+} as const;
 
 type Span = { readonly key: ByteString; readonly rangeEnd: ByteString };
 
@@ -63,7 +81,7 @@ export function concurrencyService(replica: Replica, watchService: WatchService)
       return { header: acquired, key };
     },
 
-    unlock: async ({ key }, call) => ({ header: (await kv.deleteRange({ ...NO_KEY, key }, call)).header }),
+    unlock: async ({ key }, call) => ({ header: (await kv.deleteRange({ ...KEY_DEFAULTS, key }, call)).header }),
 
     async campaign(request, call) {
       const { key, lease, created, joined } = await queues.acquire("election", request, call);
@@ -81,11 +99,13 @@ export function concurrencyService(replica: Replica, watchService: WatchService)
 
     async resign(request, call) {
       const leader = leaderOf(request);
-      return { header: (await ifLeader(leader, { requestDeleteRange: { ...NO_KEY, key: leader.key } }, call)).header };
+      return {
+        header: (await ifLeader(leader, { requestDeleteRange: { ...KEY_DEFAULTS, key: leader.key } }, call)).header,
+      };
     },
 
     async leader({ name }, call) {
-      const { header, kvs } = await kv.range({ ...RANGE, ...queueOf(name), serializable: false }, call);
+      const { header, kvs } = await kv.range({ ...OLDEST_KEY, ...queueOf(name), serializable: false }, call);
       const [leader] = kvs ?? [];
       if (leader === undefined) throw failure("election: no leader");
       return { header, kv: leader };
@@ -163,6 +183,7 @@ class Queues {
   async acquire(kind: "mutex" | "election", request: M.CampaignRequest, call: Call): Promise<Holder> {
     const queue = queueOf(request.name);
     for (const right of ["read", "write"] as const) call.rights.check(right, queue.key, queue.rangeEnd);
+
     const lease = await this.leaseFor(request, call);
     const key = `${queue.key}${lease.toString(16)}`;
     const value = request.value;
@@ -171,7 +192,9 @@ class Queues {
     const { header: joined, prevKv } = await this.#kv.put({ ...PUT, key, value, lease, prevKv: true }, call);
     const written = joined.revision as number;
     const created = prevKv?.createRevision ?? written;
-    // A failed call must not release a lock that an earlier call holds.
+
+    // A failed call must not release a lock that an earlier call with the same lease holds. No earlier call holds it if
+    // this call has created the key, or has seen a predecessor ahead of the key.
     let mayRemove = prevKv === undefined;
     try {
       for (;;) {
@@ -180,6 +203,7 @@ class Queues {
         mayRemove ||= predecessor !== undefined;
         if (call.signal.aborted) throw cancelledError();
         if (predecessor === undefined) return { key, lease, created, joined, acquired };
+
         // Wait until the predecessor's key or the contender's own is deleted, and then look again.
         const deletes = [predecessor.key, key].map((each) => ({ key: each, filters: [FilterType.noPut] }));
         await this.#nextEvents(deletes, acquired.revision as number, call, call.signal);
@@ -201,12 +225,12 @@ class Queues {
     created: number,
     call: Call,
   ): Promise<[header: M.ResponseHeader, own: M.KeyValue | undefined, predecessor: M.KeyValue | undefined]> {
-    // If the key was created at revision 1, the maximum must be -1, which matches no key, because 0 would mean no
-    // limit.
+    // The predecessor is the newest key that was created before `created`. A maximum of 0 would mean "no limit", so for
+    // a key of revision 1 the maximum is -1, which matches no key.
     const earlier = { ...queue, sortOrder: SortOrder.descend, maxCreateRevision: created - 1 || -1 };
     const success = [{ key }, earlier].map((range) => ({
       ...NO_OP,
-      requestRange: { ...RANGE, ...range, keysOnly: true },
+      requestRange: { ...OLDEST_KEY, ...range, keysOnly: true },
     }));
     await untilConfirmed(call, Infinity);
     const { header, responses = [] } = await this.#kv.txn({ compare: [], success, failure: [] }, call);
@@ -234,23 +258,28 @@ class Queues {
   async *leaders(name: ByteString, call: Call, signal: AbortSignal): AsyncGenerator<M.LeaderResponse> {
     const queue = queueOf(name);
     let last: M.KeyValue | undefined;
-    for (let serializable = false; ; serializable = true) {
-      if (serializable) await untilConfirmed(call, Infinity);
-      const { header, kvs } = await this.#kv.range({ ...RANGE, ...queue, serializable }, call);
+    for (let isReread = false; ; isReread = true) {
+      // Read the head of the queue. Only the first read is linearizable.
+      if (isReread) await untilConfirmed(call, Infinity);
+      const { header, kvs } = await this.#kv.range({ ...OLDEST_KEY, ...queue, serializable: isReread }, call);
       let [leader] = kvs ?? [];
       if (leader !== undefined && !isSameWrite(leader, last)) yield { header, kv: leader };
+
       // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
-      for (let revision = header.revision as number, isCurrent = true; isCurrent;) {
-        // This watches a range, so that the watch is cancelled if this replica turns out to have diverged from the
-        // others. A watch of the single key would be taken for a lock waiter's, and stay open (see watch/stream.ts).
+      for (let revision = header.revision as number, keepsFollowing = true; keepsFollowing;) {
+        // If this replica turns out to differ from the others, the node cancels its watches. It spares the watches of a
+        // single contender's key (`#awaitsLock` in watch/stream.ts). This watch must be cancelled, because it may have
+        // reported a wrong leader. So it names the leader's key as a range.
         const watched = leader ? { key: leader.key, rangeEnd: `${leader.key}\0` } : queue;
         const events = await this.#nextEvents([watched], revision, call, signal);
-        isCurrent = events.length > 0;
+        keepsFollowing = events.length > 0;
         for (const { type, kv } of events) {
           revision = kv.modRevision as number;
           if (leader !== undefined && kv.key !== leader.key) continue;
-          isCurrent &&= type === EventType.put;
-          if (isCurrent) yield { header: this.#replica.header(revision), kv: (leader = kv) };
+
+          // A put is the leader's new value, or the first leader. After a delete, the outer loop reads the queue again.
+          keepsFollowing &&= type === EventType.put;
+          if (keepsFollowing) yield { header: this.#replica.header(revision), kv: (leader = kv) };
         }
       }
       last = leader;
@@ -279,11 +308,14 @@ class Queues {
           } else if (canceled === true) {
             reject(failure(cancelReason || "lost watcher waiting for delete"));
           }
+          // False is backpressure (`Outbound.send`): after the first events, the stream need send nothing more.
           return events.length === 0;
         };
         const end = (error?: Error): void => reject(error ?? etcdError("stopped"));
         removeListener = onAbort(signal, () => reject(cancelledError()));
-        // The port has reserved the memory of these requests with the call's own (`Method.copies`).
+
+        // Open a watch stream inside this process. It reserves no memory: the reservation for the client's request
+        // already includes the copies of the name that these watches hold (`copies` in wire/methods.ts).
         const { holder, credentials, rights, requiresLeader } = call;
         const inner = { holder, credentials, rights, requiresLeader, signal, memory: UNLIMITED_MEMORY };
         stream = this.#watches.watch({ send, end, pause: () => {}, resume: () => {} }, inner);

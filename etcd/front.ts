@@ -72,7 +72,7 @@ export interface Front {
 /**
  * The maximum number of unary calls in flight. Further ones fail with "too many requests". This is half of the port's
  * limit for all calls and streams, so that a user's backlog of unary calls leaves room for its keep-alives, watches and
- * calls that wait for a lock. In a small heap, the maximum is three quarters of the calls that fit into memory.
+ * calls that wait for a lock.
  */
 const MAX_CALLS_IN_FLIGHT = 8192;
 /**
@@ -91,30 +91,44 @@ const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, 
  */
 export async function openFront(options: FrontOptions, openPort = listen): Promise<Front> {
   const { host, port, names, keyring, server, client, runtime, logger, memory } = options;
-  const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
-  const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, fitting) } = options;
+  const watchesThatFitHeap = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
+  const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, watchesThatFitHeap) } = options;
+
   const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
   const replica = new Replica({ server, client, runtime, clusterId, memberId: memberIdOf(options.cluster.id) });
+  // `listener` is the port, which is opened below, once the services exist.
   const notices = new CommitNotices(replica, () => listener.connections > 0, logger);
   const watches = watchService(replica, { memory, maxWatches });
   const auth = authService(replica, options.auth);
+
+  // Sort the methods by two policies. A `confirmed` method waits until the node knows that its copy of the users is
+  // current (confirmed-calls.ts). A `bounded` method counts against `maxInFlight`. The methods that are picked out by
+  // name here lack one policy or both, and all others get both.
   const { range, txn, ...kv } = kvService(replica, options.maxTxnOps);
   const { health, status, memberList, ...cluster } = clusterService(replica, options.cluster);
   const { leaseKeepAlive, ...leases } = leaseService(replica);
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
   const maintenance = { ...cluster, ...hashService(replica), authStatus: auth.authStatus };
+  // In a small heap, the maximum is three quarters of the calls that fit into memory.
   const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * memory.calls.limit) / CALL_BYTES));
-  // Most methods wait until the node has confirmed that its copy of the users is current (confirmed-calls.ts). These
-  // may instead run on the rights that it last confirmed. Range and Txn decide that for each request.
-  const withoutMajority = { range, txn, status, memberList };
+  // These four methods may run on the rights that the node last confirmed, so they work while the cluster has no
+  // majority. Range and Txn decide that for each request.
+  const servedWithoutMajority = { range, txn, status, memberList };
+
   let isSharded = false;
+  /** Runs for each call, once its caller has been identified. */
   const accept = (rights: Rights): Rights => {
     if (isSharded) throw shardedError();
     notices.onCall();
     return rights;
   };
+
   const services: Services = {
-    ...bounded({ ...withoutMajority, ...confirmed({ ...kv, ...leases, ...concurrency, ...maintenance }) }, maxInFlight),
+    ...bounded(
+      { ...servedWithoutMajority, ...confirmed({ ...kv, ...leases, ...concurrency, ...maintenance }) },
+      maxInFlight,
+    ),
+    // Lock and Campaign may wait for other clients indefinitely, so they are not bounded.
     ...confirmed({ lock, campaign }),
     ...probeService(replica, options.cluster, health),
     health,
@@ -125,15 +139,19 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     authenticate: auth.authenticate,
     identify: (credentials) => {
       const rights = auth.identify(credentials);
+      // A function stands for rights that are known only after a wait (`PendingRights`).
       return typeof rights === "function" ? (signal) => rights(signal).then(accept) : accept(rights);
     },
   };
-  const counts = new Map<string, number[]>();
+
+  // Count the finished calls for `Front.calls`: by method, and then with the gRPC status code as the index.
+  const callCounts = new Map<string, number[]>();
   const onCall = (method: string, code: number): void => {
-    let byStatus = counts.get(method);
-    if (byStatus === undefined) counts.set(method, (byStatus = []));
+    let byStatus = callCounts.get(method);
+    if (byStatus === undefined) callCounts.set(method, (byStatus = []));
     byStatus[code] = (byStatus[code] ?? 0) + 1;
   };
+
   const stop = (): void => {
     notices.close();
     watches.close();
@@ -162,6 +180,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     stop();
     throw error;
   });
+
   let closing: Promise<void> | undefined;
   return {
     address: listener.address,
@@ -175,7 +194,8 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     compactPeriodically: async (signal) => {
       if (options.retentionMs !== undefined) await compactPeriodically(replica, options.retentionMs, signal);
     },
-    calls: () => Object.fromEntries(Array.from(counts, ([method, byStatus]) => [capitalized(method), named(byStatus)])),
+    calls: () =>
+      Object.fromEntries(Array.from(callCounts, ([method, byStatus]) => [capitalized(method), byStatusName(byStatus)])),
     refuseSharded: () => {
       if (isSharded) return;
       isSharded = true;
@@ -205,19 +225,22 @@ export function bounded<T extends Record<string, Unary<never, unknown>>>(methods
 }
 
 /**
- * Returns a count of the bytes that a store has overwritten or deleted. A snapshot from the leader replaces all of
- * them.
+ * Returns a function that gives the running total of the bytes that a store has overwritten or deleted.
+ *
+ * The store's `items` have such a counter, but a snapshot from the leader replaces that object, and with it all the
+ * data. So if the function sees a new object, it adds the whole size that the store had at the previous call.
  */
 function replacedBytesOf(store: KvStore): () => number {
+  /** For each `items` object, its counter at the previous call. */
   const counted = new WeakMap<object, number>();
   let total = 0;
-  let lastBytes = 0;
+  let previousStoreBytes = 0;
   return () => {
     const { items } = store.view;
     const known = counted.get(items);
-    total += known === undefined ? lastBytes : items.replacedBytes - known;
+    total += known === undefined ? previousStoreBytes : items.replacedBytes - known;
     counted.set(items, items.replacedBytes);
-    lastBytes = store.bytes;
+    previousStoreBytes = store.bytes;
     return total;
   };
 }
@@ -226,10 +249,13 @@ function replacedBytesOf(store: KvStore): () => number {
 function cached<T>(source: () => string, compute: (text: string) => T): () => T {
   let text = source();
   let result = compute(text);
-  return () => (text === source() ? result : (result = compute((text = source()))));
+  return () => {
+    if (text === source()) return result;
+    return (result = compute((text = source())));
+  };
 }
 
-function named(byStatus: readonly number[]): Record<string, number> {
+function byStatusName(byStatus: readonly number[]): Record<string, number> {
   const entries = byStatus.flatMap((count, status) => [[STATUS_NAMES.get(status) ?? String(status), count] as const]);
   return Object.fromEntries(entries);
 }

@@ -48,7 +48,8 @@ export function rangeStepOf(request: M.RangeRequest): RangeStep {
   if (!isUpTo(sortOrder, SortOrder.descend) || !isUpTo(sortTarget, SortTarget.value)) {
     throw etcdError("invalidSortOption");
   }
-  // A negative limit, revision or minimum means none, but a negative maximum filters out every key.
+  // A negative limit, revision or minimum means none, but a negative maximum filters out every key. The tuple takes no
+  // negative numbers, so it expresses that as a minimum revision that no key reaches.
   const matchesNothing = maxModRevision < 0 || maxCreateRevision < 0;
   return [
     StepKind.range,
@@ -72,6 +73,7 @@ export function putStepOf({ key, value, lease, prevKv, ignoreValue, ignoreLease 
   if (ignoreValue && value.length > 0) throw etcdError("valueProvided");
   if (ignoreLease && lease !== 0) throw etcdError("leaseProvided");
   const keeps = (ignoreValue ? PutFlag.ignoreValue : 0) | (ignoreLease ? PutFlag.ignoreLease : 0);
+  // `|| 0` turns -0, which the leader would refuse as a lease id, into 0.
   return [StepKind.put, key, value, lease || 0, keeps | (prevKv ? PutFlag.prevKv : 0)];
 }
 
@@ -123,8 +125,9 @@ export class ParsedTxn {
     // This is etcd's error for an empty step.
     if (requestRange === null) throw etcdError("keyNotFound");
     if (requestRange.serializable) this.#serializableRanges++;
-    // Inside a transaction, etcd refuses a negative revision as compacted. Asking for revision 1 instead gives the same
-    // error, if the store has been compacted beyond 1.
+
+    // Inside a transaction, etcd refuses a negative revision as compacted, but a step cannot hold a negative number.
+    // If the store has been compacted beyond revision 1, the step asks for revision 1, which fails with the same error.
     const isCompacted = requestRange.revision < 0 && this.#compacted() > 1;
     return pushed(this.ranges, rangeStepOf(isCompacted ? { ...requestRange, revision: 1 } : requestRange));
   }
@@ -146,9 +149,14 @@ function compareOf(compare: M.Compare): EtcdCompare {
   if (field !== undefined && isKnownResult) {
     return [key, rangeEnd, target, result, field === "lease" ? compare.lease || 0 : compare[field]];
   }
-  // The target or the operator (`result`) is unknown. In etcd an unknown target compares as equal, and an unknown
-  // operator holds unless it is for the value of an absent key. Comparisons of the version imitate that: `< 0` never
-  // holds, `> 0` holds if the key exists, and `> -1` always holds.
+
+  // The target or the operator (`result`) is unknown. A comparison of the key's version imitates etcd's outcome:
+  //
+  //   target    operator      holds in etcd       replacement
+  //   unknown   <, > or !=    never               version < 0
+  //   unknown   ==            always              version > -1
+  //   value     unknown       if the key exists   version > 0
+  //   other     unknown       always              version > -1
   if (isKnownResult && result !== CompareResult.equal) {
     return [key, rangeEnd, CompareTarget.version, CompareResult.less, 0];
   }

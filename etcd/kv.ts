@@ -42,6 +42,8 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
       const isSerializable = request.serializable;
       const reserve = (): Promise<void> | undefined =>
         rangeEnd === "" ? undefined : call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
+
+      // A range runs as a transaction [compares, success, failure] of one step. `readAs` checks the caller's rights.
       const read: Read = { branches: [[], [step], []], isSerializable, ranges: [[key, rangeEnd]], reserve };
       const [revision, , results] = await readAs(replica, read, call);
       return rangeResponseOf(replica.header(revision), results[0] as RangeResult);
@@ -96,9 +98,9 @@ function checkWrite(rights: Rights, step: PutStep | DeleteStep): void {
   const isPut = step[0] === StepKind.put;
   const rangeEnd = isPut ? "" : step[DeleteStepAt.rangeEnd];
   rights.check("write", step[StepAt.key], rangeEnd);
-  if (isPut ? (step[PutStepAt.flags] & PutFlag.prevKv) !== 0 : step[DeleteStepAt.prevKv]) {
-    rights.check("read", step[StepAt.key], rangeEnd);
-  }
+
+  const returnsPrevKv = isPut ? (step[PutStepAt.flags] & PutFlag.prevKv) !== 0 : step[DeleteStepAt.prevKv];
+  if (returnsPrevKv) rights.check("read", step[StepAt.key], rangeEnd);
 }
 
 function hasLease(step: PutStep | DeleteStep): step is PutStep {
@@ -128,28 +130,35 @@ async function readOnly(replica: Replica, txn: ParsedTxn, call: Call): Promise<O
   return [await readAs(replica, { branches, isSerializable, ranges: rangesReadBy(txn), reserve }, call)];
 }
 
+/**
+ * Runs a transaction that may write. Its *old ranges* are those that name a revision. This node reads them from its own
+ * history after the write (kv-history.ts). All other steps run when the log entry is applied.
+ */
 async function write(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outcome> {
   const { branches, ranges, writes } = txn;
   for (const [key, rangeEnd] of rangesReadBy(txn)) call.rights.check("read", key, rangeEnd);
   for (const step of writes) checkWrite(call.rights, step);
   if (writes.some(hasLease)) await checkLeases(call, writes.filter(hasLease));
+
   const oldRanges = ranges.filter((step) => step[RangeStepAt.revision] > 0);
   if (oldRanges.length > 0) {
     await replica.linearize();
     await checkRowCount(replica, oldRanges, call);
   }
-  const localBytes = bytesOfReads(replica.store, oldRanges);
-  const logged = [...writes, ...ranges.filter((step) => step[RangeStepAt.revision] === 0)];
-  await call.memory.reserveResponse(localBytes + bytesOfWrites(replica.store, logged));
+
+  const oldRangeBytes = bytesOfReads(replica.store, oldRanges);
+  const loggedSteps = [...writes, ...ranges.filter((step) => step[RangeStepAt.revision] === 0)];
+  await call.memory.reserveResponse(oldRangeBytes + bytesOfWrites(replica.store, loggedSteps));
+
   const outcome: Outcome =
     oldRanges.length === 0
       ? [await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...branches], call.holder)]
       : await writeWithOldRanges(replica, branches, oldRanges, call);
-  settle(call, outcome[0], localBytes);
+  settle(call, outcome[0], oldRangeBytes);
   return outcome;
 }
 
-/** Runs a single put or delete. Only one that returns the previous keys has a response of any size. */
+/** Runs a single put or delete. Its response is tiny, and needs no reservation, unless it returns the previous keys. */
 function writeStep(replica: Replica, step: PutStep | DeleteStep, prevKv: boolean, call: Call): Promise<EtcdTxnResult> {
   const submit = (): Promise<EtcdTxnResult> => replica.write([OpKind.etcdTxn, [], [step], []], call.holder);
   if (!prevKv) return submit();
@@ -159,8 +168,8 @@ function writeStep(replica: Replica, step: PutStep | DeleteStep, prevKv: boolean
 }
 
 /** Replaces the estimated memory reservation of a write's response with its real size, and returns the result. */
-function settle({ memory }: Call, result: EtcdTxnResult, localBytes = 0): EtcdTxnResult {
-  if (memory.correctResponse(localBytes + bytesOfResult(result))) return result;
+function settle({ memory }: Call, result: EtcdTxnResult, oldRangeBytes = 0): EtcdTxnResult {
+  if (memory.correctResponse(oldRangeBytes + bytesOfResult(result))) return result;
   const what = `the write was applied at revision ${result[EtcdTxnResultAt.revision]}, but the node has no memory for the keys that it returns`;
   throw new EtcdError(Status.unknown, `kvraft: ${what}; do not repeat it, and read large values outside of a write`);
 }
@@ -170,20 +179,27 @@ function settle({ memory }: Call, result: EtcdTxnResult, localBytes = 0): EtcdTx
  */
 async function checkRowCount(replica: Replica, ranges: readonly RangeStep[], call: Call): Promise<void> {
   const { store } = replica;
-  const large = ranges.filter(
+  const multiKeyRanges = ranges.filter(
     (step) => step[RangeStepAt.rangeEnd] !== "" && (step[RangeStepAt.flags] & RangeFlag.countOnly) === 0,
   );
-  const rowsOf = (countOf: (i: number) => number): number =>
-    large.reduce((sum, step, i) => sum + Math.min(step[RangeStepAt.limit] || Infinity, countOf(i)), 0);
+  /** Adds up the rows of these ranges, each capped by its limit. `countOf(i)` is the number of keys in range `i`. */
+  const totalRows = (countOf: (i: number) => number): number =>
+    multiKeyRanges.reduce((sum, step, i) => sum + Math.min(step[RangeStepAt.limit] || Infinity, countOf(i)), 0);
   const maxRows = Math.max(MAX_TXN_ROWS, store.size);
-  if (large.length < 2 || rowsOf(() => store.size + store.historyBytes / MIN_CHANGE_BYTES) <= maxRows) return;
+
+  // First try an upper bound: no range has more keys than the store, plus one for each change in the history.
+  if (multiKeyRanges.length < 2 || totalRows(() => store.size + store.historyBytes / MIN_CHANGE_BYTES) <= maxRows)
+    return;
+
+  // Count the keys. A range at a compacted or future revision would make the count fail, although its branch may never
+  // run. So such a range is counted at the latest revision (0).
   const { compacted, history, revision } = store.view;
   const isReadable = (at: number): boolean => at >= Math.max(compacted, history.oldest - 1) && at <= revision;
-  const counting = large
+  const counting = multiKeyRanges
     .map((step) => (isReadable(step[RangeStepAt.revision]) ? step : atRevision(step, 0)))
     .map((step) => step.with(RangeStepAt.flags, RangeFlag.countOnly) as unknown as RangeStep);
   const [, , results] = await replica.read([[], counting, []], call);
-  const rows = rowsOf((i) => (results[i] as RangeResult)[RangeResultAt.count]);
+  const rows = totalRows((i) => (results[i] as RangeResult)[RangeResultAt.count]);
   if (rows <= maxRows) return;
   const what = `the ranges of this transaction hold ${rows} keys (limit: ${maxRows})`;
   throw new EtcdError(Status.resourceExhausted, `kvraft: ${what}; give them limits, or read them in separate calls`);

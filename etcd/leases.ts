@@ -1,5 +1,7 @@
 // etcd's Lease service. Grants and revocations go through the log. Only the leader knows the deadlines, so keep-alives
 // and the time to live are queries to it. Lists of leases and of their keys come from this node's replica, in slices.
+//
+// A lease id in a command or a query is written `id || 0`. That turns -0, which the leader would refuse, into 0.
 
 import { Queue } from "../runtime/index.js";
 import { LeaseTtlResultAt, MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
@@ -22,7 +24,10 @@ export const MAX_KEEP_ALIVES_IN_FLIGHT = 256;
 const KEEP_ALIVE_BYTES = 1536;
 const LISTED_LEASE_BYTES = 64;
 const LISTED_KEY_BYTES = 32;
-/** A list may take this fraction of the heap. Keys and their TTLs lie outside the heap, so there may be far more. */
+/**
+ * A list may take this fraction of the heap. The store keeps keys and their TTLs outside the heap, so it may hold far
+ * more of them than a list can.
+ */
 const MAX_LIST_FRACTION = 1 / 3;
 /** One slice lists this many keys or leases, which takes a few milliseconds. */
 const SLICE = 4096;
@@ -68,7 +73,8 @@ export function leaseService(replica: Replica): LeaseService {
     async leaseLeases(_request, call) {
       await replica.linearize();
       const { leases } = replica.store;
-      // The user "" has every right, and sees all leases.
+      // The user "" has every right, and sees all leases. Another user sees only its own, and every lease with an owner
+      // is among `leases.objects`. The remaining leases are the TTLs of single keys.
       const count = call.rights.user === "" ? leases.size : leases.objects.length;
       checkListFits(replica, count * LISTED_LEASE_BYTES, `${count} leases`);
       await call.memory.reserveResponse(count * LISTED_LEASE_BYTES);
@@ -97,13 +103,17 @@ async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: C
   // Each listed key is a copy. The estimate assumes that all are as long as the first.
   const estimate = (granted?.keyCount ?? 0) * (LISTED_KEY_BYTES + (granted?.keyFrom("")?.length ?? 0));
   await memory.reserveResponse(estimate);
+
   let bytes = 0;
   const keys: ByteString[] = [];
+  /** The key at which the next slice begins. */
   let from = "";
-  const readOn = async (): Promise<ByteString[] | null> => {
+  /** Reads one slice, and calls itself after a pause if keys are left. */
+  const readSlices = async (): Promise<ByteString[] | null> => {
     const items = replica.store.view.items.lazy();
     const lease = replica.store.leaseOf(id);
     if (lease === undefined) return null;
+
     let visited = 0;
     for (const key of lease.keysFrom(from)) {
       from = key;
@@ -115,29 +125,34 @@ async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: C
       keys.push(key);
       bytes += LISTED_KEY_BYTES + key.length;
     }
+
+    // Check the list's real size. The reservation is corrected only once the list has outgrown twice the estimate.
     checkListFits(replica, bytes, `the ${lease.keyCount} keys of lease ${id}`);
     if (bytes > 2 * estimate && !memory.correctResponse(bytes)) throw etcdError("tooManyRequests");
+
     if (visited <= SLICE) return keys;
     await replica.pause(holder);
-    return replica.whenReadable(readOn);
+    return replica.whenReadable(readSlices);
   };
-  return replica.whenReadable(readOn);
+  return replica.whenReadable(readSlices);
 }
 
 /** A user sees only the leases that it has granted, because the id of a lease without keys is enough to revoke it. */
 async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): Promise<M.LeaseRequest[]> {
   const leases: M.LeaseRequest[] = [];
   const table = replica.store.leases;
+  // Both iterators cover the leases that exist now. `each` gives all leases, and `objects` include all with an owner.
   const all = user === "" ? table.each() : table.objects.slice().values();
   let next = all.next();
   for (let at = 0; next.done !== true; at += SLICE) {
     if (at > 0) await replica.pause(holder);
     await replica.whenReadable(() => {
       for (let left = SLICE; left > 0 && next.done !== true; left--, next = all.next()) {
-        const { id, isOwn, owner } = next.value;
+        const { id, isOwn: isDedicated, owner } = next.value;
         // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is
         // garbage-collected.
-        if ((user === "" || owner === user) && (!isOwn || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
+        const isVisible = user === "" || owner === user;
+        if (isVisible && (!isDedicated || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
       }
     });
   }
@@ -204,9 +219,15 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
     } else {
       await rights.checkLease("write", id, this.#call);
     }
-    // The header is taken first, so that it never names a revision at which the lease had already ended.
+
+    // The header is taken first, so that it never names a revision at which the lease had already ended. An empty store
+    // is at revision 0, which etcd never shows.
     const header = replica.header(replica.store.revision || 1);
-    return { header, id, ttl: secondsOf(await replica.query<number>([QueryKind.renewLease, id || 0], true)) };
+    return {
+      header,
+      id,
+      ttl: secondsOf(await replica.query<number>([QueryKind.renewLease, id || 0], /* isUrgent */ true)),
+    };
   }
 
   #flush(): void {

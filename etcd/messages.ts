@@ -278,18 +278,18 @@ export interface AlarmMember {
   readonly alarm: number;
 }
 
-export interface SnapshotResponse extends Response {
-  /** The bytes of the database that follow this blob. The last blob is the hash, which does not count. */
-  readonly remainingBytes: number;
-  readonly blob: Uint8Array;
-}
-
 export interface AlarmRequest extends AlarmMember {
   readonly action: number;
 }
 
 export interface AlarmResponse extends Response {
   readonly alarms?: readonly AlarmMember[];
+}
+
+export interface SnapshotResponse extends Response {
+  /** The bytes of the database that follow this blob. The last blob is the hash, which does not count. */
+  readonly remainingBytes: number;
+  readonly blob: Uint8Array;
 }
 
 export interface HashResponse extends Response {

@@ -49,7 +49,10 @@ export interface ReplicaOptions {
 /** A call fails with "request timed out" after this time, as in etcd with its default election timeout. */
 export const REQUEST_TIMEOUT_MS = 7000;
 const CALL_OPTIONS = { name: "the etcd call", timeoutMs: REQUEST_TIMEOUT_MS } as const;
-/** The timeout of a write while the cluster commits. With syncs of 3 s, a write behind others takes over 7 s. */
+/**
+ * The longer timeout that a write gets while the cluster is slow but still commits entries. If an fsync takes 3 s, for
+ * example, a write that is queued behind others takes over 7 s.
+ */
 const SLOW_WRITE_TIMEOUT_MS = 30_000;
 /** A write that has succeeded waits at least this long for this replica to apply it. */
 const APPLY_WAIT_MS = 250;
@@ -81,13 +84,14 @@ interface Reader {
   readonly signal: AbortSignal;
 }
 
-type Slices = ReturnType<typeof readTxn>;
-type Started = StartedRead | Promise<StartedRead>;
+/** A read as a generator. Each step runs one time slice, and the last step returns the result. */
+type ReadSlices = ReturnType<typeof readTxn>;
+type StartedReadOrPromise = StartedRead | Promise<StartedRead>;
 
 /** A read whose first slice has run. `slices` runs the others, and `next` is the outcome of the first. */
 interface StartedRead {
-  readonly slices: Slices;
-  readonly next: ReturnType<Slices["next"]>;
+  readonly slices: ReadSlices;
+  readonly next: ReturnType<ReadSlices["next"]>;
 }
 
 export class Replica {
@@ -97,14 +101,14 @@ export class Replica {
   /** Called after the store has applied entries or a snapshot. */
   onApplied: (() => void) | undefined;
   readonly #options: ReplicaOptions;
-  #answered = 0;
+  #answeredRevision = 0;
   /**
-   * A restarted node begins at its snapshot, so `#answered` is valid only after its first read barrier or write, which
-   * covers the writes that it answered before the restart.
+   * A restarted node begins at its snapshot, so `#answeredRevision` is valid only after its first read barrier or
+   * write, which covers the writes that it answered before the restart.
    */
-  #knowsAnswered = false;
-  /** The write in flight that raises an empty store to revision 1 (see `#begin`). */
-  #beginning: Promise<unknown> | undefined;
+  #knowsAnsweredRevision = false;
+  /** The write in flight that raises an empty store to revision 1 (see `#initializeStore`). */
+  #initialWrite: Promise<unknown> | undefined;
   /** The ReadIndex query that has not been sent yet, so that further reads can join it. */
   #nextBarrier: Promise<void> | undefined;
   #waiters: Waiter[] = [];
@@ -113,9 +117,9 @@ export class Replica {
    * The large reads that wait for their next slice. They take turns, so that together they block the thread for one
    * slice.
    */
-  readonly #paused: FairSlicer;
+  readonly #resumeSlicer: FairSlicer;
   /** Bounds the work of the reads that start in one turn of the event loop, and queues further reads. */
-  readonly #starting: FairSlicer;
+  readonly #startSlicer: FairSlicer;
   readonly #largeReads = new Shares(MAX_LARGE_READS);
   /** Bounds the estimated work of the costly transactions in flight, and shares it among users. */
   readonly #writeWork = new Shares(MAX_TXN_WORK);
@@ -126,8 +130,8 @@ export class Replica {
     this.server = options.server;
     this.store = options.server.store;
     this.runtime = options.runtime;
-    this.#paused = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
-    this.#starting = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
+    this.#resumeSlicer = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
+    this.#startSlicer = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
     this.server[Internal.onApplied] = () => {
       this.onApplied?.();
       this.#wake();
@@ -136,7 +140,7 @@ export class Replica {
 
   /** The highest revision that a write has returned through this node. */
   get answered(): number {
-    return this.#answered;
+    return this.#answeredRevision;
   }
 
   /** The id of the leader, as far as this node knows. */
@@ -163,8 +167,8 @@ export class Replica {
     if (isRefusal(result, Refused.sharded)) throw shardedError();
     const revision = typeof result === "number" ? result : (result as EtcdTxnResult)[0];
     if (this.store.revision < revision) await this.#untilRevision(revision, APPLY_WAIT_MS)?.catch(() => {});
-    this.#knowsAnswered = true;
-    this.#answered = Math.max(this.#answered, revision);
+    this.#knowsAnsweredRevision = true;
+    this.#answeredRevision = Math.max(this.#answeredRevision, revision);
     return result as T;
   }
 
@@ -180,10 +184,12 @@ export class Replica {
     return isCommitting && elapsedMs < SLOW_WRITE_TIMEOUT_MS ? SWEEP_MS : 0;
   }
 
+  /** Submits a command with a timer of its own, because the client's fixed timeout could not be extended. */
   #submit(op: EtcdOp, start: WriteStart): ReturnType<StoreClient["submit"]> {
     const { clock } = this.runtime;
     return this.#options.client.submit(op, {
       name: CALL_OPTIONS.name,
+      // The client hands over its pending call, which the timer fails once no time is left.
       onBegin: (call) => {
         const check = (): void => {
           const leftMs = this.#timeLeftMs(start);
@@ -194,6 +200,8 @@ export class Replica {
           }
         };
         let timer = clock.setTimeout(check, this.#timeLeftMs(start));
+
+        // The client calls `release` when the call has finished. Make that stop the timer too.
         const { release } = call;
         call.release = () => {
           clock.clearTimeout(timer);
@@ -238,16 +246,16 @@ export class Replica {
   }
 
   async #passBarrier(): Promise<void> {
-    // A leader of cluster version 1 may not know the ReadIndex query. In that case the write of `#begin` comes first,
-    // and fails with an error that gives the reason.
-    if (!this.#hasBegun) await this.#begin();
+    // The store must be initialized first. In a cluster whose version is too old for etcd's API (version 1), that write
+    // fails with an error that gives the reason, whereas the leader may not even know the ReadIndex query.
+    if (!this.#isInitialized) await this.#initializeStore();
     await this.#reachLeader();
   }
 
   async #reachLeader(): Promise<void> {
     const index = await this.query<number>([QueryKind.readIndex]);
     await this.#until(() => this.server.lastApplied >= index);
-    this.#knowsAnswered = true;
+    this.#knowsAnsweredRevision = true;
   }
 
   /**
@@ -255,16 +263,18 @@ export class Replica {
    * and would fail during an outage.
    */
   async warmUp(signal: AbortSignal): Promise<void> {
+    // Polling stops at the first true: either the barrier has been passed, or an error other than a timeout occurred.
     const attempt = async (): Promise<boolean> => {
-      if (this.#knowsAnswered || this.leader === null || !this.#hasBegun) return this.#knowsAnswered;
+      if (this.#knowsAnsweredRevision || this.leader === null || !this.#isInitialized)
+        return this.#knowsAnsweredRevision;
       await this.#reachLeader();
       return true;
     };
-    const givesUp = (error: unknown): boolean => {
+    const shouldGiveUp = (error: unknown): boolean => {
       if (!(error instanceof EtcdError)) throw error;
       return !isEtcdError(error, "timeout");
     };
-    await poll(this.runtime.clock, { intervalMs: SWEEP_MS, signal }, () => attempt().catch(givesUp));
+    await poll(this.runtime.clock, { intervalMs: SWEEP_MS, signal }, () => attempt().catch(shouldGiveUp));
   }
 
   /**
@@ -273,9 +283,9 @@ export class Replica {
    * @throws EtcdError
    */
   async catchUp(): Promise<void> {
-    if (!this.#knowsAnswered) await this.linearize();
-    if (!this.#hasBegun) await this.#begin();
-    await this.#untilRevision(this.#answered);
+    if (!this.#knowsAnsweredRevision) await this.linearize();
+    if (!this.#isInitialized) await this.#initializeStore();
+    await this.#untilRevision(this.#answeredRevision);
   }
 
   /**
@@ -283,6 +293,7 @@ export class Replica {
    * returns the result. The wait has the timeout of a request. @throws EtcdError
    */
   whenReadable<T>(read: () => T | Promise<T>): T | Promise<T> {
+    // The server calls `timed` if it has to wait. `#until` always waits for a readable store, so it needs no condition.
     return this.server.whenReadable<T>(read, { timed: () => this.#until(() => true) });
   }
 
@@ -292,19 +303,23 @@ export class Replica {
    */
   async read(txn: Branches, call?: Reader, ignoresCompaction = false): Promise<EtcdTxnResult> {
     const holder = call?.holder ?? "";
-    const start = (): Started => this.#start(txn, holder, ignoresCompaction);
+    const start = (): StartedReadOrPromise => this.#startRead(txn, holder, ignoresCompaction);
     let hasSlot = false;
     try {
       for (;;) {
-        let read: Started | undefined = this.whenReadable<StartedRead>(start);
+        let read: StartedReadOrPromise | undefined = this.whenReadable<StartedRead>(start);
         if (read instanceof Promise) read = await read;
+
+        // A read that its first slice has not finished is large. It takes a slot, unless it already has one.
         if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryTake(holder, 1))) {
-          // The read is large, and no slot is free. It starts over later, so that it holds no memory while it waits.
+          // No slot is free. The read starts over later, so that it holds no memory while it waits.
           read = undefined;
           await this.#largeReads.take(holder, 1);
           hasSlot = true;
           continue;
         }
+
+        // Run the remaining slices.
         for (let { next } = read; ; next = read.slices.next()) {
           if (next.done === true) {
             if (isFailed(next.value)) throw errorOfFailure(next.value.failure);
@@ -321,23 +336,26 @@ export class Replica {
 
   /**
    * Runs the first slice of a read. All reads that wait for one read barrier resume together. Once they have used up
-   * this turn's work (`#starting`), the rest start in a later turn of the event loop.
+   * this turn's work (`#startSlicer`), the rest start in a later turn of the event loop.
    */
-  #start(txn: Branches, holder: string, ignoresCompaction: boolean): Started {
-    const begin = (): StartedRead => {
+  #startRead(txn: Branches, holder: string, ignoresCompaction: boolean): StartedReadOrPromise {
+    const runFirstSlice = (): StartedRead => {
       const view = ignoresCompaction ? { ...this.store.view, compacted: -1 } : this.store.view;
-      const slices = readTxn(view, txn, isPointRead(txn) ? undefined : this.#starting);
+      const slices = readTxn(view, txn, isPointRead(txn) ? undefined : this.#startSlicer);
       return { slices, next: slices.next() };
     };
-    if (!this.#starting.isSpent || isPointRead(txn)) return begin();
-    const again = (): Started => this.whenReadable<StartedRead>(() => this.#start(txn, holder, ignoresCompaction));
-    const resume = (): Started => (this.server.isReadable ? begin() : again());
-    return new Promise((resolve) => this.#starting.deferFor(holder, () => resolve(resume())));
+    if (!this.#startSlicer.isSpent || isPointRead(txn)) return runFirstSlice();
+
+    // Defer the read. If the store is not readable when its turn comes, the read waits for that and starts over.
+    const startOver = (): StartedReadOrPromise =>
+      this.whenReadable<StartedRead>(() => this.#startRead(txn, holder, ignoresCompaction));
+    const resume = (): StartedReadOrPromise => (this.server.isReadable ? runFirstSlice() : startOver());
+    return new Promise((resolve) => this.#startSlicer.deferFor(holder, () => resolve(resume())));
   }
 
   /** Yields to the event loop. One caller continues per turn, however many are waiting, and users take turns. */
   pause(holder = ""): Promise<void> {
-    return this.#paused.pauseFor(holder);
+    return this.#resumeSlicer.pauseFor(holder);
   }
 
   /** Fails the waiting reads. The caller closes the client. */
@@ -349,7 +367,7 @@ export class Replica {
   }
 
   /** Whether the store has a revision, and its cluster version supports etcd's API. */
-  get #hasBegun(): boolean {
+  get #isInitialized(): boolean {
     return this.store.revision > 0 && supports(this.server.versions.cluster, "etcdApi");
   }
 
@@ -357,10 +375,10 @@ export class Replica {
    * Raises an empty store to revision 1 with an empty transaction, because etcd's replies never show revision 0. If a
    * reply only claimed revision 1, the first real change would get the same revision.
    */
-  #begin(): Promise<unknown> {
-    return (this.#beginning ??= this.write([OpKind.etcdTxn, [], [], []])
-      .then(() => this.#until(() => this.#hasBegun))
-      .finally(() => (this.#beginning = undefined)));
+  #initializeStore(): Promise<unknown> {
+    return (this.#initialWrite ??= this.write([OpKind.etcdTxn, [], [], []])
+      .then(() => this.#until(() => this.#isInitialized))
+      .finally(() => (this.#initialWrite = undefined)));
   }
 
   #untilRevision(revision: number, timeoutMs?: number): Promise<void> | undefined {

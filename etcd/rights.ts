@@ -24,17 +24,18 @@ interface Prefix {
 }
 
 const MAX_SHOWN_BYTES = 100;
-const encoded = new WeakMap<readonly string[], readonly Prefix[]>();
+/** For each user's list of prefixes as text, the same prefixes as bytes. */
+const prefixCache = new WeakMap<readonly string[], readonly Prefix[]>();
 
 /** Returns a user's prefixes, shortest first, so that the first one that matches a key is the widest. */
 function prefixesOf(user: AuthUser | undefined, right: Right): readonly Prefix[] {
   if (user === undefined) return [];
-  let prefixes = encoded.get(user[right]);
+  let prefixes = prefixCache.get(user[right]);
   if (prefixes === undefined) {
     // A prefix with a lone surrogate has no bytes, and permits nothing.
     const starts = user[right].filter(isWellFormed).map(toByteString);
     prefixes = starts.sort((a, b) => a.length - b.length).map((start) => ({ start, end: endOf(start) }));
-    encoded.set(user[right], prefixes);
+    prefixCache.set(user[right], prefixes);
   }
   return prefixes;
 }
@@ -44,7 +45,9 @@ function prefixesOf(user: AuthUser | undefined, right: Right): readonly Prefix[]
  * incremented. If there is none, the result has a character above every byte.
  */
 export function endOf(start: ByteString): ByteString {
+  // Drop the trailing 0xff bytes, unless there is nothing else.
   const stem = start.replace(/\xff+$/, "") || start;
+  // The empty prefix has the end "", which means "no end".
   return stem && stem.slice(0, -1) + String.fromCharCode(stem.charCodeAt(stem.length - 1) + 1);
 }
 
@@ -79,11 +82,13 @@ export interface RightsHost {
 
 export class CallerRights implements Rights {
   readonly user: string;
+  /** Lets the services check the login again later. It is undefined for a caller with every right. */
   readonly login: UserLogin | undefined;
   readonly #replica: Replica;
   readonly #host: AuthHost;
   readonly #confirmation: Confirmation | undefined;
-  readonly #login: Login;
+  /** Who the caller was at the start of the call, and with which credential. */
+  readonly #identity: Login;
   readonly #address: string;
 
   constructor({ replica, host, confirmation }: RightsHost, login: Login, { address, token }: Credentials) {
@@ -100,7 +105,7 @@ export class CallerRights implements Rights {
         mayRead: (key, rangeEnd) => this.#permits("read", key, rangeEnd),
       };
     }
-    this.#login = login;
+    this.#identity = login;
     this.user = user?.name ?? "";
     this.#replica = replica;
     this.#host = host;
@@ -110,19 +115,21 @@ export class CallerRights implements Rights {
 
   check(right: Right, key: ByteString, rangeEnd: ByteString): void {
     this.#checkSecret();
-    if (this.#login.user === null || this.#permits(right, key, rangeEnd)) return;
+    if (this.#identity.user === null || this.#permits(right, key, rangeEnd)) return;
     this.#deny(`${right} ${shown(key)}${rangeEnd === "" ? "" : ` to ${shown(rangeEnd)}`}`);
   }
 
   /** In etcd's notation, a `rangeEnd` of "" means the single key, and "\0" means all keys from `key` on. */
   #permits(right: Right, key: ByteString, rangeEnd: ByteString): boolean {
     const end = prefixAround(this.#prefixes(right), key)?.end;
+    // A permitted prefix must contain `key`. That suffices for a single key, or if the prefix has no end ("").
+    // Otherwise the range must have an end, which must not lie beyond the prefix's end.
     return end !== undefined && (rangeEnd === "" || end === "" || (rangeEnd !== "\0" && rangeEnd <= end));
   }
 
   checkGrant(): void {
     this.#checkSecret();
-    if (this.#login.user !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
+    if (this.#identity.user !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
   }
 
   /**
@@ -133,29 +140,29 @@ export class CallerRights implements Rights {
     if (id === 0 || this.#host.users === null) return undefined;
     this.#checkSecret();
     if (this.#hasAllKeys(right)) {
-      // A key may be attached only if the lease's owner may write it. For a caller with the right to all keys, that
-      // rule only guards against a mistake. So no read barrier is needed if this replica already knows the lease.
+      // A key may be attached only if the lease's owner may write it. A caller with the right to all keys gains
+      // nothing by breaking that rule. So its check needs no read barrier if this replica already knows the lease.
       if (attaching.length === 0) return undefined;
       const lease = this.#replica.server.isReadable ? this.#replica.store.leaseOf(id) : undefined;
       if (lease !== undefined && this.#keyDeniedTo(lease.owner, attaching) === undefined) return undefined;
     }
-    return this.#checkLease(right, id, attaching, call);
+    return this.#checkLeaseAfterBarrier(right, id, attaching, call);
   }
 
-  async #checkLease(right: Right, id: Int64, attaching: readonly ByteString[], call: Call): Promise<void> {
+  async #checkLeaseAfterBarrier(right: Right, id: Int64, attaching: readonly ByteString[], call: Call): Promise<void> {
     const check = (): Promise<void> | void => {
       if (this.#needsUsers(id, attaching) && this.#confirmation?.isConfirmed() === false) {
         return this.#confirmation.wait(call.signal).then(() => this.#replica.whenReadable<void>(check));
       }
-      return this.#checkKeysOfLease(right, id, attaching);
+      return this.#checkLeaseNow(right, id, attaching);
     };
     await this.#replica.linearize();
     // The store is empty while a snapshot is restored, and a lease without keys would be open to any caller.
     await this.#replica.whenReadable<void>(check);
   }
 
-  #checkKeysOfLease(right: Right, id: Int64, attaching: readonly ByteString[]): void {
-    if (this.#login.user !== null && this.#record === undefined) this.#deny(`use lease ${id}`);
+  #checkLeaseNow(right: Right, id: Int64, attaching: readonly ByteString[]): void {
+    if (this.#identity.user !== null && this.#record === undefined) this.#deny(`use lease ${id}`);
     const lease = this.#replica.store.leaseOf(id);
     if (lease === undefined) return;
     if (!this.#hasAllKeys(right)) {
@@ -175,10 +182,15 @@ export class CallerRights implements Rights {
    * always must. The cluster's owner waits only if the present copy forbids the lease's owner to write one of the keys.
    */
   #needsUsers(id: Int64, attaching: readonly ByteString[]): boolean {
-    if (this.#login.user !== null) return true;
+    if (this.#identity.user !== null) return true;
     return this.#keyDeniedTo(this.#replica.store.leases.get(id)?.owner, attaching) !== undefined;
   }
 
+  // ---- operators' commands ------------------------------------------------------------------------------------------
+
+  /**
+   * Runs a command that needs the operator role, such as a leadership transfer, and converts a refusal to etcd's error.
+   */
   async operate<T>(what: string, act: () => Promise<T>): Promise<T> {
     try {
       return await this.#host.operate(this.#caller, what, act);
@@ -189,8 +201,10 @@ export class CallerRights implements Rights {
     }
   }
 
+  // ---- helpers of all checks ----------------------------------------------------------------------------------------
+
   get #caller(): Caller {
-    return { role: this.#login.user?.role ?? "operator", name: this.user, address: this.#address };
+    return { role: this.#identity.user?.role ?? "operator", name: this.user, address: this.#address };
   }
 
   /**
@@ -198,12 +212,12 @@ export class CallerRights implements Rights {
    * dropped.
    */
   #checkSecret(): void {
-    const { secret } = this.#login;
+    const { secret } = this.#identity;
     if (secret !== undefined && !this.#host.keyring.accepts(secret)) throw etcdError("invalidAuthToken");
   }
 
   #hasAllKeys(right: Right): boolean {
-    return this.#login.user === null || this.#prefixes(right)[0]?.start === "";
+    return this.#identity.user === null || this.#prefixes(right)[0]?.start === "";
   }
 
   #prefixes(right: Right): readonly Prefix[] {
@@ -213,18 +227,26 @@ export class CallerRights implements Rights {
   /** The user's present record, or undefined if the login's secret or certificate no longer stands for that user. */
   get #record(): AuthUser | undefined {
     const users = this.#host.users as AuthUsers;
-    const { names } = this.#login;
+    const { names } = this.#identity;
+    // If a certificate has decided the user, it must still name the same user. A string is the reason for a refusal.
     const client = names && clientOf(users, names);
     if (typeof client === "string" || (client !== undefined && client.name !== this.user)) return undefined;
-    const now = users.find(this.user);
-    return now !== undefined && this.#hasSecretOf(now) ? now : undefined;
+
+    const record = users.find(this.user);
+    return record !== undefined && this.#hasSecretOf(record) ? record : undefined;
   }
 
   /** Whether the secret with which the caller has logged in is still valid in the user's present record. */
-  #hasSecretOf(now: AuthUser): boolean {
-    const own = this.#login.verifier ?? this.#login.user?.verifier ?? null;
-    if (own === null || own === now.verifier) return own === now.verifier;
-    return verifiersOf(now, timeOfDay(this.#replica.runtime)).some((each) => Buffer.compare(each, own) === 0);
+  #hasSecretOf(record: AuthUser): boolean {
+    // A verifier is the public key of a user's secret. A signed token has its own, and any other login goes by the one
+    // that the user had at the start of the call. Null means that the user had no secret, which must still be so.
+    const loginVerifier = this.#identity.verifier ?? this.#identity.user?.verifier ?? null;
+    if (loginVerifier === null || loginVerifier === record.verifier) return loginVerifier === record.verifier;
+
+    // After a change of the secret, the previous one may stay valid for a while.
+    return verifiersOf(record, timeOfDay(this.#replica.runtime)).some(
+      (each) => Buffer.compare(each, loginVerifier) === 0,
+    );
   }
 
   /**

@@ -1,5 +1,6 @@
 // The interfaces between the etcd services (KV, Watch, Lease and others) and the two protocols in wire/ that carry
 // them, gRPC and the JSON gateway: a call, its caller's rights, the two sides of a stream, and each service's methods.
+// "The port" is the code in wire/, which accepts the connections and calls the services.
 
 import type { X509Certificate } from "node:crypto";
 
@@ -16,7 +17,10 @@ export interface Credentials {
   readonly address: string;
 }
 
-/** The login of a caller whose rights depend on the node's replica of the users. See confirmation.ts. */
+/**
+ * The login of a user. Its rights come from the node's copy of the cluster's users, which may be stale. `confirmation`
+ * tells whether that copy is *confirmed*, which means known to be current.
+ */
 export interface UserLogin {
   readonly confirmation: Confirmation;
   /** @throws EtcdError if the user or the credential of this login has been revoked. */
@@ -38,9 +42,11 @@ export interface Rights {
   /** Checks a range in etcd's form. @throws EtcdError if the range does not lie within one permitted prefix. */
   check(right: "read" | "write", key: ByteString, rangeEnd: ByteString): void;
   /**
-   * Checks that the caller may write (or, to list them, read) all keys of a lease, and that the lease's owner may write
-   * the keys in `attaching`. Returns undefined at once if there is nothing to check; otherwise it waits for a read
-   * barrier.
+   * Checks two things before a caller uses a lease:
+   * - The caller has `right` on all keys of the lease. Listing them needs "read", and any other use "write".
+   * - The lease's owner may write the keys in `attaching`, which the caller is about to attach.
+   *
+   * Returns undefined if the check has passed at once, or else a promise, because it must wait for a read barrier.
    */
   checkLease(
     right: "read" | "write",
@@ -65,8 +71,8 @@ export interface CallMemory {
    */
   reserveResponse(bytes: number): Promise<void> | undefined;
   /**
-   * Replaces that estimate with the size of a response that exists. Returns false if that is far beyond what the heap
-   * has left.
+   * Replaces that estimate with the size of a response that exists. Returns false if there is no room, and the
+   * responses of all calls already take twice their limit. The service must then fail the call.
    */
   correctResponse(bytes: number): boolean;
   /**
@@ -164,7 +170,10 @@ export interface ClusterService {
   readonly alarm: Unary<M.AlarmRequest, M.AlarmResponse>;
   readonly defragment: Unary<object, M.Response>;
   readonly moveLeader: Unary<{ readonly targetId: M.Int64 }, M.Response>;
-  /** Whether the node can serve a linearizable read, for `GET /health`. It needs no authentication. */
+  /**
+   * Whether the node can serve a linearizable read, for `GET /health`. It needs no authentication. The checks for
+   * `/livez` and `/readyz` are in `ProbeService`.
+   */
   readonly health: () => Promise<boolean>;
 }
 
