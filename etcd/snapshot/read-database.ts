@@ -51,6 +51,7 @@ async function readContents(trees: Trees, budget: HistoryBudget | null): Promise
   for (const name of [Bucket.key, Bucket.meta]) {
     if (!buckets.has(name)) throw damage(`it has no bucket "${name}", so it may be another program's bbolt database`);
   }
+
   const visit = async (name: string, onRow: (row: Row) => void): Promise<void> => {
     const bucket = buckets.get(name);
     if (bucket !== undefined) await trees.visitBucket(bucket, onRow);
@@ -61,6 +62,7 @@ async function readContents(trees: Trees, budget: HistoryBudget | null): Promise
       compacted = Math.max(compacted, revisionOf(value, position));
     }
   });
+
   const leases = new Map<Int64, LeaseRow>();
   await visit(Bucket.lease, (row) => {
     const lease = leaseOf(row);
@@ -68,6 +70,7 @@ async function readContents(trees: Trees, budget: HistoryBudget | null): Promise
     if (!isOwnRow || lease.id === 0) throw damage(`the lease at byte ${row.position} has a wrong id`);
     leases.set(lease.id, lease);
   });
+
   const auth: EtcdAuth = { isEnabled: false, users: [], roles: new Map() };
   await visit(Bucket.auth, ({ key, value }) => {
     if (key.toString() === "authEnabled") auth.isEnabled = value[0] === 1;
@@ -80,8 +83,10 @@ async function readContents(trees: Trees, budget: HistoryBudget | null): Promise
     const { name, permissions } = roleOf(row);
     auth.roles.set(name, permissions);
   });
+
   const index = new KeyIndex(compacted, budget);
-  index.state.count(1, null, leases.size * Surcharge.lease);
+  // Add the leases' memory first, so that the history leaves room for them.
+  index.state.count(/* sign */ 1, /* item */ null, leases.size * Surcharge.lease);
   await visit(Bucket.key, (row) => index.add(row));
   return { compacted, index, leases, auth };
 }
@@ -124,14 +129,20 @@ export class EtcdDatabase {
     this.#leases = leases;
     this.#items = [...index.items.values()].sort((a, b) => a.position - b.position);
     index.items.clear();
+
     for (const item of this.#items) {
       if (item.key.length > MAX_KEY_BYTES) this.longKeys.push(item);
       this.largestValueBytes = Math.max(this.largestValueBytes, item.bytes);
       if (item.lease === 0 || leases.has(item.lease)) continue;
+
+      // The key's lease is not in the file. Detach the key, and subtract the memory that was counted for the
+      // attachment.
       this.keysWithLostLease++;
       index.state.count(-1, null, Surcharge.leasedKey);
       item.lease = 0;
     }
+
+    // `index.state` counts every item as an object. A node packs short items, so its memory is computed separately.
     this.state = memoryInNode(this.#items, leases.size);
   }
 
@@ -144,6 +155,7 @@ export class EtcdDatabase {
     return Math.max(this.revision, this.#index.highestVersion);
   }
 
+  /** Whether the file was read with a budget for the history (`ReadOptions.history`). Without one, none is kept. */
   get hasHistory(): boolean {
     return this.#index.budget !== null;
   }
@@ -161,7 +173,10 @@ export class EtcdDatabase {
     return this.#index.history;
   }
 
-  /** Returns the live keys for which `isWanted` is true, as the Clerk names them, with their values. */
+  /**
+   * Returns the live keys for which `isWanted` is true, with their values. The keys are text, as kvraft's own client
+   * names them.
+   */
   async entries(isWanted: (key: string) => boolean): Promise<{ key: string; value: Value }[]> {
     const found = [];
     for (const item of this.#items) {
@@ -178,30 +193,45 @@ export class EtcdDatabase {
   async *chunks(rebase: Rebase | null, onProgress: OnProgress): AsyncGenerator<Uint8Array> {
     const { revision, deletedVersion, oldest, state, history } = this.#index;
     const { clockMs, rows } = leaseRowsOf([...this.#leases.values()]);
-    // The fields are: format, revision, highest version of a deleted key, revisions in the history, lease clock, lease
-    // term, floor, and compaction mark.
+    // The fields of the header:
+    //
+    //                                       as in the file   rebased
+    //   format                              FORMAT           FORMAT
+    //   revision                            etcd's           the floor
+    //   highest version of a deleted key    the index's      the floor
+    //   number of revisions in the history  those kept       0
+    //   lease clock                         clockMs          clockMs
+    //   lease term                          0                0
+    //   floor                               0                the floor
+    //   compaction mark                     etcd's           left out
     const header: SnapshotHeader =
       rebase === null
         ? [FORMAT, revision, deletedVersion, revision + 1 - oldest, clockMs, 0, 0, this.compacted]
         : [FORMAT, rebase.floor, rebase.floor, 0, clockMs, 0, rebase.floor];
+
     const total = state.bytes + (rebase === null ? history.bytes : 0);
     let done = 0;
     let batch = { items: [] as Item[], undoRecords: [] as Past[], bytes: 0 };
     const flush = (): Uint8Array[] => {
+      // `encodeChunks` always begins with a chunk for the header, which the snapshot must have only once.
       const [, ...withoutHeader] = copied(encodeChunks(header, [], batch.items, batch.undoRecords));
       onProgress((done += batch.bytes) / Math.max(1, total));
       batch = { items: [], undoRecords: [], bytes: 0 };
       return withoutHeader;
     };
+
     try {
+      // The header and the leases come first, and then the live keys.
       yield* copied(encodeChunks(header, rows, [], []));
       for (const indexed of this.#items) {
         if (rebase?.dropped.has(fromByteString(indexed.key))) continue;
         batch.items.push(itemOf(indexed, await this.#valueOf(indexed), rebase?.floor));
         if ((batch.bytes += indexed.cost) >= BATCH_BYTES) yield* flush();
       }
-      for (const { revision: at, key, before } of rebase === null ? this.#index.changes : []) {
-        const past = pastOf(at, key, before && itemOf(before, await this.#valueOf(before)));
+
+      // The undo log comes last. A rebased store has none.
+      for (const { revision: changedAt, key, before } of rebase === null ? this.#index.changes : []) {
+        const past = pastOf(changedAt, key, before && itemOf(before, await this.#valueOf(before)));
         batch.undoRecords.push(past);
         if ((batch.bytes += past.bytes) >= BATCH_BYTES) yield* flush();
       }
@@ -221,7 +251,8 @@ const copied = (chunks: Iterable<Uint8Array>): Uint8Array[] => Array.from(chunks
 
 /**
  * Joins an indexed item with its value. kvraft's clients see `version` as the key's version, and etcd's clients see
- * `version - base`. With a `floor`, the former becomes that floor, and the latter stays.
+ * `version - base`. A rebase sets `version` to `floor`, and moves `base` along, so that etcd's clients see no change.
+ * For example, version 7 with base 4 becomes version 100 with base 97 at floor 100.
  */
 function itemOf(
   { key, bytes, version, base, created, modified, lease }: IndexedItem,
@@ -241,8 +272,9 @@ function leaseRowsOf(leases: readonly LeaseRow[]): { clockMs: number; rows: Time
     remainingTtl > 0 ? msOf(ttl) - msOf(remainingTtl) : 0;
   const clockMs = leases.reduce((longest, lease) => Math.max(longest, elapsedMs(lease)), 0);
   const rows = leases.map((lease): TimedLeaseRow => {
+    // `Pending.renewing` is a placeholder for the start of a TTL that has not begun to run.
     const startMs = elapsedMs(lease) > 0 ? clockMs - elapsedMs(lease) : Pending.renewing;
-    return [lease.id, msOf(lease.ttl), false, startMs, null];
+    return [lease.id, msOf(lease.ttl), /* isOwn */ false, startMs, /* owner */ null];
   });
   return { clockMs, rows };
 }

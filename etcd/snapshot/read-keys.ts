@@ -1,6 +1,13 @@
 // Replays the `key` bucket of etcd's database file, which has a row for each version of each key, into an index of the
 // live keys and an undo log. Both hold the position of a row instead of its value, so their memory depends on the
 // number of keys and not on the size of the file.
+//
+// The *mark* is the revision of etcd's last compaction. The file has the changes at the mark, but not the keys as they
+// were before those changes.
+//
+// etcd counts each key's versions from 1, whereas in kvraft a new key's version starts above that of every deleted key.
+// So an item has a `base`, the highest deleted version at its creation, and its `version` is `base` plus etcd's
+// version.
 
 import {
   bytesOf,
@@ -36,6 +43,7 @@ export interface IndexedItem extends Omit<Item, "value" | "lease"> {
   readonly offHeapBytes: number;
 }
 
+/** An undo record: `revision` has changed `key`, whose item was `before` until then, or null if the key was absent. */
 export interface Change {
   readonly revision: number;
   readonly key: ByteString;
@@ -48,13 +56,15 @@ export interface HistoryBudget {
   readonly minBytes: number;
 }
 
-/** The memory of a record of the history, without its key and item. */
-const PAST_BYTES = pastOf(0, "", null).bytes;
+/** The fixed memory of an undo record (the store's `Past`), measured on a record without a key and an item. */
+const UNDO_RECORD_BYTES = pastOf(0, "", null).bytes;
 
+/** A running total of memory. Each method adds to it if `sign` is 1, and subtracts from it if `sign` is -1. */
 class Tally implements Memory {
   bytes = 0;
   heapBytes = 0;
 
+  /** Counts an item, if there is one, and `moreBytes` on the heap. */
   count(sign: 1 | -1, item: IndexedItem | null, moreBytes: number): void {
     const bytes = (item?.cost ?? 0) + moreBytes;
     this.bytes += sign * bytes;
@@ -66,7 +76,8 @@ class Tally implements Memory {
   }
 
   countChange(sign: 1 | -1, { key, before }: Change): void {
-    this.count(sign, before, PAST_BYTES + (before === null ? 2 * key.length : 0));
+    // As in `pastOf`: an item's cost includes its key, and a record without an item pays two bytes for each character.
+    this.count(sign, before, UNDO_RECORD_BYTES + (before === null ? 2 * key.length : 0));
   }
 }
 
@@ -77,7 +88,8 @@ export function memoryInNode(items: readonly IndexedItem[], leaseCount: number):
   for (const item of items) {
     const { key, bytes, lease } = item;
     if (isShort(key, bytes)) {
-      // A record counts the same for text and bytes.
+      // The item will be a packed record in a page. Its memory depends on the value's size (`bytes`) and not on whether
+      // the value is text, so an empty value can stand in for the real one.
       const record = { key, value: "", bytes, lease };
       tally.bytes += bytesOf(record, SINCE.packedPages);
       tally.heapBytes += heapBytesOf(record, SINCE.packedPages);
@@ -104,22 +116,23 @@ export class KeyIndex {
   readonly budget: HistoryBudget | null;
   /** The keys that the current revision has changed. */
   #changedKeys = new KeySet();
-  readonly #mark: number;
+  readonly #compactionMark: number;
   /** The first revision whose changes are all in the undo log. */
   #firstKept: number;
 
   /** `compacted` is etcd's compaction mark, or -1. Without a budget, no history is kept. */
   constructor(compacted: number, budget: HistoryBudget | null) {
     this.revision = Math.max(1, compacted);
-    this.#mark = Math.max(0, compacted);
-    this.#firstKept = this.#mark;
+    this.#compactionMark = Math.max(0, compacted);
+    this.#firstKept = this.#compactionMark;
     this.budget = budget;
-    if (compacted > 0) this.#record({ revision: compacted, key: MARK_SENTINEL, before: null });
+    // The sentinel precedes the changes at the mark. While it is in the history, those are complete (see format.ts).
+    if (compacted > 0) this.#appendToUndoLog({ revision: compacted, key: MARK_SENTINEL, before: null });
   }
 
   /** The first revision that can be undone. The file lacks the keys as they were before the mark. */
   get oldest(): number {
-    return Math.max(this.#firstKept, this.#mark + 1);
+    return Math.max(this.#firstKept, this.#compactionMark + 1);
   }
 
   get changes(): readonly Change[] {
@@ -132,29 +145,38 @@ export class KeyIndex {
     const revision = revisionOf(row.key, position);
     if (revision > this.revision) this.#changedKeys = new KeySet();
     this.revision = Math.max(this.revision, revision);
+
     const { key, createRevision: created, modRevision: modified, version, value, lease } = keyValueOf(row);
     // A row without a key only raises the revision, and etcd ignores the rows of revision 0.
     if (key === "" || revision === 0) return;
+
     const before = this.items.get(key) ?? null;
     if (isTombstone(row.key)) {
       if (before !== null) {
-        this.#retire(before);
-      } else if (revision !== this.#mark) {
+        this.#countDeletion(before);
+      } else if (revision !== this.#compactionMark) {
+        // The delete of an unknown key changes nothing. But at the mark the delete is real, and goes into the undo log:
+        // the key is unknown only because the compaction has removed its earlier rows.
         return;
       }
       this.items.delete(key);
     } else {
+      // The same creation revision means an update. Another one means that the key was deleted and created again.
       if (before?.created === created) {
         this.state.countItem(-1, before);
       } else if (before !== null) {
-        this.#retire(before);
+        this.#countDeletion(before);
       }
       const base = before?.created === created ? before.base : this.deletedVersion;
+
+      // The row must agree with the revision under which it is stored, and its version must be in range.
       if (modified !== revision || created < 0 || created > revision || version < 1 || base + version > MAX_NUMBER) {
         throw damage(`the row at byte ${position} has revisions or a version that do not fit revision ${revision}`);
       }
+
       const bytes = typeof value === "string" ? utf8Length(value) : value.length;
       const item: IndexedItem = {
+        // The two strings are equal. Reusing the earlier one lets all versions of a key share its memory.
         key: before?.key ?? key,
         bytes,
         version: base + version,
@@ -171,17 +193,17 @@ export class KeyIndex {
       this.state.countItem(1, item);
       this.highestVersion = Math.max(this.highestVersion, item.version);
     }
-    this.#record({ revision, key: before?.key ?? key, before });
+    this.#appendToUndoLog({ revision, key: before?.key ?? key, before });
   }
 
   /** Accounts for a key that was deleted. */
-  #retire(item: IndexedItem): void {
+  #countDeletion(item: IndexedItem): void {
     this.state.countItem(-1, item);
     this.deletedVersion = Math.max(this.deletedVersion, item.version);
   }
 
   /** Keeps a key's first change in each revision, and drops the oldest revisions that exceed the budget. */
-  #record(change: Change): void {
+  #appendToUndoLog(change: Change): void {
     if (this.budget === null || change.revision < this.#firstKept || this.#changedKeys.has(change.key)) return;
     const { state, history } = this;
     const { memory, minBytes } = this.budget;
@@ -189,6 +211,9 @@ export class KeyIndex {
     this.#changedKeys.add(change.key);
     changes.set(changes.last + 1, change);
     history.countChange(1, change);
+
+    // Drop the oldest records until the history fits. Dropping a record moves `#firstKept` past its revision, so the
+    // loop goes on to drop the rest of that revision, even if the history fits by then.
     while (changes.base < changes.last) {
       const first = changes.at(changes.base + 1) as Change;
       const fits =

@@ -65,6 +65,8 @@ export function* layOut(buckets: ReadonlyMap<string, Rows>): Generator<void, Bol
       tree.leaves.push({ ...allocate(firstKey, bytes), count });
       yield;
     }
+
+    // Build the branches bottom-up: each round makes the parents of one level, until a single root is left.
     for (let level: readonly TreeNode[] = tree.leaves; level.length > 1;) {
       const parents = groupsOf(level).map((children) => {
         const bytes = children.reduce((sum, { firstKey }) => sum + ELEMENT_BYTES + firstKey.length, 0);
@@ -96,9 +98,9 @@ function* leavesOf(rows: Iterable<Row>): Generator<{ firstKey: Uint8Array; count
 
 /** Divides nodes evenly among their parents, because bbolt cannot rebalance a branch that has one child. */
 function groupsOf(nodes: readonly TreeNode[]): TreeNode[][] {
-  const length = Math.ceil(nodes.length / MAX_CHILDREN);
-  const startOf = (group: number): number => Math.floor((group * nodes.length) / length);
-  return Array.from({ length }, (_, group) => nodes.slice(startOf(group), startOf(group + 1)));
+  const groupCount = Math.ceil(nodes.length / MAX_CHILDREN);
+  const startOf = (group: number): number => Math.floor((group * nodes.length) / groupCount);
+  return Array.from({ length: groupCount }, (_, group) => nodes.slice(startOf(group), startOf(group + 1)));
 }
 
 function* encodeFile(trees: readonly Tree[], pageCount: number): Generator<Buffer> {
@@ -113,6 +115,7 @@ function* encodeFile(trees: readonly Tree[], pageCount: number): Generator<Buffe
   }
 }
 
+/** Returns a bucket's row in the root page. It points to the bucket's root: its last branch, or else its only leaf. */
 function rowOfBucket({ name, leaves, branches }: Tree): Row {
   const header = Buffer.alloc(BUCKET_HEADER_BYTES);
   header.writeBigUInt64LE(BigInt(((branches.at(-1) ?? leaves[0]) as TreeNode).id));

@@ -1,19 +1,13 @@
 // Converts a store's keys and undo log to etcd's form: every version of a key, in the order of the revisions.
 //
-// The undo log is walked backwards from the current keys. Undoing its changes gives the state at the compaction mark,
-// the oldest revision in the file. etcd lets a watch start at the mark itself, so the mark is a revision whose changes
-// are all known, and its deletes are kept too.
+// The file begins at its *mark*, the revision that etcd will take for its last compaction. The undo log is walked
+// backwards from the current keys, and undoing its changes gives the keys as they were at the mark. For example:
 //
-// The file's history begins after any revision that etcd cannot represent, such as a transaction of kvraft's own client
-// (the Clerk) that writes a key twice. The file stores each append as a whole value, so its history is also cut if
-// appends would add more than 64 MiB. If the history lacks even the last revision, etcd continues one revision later. A
-// watch from the last revision then ends as compacted, instead of missing that revision's deletes.
+//   the store   keys: a=2, b=1     undo log: 5 created a, 6 created b, 7 changed a from 1
+//   the file    mark: 5            rows: a=1 at 5, b=1 at 6, a=2 at 7
 //
-// A store that was restored with `--keep-revisions` is written with etcd's original compacted revision, unless it has
-// compacted or lost history since.
-//
-// If release 0.3.0 restored the store from etcd, the file's compacted revision is one higher than it was originally.
-// The difference ends with the store's next compaction.
+// etcd lets a watch start at the mark itself, so the mark is a revision whose changes are all known, and its deletes
+// are kept too. Usually it is the oldest revision of the history. `FrozenKeys` and its `#undo` describe the exceptions.
 
 import { byNumber, ItemRefs, lazyItemBefore, NumberList, PackedMap, sortRefs } from "../../kvraft/internal.js";
 import type { ByteString, Item, KvStore, Past, PastChanges } from "../../kvraft/internal.js";
@@ -33,21 +27,28 @@ export interface Revisions {
   versions(): Iterable<KeyVersion>;
 }
 
-/** The changes that have been undone. It refers to their items by number, so that none is copied to the heap. */
+/**
+ * The changes that have been undone so far. It refers to an item by a *handle*, so that no item is copied to the heap.
+ * A handle is the item's index in `#items` plus 1, and the handle 0 means that the key is absent.
+ */
 class Undone {
-  /** For each changed key, the number (see `keep`) of its item at the mark. */
+  /**
+   * For each changed key, the handle of its item before the changes that have been undone so far. Once the walk has
+   * finished, that is the key's item at the mark.
+   */
   readonly atMark = new PackedMap();
-  /** Two numbers for each version, newest first: the index of its change, and the number of its item. */
+  /** Two numbers for each version, newest first: the index of its change, and the handle of its item. */
   readonly versions = new NumberList();
   readonly #items = new ItemRefs();
 
-  /** Returns the item's number, which is 0 for an absent key. */
+  /** Stores an item, and returns its new handle. */
   keep(item: Item | null): number {
+    // `push` returns the new length, which is the index plus 1.
     return item === null ? 0 : this.#items.push(item);
   }
 
-  itemOf(number: number): Item | null {
-    return number === 0 ? null : this.#items.at(number - 1);
+  itemOf(handle: number): Item | null {
+    return handle === 0 ? null : this.#items.at(handle - 1);
   }
 }
 
@@ -55,8 +56,8 @@ class Undone {
 export const SLICE_ROWS = 2048;
 const SLICE_CHANGES = 256;
 /**
- * The undo log holds an append without its value, while the file repeats the whole value. The history in the file ends
- * once it is this much larger than the store and its undo log together.
+ * The undo log holds an append without its value, while the file repeats the whole value. The history in the file is
+ * cut once it is this much larger than the store and its undo log together.
  */
 const MAX_GROWTH_BYTES = 64 << 20;
 
@@ -74,13 +75,21 @@ export class FrozenKeys {
 
   constructor(store: KvStore) {
     const { items, history, compacted, revision } = store.view;
+
+    // A store that was restored with `--keep-revisions` keeps etcd's original mark, unless it has compacted or lost
+    // history since. Its history then begins at `compacted + 1`, but still holds a sentinel and the changes
+    // at `compacted` (see format.ts). `fromMark` begins with those. For a history that begins elsewhere, it is empty.
+    //
+    // If the restore was made by kvraft 0.3.0, the file's mark is one higher than etcd's original, until the store's
+    // next compaction.
     const fromMark = history.after(history.oldest === compacted + 1 ? compacted - 1 : revision);
     const [first] = fromMark;
     const hasSentinel = first?.revision === compacted && first.key === MARK_SENTINEL;
     this.#restoredMark = hasSentinel ? compacted : undefined;
     this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
-    // If the history lacks the last revision, a watch from that revision must end as "compacted". So the file continues
-    // one revision later, at a revision without changes.
+
+    // If the history lacks the last revision, a watch from that revision must end as "compacted", instead of missing
+    // that revision's deletes. So the file continues one revision later, at a revision without changes.
     this.revision = Math.max(revision, this.#oldest);
     this.#items = items.copy().lazy();
     this.#changes = hasSentinel ? fromMark.slice(1) : history.after(this.#oldest - 1);
@@ -95,76 +104,92 @@ export class FrozenKeys {
   *revisions(): Generator<void, Revisions> {
     const undone = new Undone();
     const mark = yield* this.#undo(undone);
+
     // `state` collects the items as they were at the mark, and `revisions` the revision of each, by which they are
     // sorted.
     const state = new ItemRefs();
     const revisions = new NumberList();
     const add = (item: Item): void => {
       state.push(item);
+      // A key that release 0.1 wrote has revision 0, and counts as revision 1.
       revisions.push(item.modified || 1);
     };
+
+    // Collect the keys that have not changed since the mark, and then the changed keys as they were at the mark.
     let work = 0;
     for (const item of this.#items.scan()) {
       if (item !== null && undone.atMark.get(item.key) === undefined) add(item);
       if (++work % SLICE_ROWS === 0) yield;
     }
-    for (const { value } of undone.atMark.from()) {
-      const item = undone.itemOf(value);
+    for (const { value: handle } of undone.atMark.from()) {
+      const item = undone.itemOf(handle);
       if (item !== null) add(item);
       if (++work % SLICE_ROWS === 0) yield;
     }
-    // The sort runs in steps, and each yields the amount of work that it has done.
-    for (const lump of sortRefs(state, byNumber(revisions))) {
-      if ((work += lump) < SLICE_ROWS) continue;
+
+    // Sort `state` in place. The sort runs in steps, and each yields the amount of work that it has done.
+    for (const stepWork of sortRefs(state, byNumber(revisions))) {
+      if ((work += stepWork) < SLICE_ROWS) continue;
       work = 0;
       yield;
     }
     return { mark, versions: () => inOrder(state, undone, this.#changes) };
   }
 
-  /** Collects the versions after the mark and the deletes at it, and returns the mark. */
+  /**
+   * Undoes one revision after the other, newest first. It collects the versions after the mark and the deletes at it,
+   * and returns the mark. The walk stops at the oldest revision of the history, or earlier at a revision that:
+   * - etcd cannot represent (see `isOneWrite`), or
+   * - takes the file's history beyond `#maxHistoryBytes`.
+   */
   *#undo(undone: Undone): Generator<void, number> {
     const changes = this.#changes;
     let bytes = 0;
+    // The changes before index `end` have not been visited yet. The first inner loop moves `end` back by one revision.
     for (let end = changes.length; end > 0;) {
       const { revision } = changes.at(end - 1);
-      const ofRevision: [index: number, after: number][] = [];
-      let isMark = revision === this.#oldest;
+      const changesOfRevision: [index: number, afterHandle: number][] = [];
+      let becomesMark = revision === this.#oldest;
+
+      // Find the item that each change of this revision has left, and decide whether the walk stops here.
       for (; end > 0; end--) {
         const past = changes.at(end - 1);
         if (past.revision !== revision) break;
-        const number = undone.atMark.get(past.key) ?? undone.keep(this.#items.get(past.key) ?? null);
-        const after = undone.itemOf(number);
+        const afterHandle = undone.atMark.get(past.key) ?? undone.keep(this.#items.get(past.key) ?? null);
+        const after = undone.itemOf(afterHandle);
         // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is
         // unknown.
         if (past.before !== null || after !== null || revision === this.#restoredMark) {
-          ofRevision.push([end - 1, number]);
+          changesOfRevision.push([end - 1, afterHandle]);
         }
         bytes += after?.bytes ?? 0;
-        isMark ||= bytes > this.#maxHistoryBytes || !isOneWrite(past, after);
+        becomesMark ||= bytes > this.#maxHistoryBytes || !isOneWrite(past, after);
         if (end % SLICE_CHANGES === 0) yield;
       }
-      for (const [i, [index, after]] of ofRevision.entries()) {
-        if (!isMark) {
-          const before = lazyItemBefore(changes, index, () => undone.itemOf(after) as Item);
+
+      // Undo the changes, and keep their versions. The mark is not undone, and only its deletes (handle 0) are kept.
+      for (const [i, [index, afterHandle]] of changesOfRevision.entries()) {
+        if (!becomesMark) {
+          const before = lazyItemBefore(changes, index, () => undone.itemOf(afterHandle) as Item);
           undone.atMark.set(changes.keyAt(index), undone.keep(before));
         }
-        if (!isMark || after === 0) {
+        if (!becomesMark || afterHandle === 0) {
           undone.versions.push(index);
-          undone.versions.push(after);
+          undone.versions.push(afterHandle);
         }
         if (i % SLICE_CHANGES === SLICE_CHANGES - 1) yield;
       }
-      if (isMark) return revision;
+      if (becomesMark) return revision;
     }
     return this.#oldest;
   }
 }
 
 /**
- * Whether a change is a single put or delete, unlike that of a Clerk's transaction that writes a key twice. etcd takes
- * a key's version and creation from its first row, and then counts its rows. So any other change can only be a key's
- * first row in the file, and its revision must become the mark.
+ * Whether a change is a single put or delete. It is not if a transaction of kvraft's own client has written the key
+ * twice, say from version 3 to 5. etcd reads a key's version and creation revision from its first row only, and adds 1
+ * for each further row, so it would arrive at 4. Such a change must therefore be the key's first row in the file, which
+ * it is if its revision becomes the mark.
  */
 function isOneWrite({ before, revision }: Past, after: Item | null): boolean {
   if (after === null) return true;

@@ -20,8 +20,8 @@ const KEY_HEAP_BYTES = 24;
 const CHANGE_HEAP_BYTES = 192;
 const LEASE_HEAP_BYTES = 16;
 /**
- * The store packs short keys into pages, and the writer needs no pointer for such a key. So its heap for all keys is at
- * most this fraction of the store's own heap.
+ * Caps the estimate for all keys at this fraction of the store's own heap. `KEY_HEAP_BYTES` alone would be too high for
+ * a store of short keys, which are packed into pages, and for which the writer holds no pointer.
  */
 const KEYS_HEAP_FRACTION = 1 / 8;
 const LEASE_ID_BYTES = 8;
@@ -50,6 +50,7 @@ export class SnapshotWriter {
   constructor(store: KvStore, nowMs: number) {
     this.#keys = new FrozenKeys(store);
     this.#leases = leaseRows(store.leases, store.leases.each(), nowMs);
+    // Older cluster versions store keys in another form. Decoding such a key and encoding it again gives its bytes.
     const hasByteKeys = supports(store.view.clusterVersion, "byteKeys");
     this.#bytesOfKey = hasByteKeys ? (key) => key : (key) => toByteString(fromByteString(key));
     this.revision = this.#keys.revision;
@@ -88,8 +89,14 @@ export class SnapshotWriter {
       if (item === null) {
         yield rowOf(revisionKey(revision, sub, true), encode(TYPES.KeyValue, { key }));
       } else {
+        // Take the value as it is stored, without copying it or decoding it to text. The other fields come from the row
+        // that a range with `keysOnly` would return.
         const value = undecoded(borrowValue(item));
-        yield keyValueRow(revisionKey(revision, sub), { ...keyValueOf(etcdRowOf(item, true)), key, value });
+        yield keyValueRow(revisionKey(revision, sub), {
+          ...keyValueOf(etcdRowOf(item, /* keysOnly */ true)),
+          key,
+          value,
+        });
       }
     }
     // etcd continues at the revision of the last row. A row without a key only raises that.
@@ -117,11 +124,16 @@ function* leaseRows(
 ): Generator<void, Rows> {
   const sorted = new PackedMap();
   const idBytes = Buffer.alloc(LEASE_ID_BYTES);
+
+  // The store has two clocks (kvraft/store/leases/): the lease clock, and the TTL clock for the TTLs of keys. Only the
+  // TTL clock counts downtime. So advance it to `nowMs`, as a new leader would, and tell `remainingMs` its offset from
+  // the time of day, which applies to all TTLs that have started so far.
   const ttlClockMs = leases.ttlClock.readingAfterDowntime(nowMs);
-  const confirmed = [nowMs - ttlClockMs, ttlClockMs] as const;
+  const downtime = [/* offsetMs */ nowMs - ttlClockMs, /* upToMs */ ttlClockMs] as const;
+
   let count = 0;
   for (const lease of granted) {
-    const ttlMs = lease.isOwn ? leases.remainingMs(lease, leases.clockMs, ttlClockMs, confirmed) : lease.ttlMs;
+    const ttlMs = lease.isOwn ? leases.remainingMs(lease, leases.clockMs, ttlClockMs, downtime) : lease.ttlMs;
     idBytes.writeBigInt64BE(BigInt(lease.id));
     sorted.set(idBytes.toString("latin1"), Math.max(1, Math.ceil(ttlMs / 1000)));
     if (++count % SLICE_ROWS === 0) yield;
@@ -155,6 +167,7 @@ function rowOf(key: Uint8Array, value: Uint8Array): Row {
 /** Measures the row without copying its value, whose field is a tag, a varint of its length, and its bytes. */
 function keyValueRow(key: Uint8Array, keyValue: KeyValue): Row {
   const bytes = Buffer.byteLength(keyValue.value ?? "");
+  // An empty value has no field. The tag takes 1 byte, and the varint 1 byte for each 7 significant bits of the length.
   const fieldBytes = bytes === 0 ? 0 : 1 + Math.ceil((32 - Math.clz32(bytes)) / 7) + bytes;
   const valueBytes = encode(TYPES.KeyValue, { ...keyValue, value: "" }).length + fieldBytes;
   return { key, valueBytes, value: () => encode(TYPES.KeyValue, keyValue) };

@@ -57,6 +57,7 @@ interface Pending {
   readonly bulk: Changeset | undefined;
   /** The memory that is charged for this entry. */
   bytes: number;
+  /** The callbacks of `afterBacklog`, which run once this entry has been dispatched. */
   callbacks: (() => void)[] | undefined;
 }
 
@@ -66,13 +67,21 @@ const REFERENCE_BYTES = 8;
 /** A range may collect this many changes of a revision even if the memory share is used up. */
 const GUARANTEED_CHANGES = 16;
 /**
- * The items of a bulk delete may fill this fraction of the heap once they are decoded. A store that keeps its items as
- * objects may fill as much.
+ * Dispatching a bulk delete decodes the deleted items into objects, which may fill this fraction of the heap. It is the
+ * same fraction that a store may fill if it keeps its items as objects.
  */
 const DECODED_FRACTION = 1 / 3;
 /** Adding a change to a list takes this fraction of a step, the unit of work in a time slice (budgets.ts). */
 const LIST_STEPS = 1 / 8;
 
+/**
+ * The base class drives the dispatch of each backlog entry, and calls the protected methods below in this order:
+ * 1. `changesOf` lists the entry's changes, and `keyOf` finds the groups that watch each.
+ * 2. `bytesOf` and `account` charge the change to each such group. If a group has no room, its subscribers get
+ *    `onMissed`.
+ * 3. `deliver` hands the collected changes to the subscribers.
+ * 4. `onDispatched` follows once the entry has left the backlog.
+ */
 export class Feed extends Dispatcher<Subscriber, Change, Pending> implements StoreListener {
   readonly #replica: Replica;
   readonly #store: KvStore;
@@ -80,7 +89,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   readonly #onBacklog: () => void;
   readonly #subscribers = new Set<Subscriber>();
   /** The store's revision when the feed last heard from it. */
-  #seen = 0;
+  #seenRevision = 0;
   /** The heap that is left for the deleted items of the revision that is being dispatched. */
   #freeHeapBytes = Infinity;
 
@@ -104,6 +113,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   /** Calls back, between two revisions, once the present backlog has been dispatched. */
   afterBacklog(callback: () => void): void {
     if (this.hasBacklog) {
+      // Attach the callback to the last entry of the backlog.
       ((this.backlog.at(this.backlog.length - 1) as Pending).callbacks ??= []).push(callback);
     } else {
       callback();
@@ -112,16 +122,17 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   /** Adds a subscriber, whose `next` must be above the store's revision. */
   add(subscriber: Subscriber): void {
-    this.subscribe(subscriber, subscriber);
+    // A subscriber is its own key range.
+    this.subscribe(/* range */ subscriber, subscriber);
     this.#subscribers.add(subscriber);
-    this.#seen = this.#store.revision;
+    this.#seenRevision = this.#store.revision;
     this.#store[Internal.hooks].listener = this;
   }
 
   /** Removes a subscriber, if it is subscribed. */
   delete(subscriber: Subscriber): void {
     if (!this.#subscribers.delete(subscriber)) return;
-    this.unsubscribe(subscriber, subscriber);
+    this.unsubscribe(/* range */ subscriber, subscriber);
     // A listener takes all writes off their fast path.
     if (this.#subscribers.size === 0) this.#store[Internal.hooks].listener = undefined;
   }
@@ -137,12 +148,14 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   *onChanges(changeset: Changeset): Steps {
     const { undoRecords, removals, revision } = changeset;
-    this.#seen = revision;
+    this.#seenRevision = revision;
     const { items } = this.#store.view;
     const changes: Change[] = [];
     let bytes = OBJECT_BYTES;
+
     // An undo record holds a changed key's earlier item. `firstCovered` returns the first watched key from a key on.
     for (const past of undoRecords.values()) {
+      // Count the lookup as work of the time slice in which the entry is applied. This charges no memory.
       chargeBytes(past.key.length);
       if (mustPause()) yield;
       if (this.groups.firstCovered(past.key) !== past.key) continue;
@@ -153,9 +166,10 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
       changes.push(change);
       bytes += OBJECT_BYTES + change.bytes;
     }
+
     const isBulk = removals.some(({ prefix }) => this.overlaps(prefix));
     if (changes.length === 0 && !isBulk) return;
-    if (this.hasBacklog && bytes > this.#memory.free) return this.#skip(revision, revision);
+    if (this.hasBacklog && bytes > this.#memory.free) return this.#pushGap(revision, revision);
     const bulk = isBulk ? changeset : undefined;
     // A single revision is always accepted. Its values were in the store a moment ago, so it takes little new memory.
     this.#push(
@@ -166,12 +180,12 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   onReplaced(): void {
     const { revision } = this.#store;
-    if (revision > this.#seen) this.#skip(this.#seen + 1, revision);
-    this.#seen = revision;
+    if (revision > this.#seenRevision) this.#pushGap(this.#seenRevision + 1, revision);
+    this.#seenRevision = revision;
   }
 
   /** Records the revisions from `revision` to `gapEnd` as a gap in the backlog. */
-  #skip(revision: number, gapEnd: number): void {
+  #pushGap(revision: number, gapEnd: number): void {
     // The first entry cannot be extended, because its dispatch may have begun.
     const last = this.backlog.length > 1 ? this.backlog.at(this.backlog.length - 1) : undefined;
     if (last !== undefined && last.gapEnd > 0) {
@@ -222,8 +236,9 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     return key;
   }
 
-  protected bytesOf(_change: Change, sharers: number): number {
-    return REFERENCE_BYTES + Math.ceil(OBJECT_BYTES / sharers);
+  /** Each group pays for its reference to a change, and the groups that watch the key split the object's fixed size. */
+  protected bytesOf(_change: Change, groupCount: number): number {
+    return REFERENCE_BYTES + Math.ceil(OBJECT_BYTES / groupCount);
   }
 
   /**
@@ -232,6 +247,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
    */
   protected account(pending: Pending, group: Group, bytes: number): boolean {
     this.budget.spend(LIST_STEPS);
+    // Null means that the group has already dropped its changes, and its subscribers have been told.
     if (group.changes === null || group.changes.length <= GUARANTEED_CHANGES) return true;
     if (bytes > this.#memory.free || this.#freeHeapBytes < 0) {
       this.#charge(pending, -group.bytes);
@@ -277,10 +293,13 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   ): Generator<Change | undefined> {
     for (const removal of removals) {
       for (const before of this.#watchedIn(removal)) {
+        // A decoded item is an object, so measure it as the cluster version `surcharges` does, which packs no items.
+        // `before` is undefined after a seek, which takes no heap.
         this.#freeHeapBytes -= heapBytesOf(before, SINCE.surcharges);
         if (before === undefined || undoRecords.has(before.key)) {
           yield undefined;
         } else {
+          // An `appendedAt` of -1 says that the change is no append, so `before` has the whole old value.
           yield new Change({ revision, key: before.key, before, appendedAt: -1 }, null);
         }
       }
@@ -290,13 +309,15 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   /** Yields the watched items of a bulk delete. It seeks past the other keys, and yields undefined for each seek. */
   *#watchedIn(removal: Removal): Generator<Item | undefined> {
-    for (let from = this.groups.firstCovered(removal.prefix); from !== undefined;) {
-      const items = removal.from(from);
-      from = undefined;
+    // `seekTo` is the next watched key to scan from. It stays undefined if a scan finds no further one, which ends the
+    // loop.
+    for (let seekTo = this.groups.firstCovered(removal.prefix); seekTo !== undefined;) {
+      const items = removal.from(seekTo);
+      seekTo = undefined;
       for (const item of items) {
         const covered = this.groups.firstCovered(item.key);
         if (covered !== item.key) {
-          from = covered;
+          seekTo = covered;
           break;
         }
         yield item;

@@ -48,21 +48,22 @@ class Hub implements StreamHost {
   readonly slice = new WorkBudget(SLICE_STEPS);
   /** The memory for the responses that wait for slow clients. */
   readonly responses: MemoryShare;
-  /** The watches in all streams, counted by user against `maxWatches`. */
+  /** The quota of `maxWatches`, with a share for each user. A watch's weight is 1, or more if its key is long. */
   readonly weights: Shares;
   size = 0;
   isClosed = false;
   readonly #streams = new Set<WatchStream>();
   /**
    * The streams that have work: those with a backlog, the others, and both as a set. The two queues take turns, so that
-   * a new lock waiter does not wait for every client that is behind.
+   * a stream with little to do, such as that of a client that waits for a lock, is not served after every slow client.
    */
   readonly #behind = new Queue<WatchStream>();
   readonly #upToDate = new Queue<WatchStream>();
   readonly #queued = new Set<WatchStream>();
-  #isBehindNext = false;
+  #isTurnOfBehind = false;
   /**
    * The stream that has paused inside a page of the history. It goes first, so that only one partial page is in memory.
+   * `signal` aborts if the store's state is replaced meanwhile, as by the restore of a snapshot.
    */
   #current: { readonly stream: WatchStream; readonly work: Generator<void>; readonly signal: AbortSignal } | undefined;
   #isScheduled = false;
@@ -73,7 +74,7 @@ class Hub implements StreamHost {
     this.weights = new Shares(maxWatches);
     this.responses = new MemoryShare(memory);
     this.feed = new Feed(replica, new MemoryShare(memory), this.slice, () => this.#schedule());
-    this.#stopListening = replica.server.onDiverged(() => void this.#recall());
+    this.#stopListening = replica.server.onDiverged(() => void this.#cancelAfterDivergence());
   }
 
   open(stream: WatchStream): WatchStream {
@@ -104,13 +105,15 @@ class Hub implements StreamHost {
    * Cancels the watches after this replica has turned out to differ from the others, because their events may be wrong.
    * `#work` cannot do that, as it waits until the replica has been rebuilt.
    */
-  async #recall(): Promise<void> {
+  async #cancelAfterDivergence(): Promise<void> {
     const oldest = this.replica.store.revision + 1;
-    const recalls = Array.from(this.#streams, (stream) => ({ stream, steps: stream.recall(oldest) }));
-    // The rebuild begins first, so that a watcher in this process cannot read the wrong state again.
+    const cancellations = Array.from(this.#streams, (stream) => ({ stream, steps: stream.recall(oldest) }));
+
+    // The server reports the divergence just before it starts to rebuild the replica. Let it start before any watch is
+    // cancelled. Otherwise a watcher in this process could react at once, and read the wrong state again.
     await MICROTASK;
     this.slice.renew();
-    for (const { stream, steps } of recalls) {
+    for (const { stream, steps } of cancellations) {
       try {
         while (steps.next().done !== true) {
           await this.replica.pause();
@@ -139,6 +142,7 @@ class Hub implements StreamHost {
       this.wake(this.#current.stream);
       this.#current = undefined;
     }
+
     if (!this.replica.server.isReadable) return this.replica.server.whenReadable(this.#work);
     this.slice.renew();
     this.#serveStreams();
@@ -148,10 +152,11 @@ class Hub implements StreamHost {
     if (this.#isScheduled) void this.replica.pause().then(this.#work);
   };
 
+  /** Takes from the two queues alternately. If one queue is empty, it takes from the other. */
   #nextStream(): WatchStream | undefined {
-    const isBehind = this.#upToDate.length === 0 || (this.#isBehindNext && this.#behind.length > 0);
-    this.#isBehindNext = !isBehind;
-    return (isBehind ? this.#behind : this.#upToDate).shift();
+    const takesBehind = this.#upToDate.length === 0 || (this.#isTurnOfBehind && this.#behind.length > 0);
+    this.#isTurnOfBehind = !takesBehind;
+    return (takesBehind ? this.#behind : this.#upToDate).shift();
   }
 
   #serveStreams(): void {
@@ -160,6 +165,7 @@ class Hub implements StreamHost {
         const stream = this.#nextStream();
         if (stream === undefined) return;
         this.#queued.delete(stream);
+        // `freeze` begins a long read. It returns the callback's result, here the stream's generator, as `view`.
         const { view: work, signal } = this.replica.server.freeze(() => stream.work());
         this.#current = { stream, work, signal };
       }

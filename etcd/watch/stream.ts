@@ -69,8 +69,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   /** The watches whose start revision was in the future when it was last checked. */
   readonly #future = new Set<Watch>();
   /** The watches with `progress_notify`, and those that the current round of notifications has yet to visit. */
-  readonly #notified = new Set<Watch>();
-  #round: Iterator<Watch> | undefined;
+  readonly #wantingNotifications = new Set<Watch>();
+  #notificationRound: Iterator<Watch> | undefined;
   #nextId = 0;
   /** The number of progress requests without a response. */
   #progressRequests = 0;
@@ -79,7 +79,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
    * The highest revision that a response has shown, or that a progress request has seen. No progress response is below
    * it.
    */
-  #floor = 0;
+  #minProgressRevision = 0;
   /** The size of a page whose fragments have found no room in the outbox, or 0. */
   #neededBytes = 0;
   #notifyTimer: TimerHandle | undefined;
@@ -111,7 +111,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
 
   onDrain(): void {
     this.#outbox.onDrain();
-    const isBusy = this.#lagging.size > 0 || this.#progressRequests > 0 || this.#round !== undefined;
+    const isBusy = this.#lagging.size > 0 || this.#progressRequests > 0 || this.#notificationRound !== undefined;
     if (isBusy || this.#outbox.canFlush || this.#inbox.isReady) this.#host.wake(this);
   }
 
@@ -141,10 +141,19 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     try {
       yield* this.#work();
     } finally {
+      // Drop the iterators over the lagging watches, which would pin memory until the next run.
       this.#lagging.rewind();
     }
   }
 
+  /**
+   * Each round does the first of these jobs that is possible:
+   * 1. Send a queued response.
+   * 2. Handle a request, if the outbox has room for a response without events (`hasRoom(0)`).
+   * 3. Send a progress notification. This job and the later ones wait until the outbox is idle.
+   * 4. Read a page of the history for a lagging watch.
+   * 5. Answer the progress requests, once no watch is lagging.
+   */
   *#work(): Generator<void> {
     const { slice } = this.#host;
     const outbox = this.#outbox;
@@ -157,8 +166,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
         this.#handle(this.#inbox.shift());
       } else if (!outbox.isIdle) {
         return;
-      } else if (this.#round !== undefined) {
-        this.#notifyNext(this.#round);
+      } else if (this.#notificationRound !== undefined) {
+        this.#notifyNext(this.#notificationRound);
       } else if (this.#lagging.size === 0) {
         return this.#scheduleProgress();
       } else if (!outbox.hasRoom(this.#neededBytes)) {
@@ -167,6 +176,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
         yield* this.#catchUp(this.#lagging.next());
       }
     }
+
+    // The stream has closed.
     for (const watch of this.#watches.values()) {
       if (slice.isSpent) return this.#host.wake(this);
       this.#remove(watch);
@@ -204,7 +215,10 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     return lease !== 0 && [16, 10].some((radix) => from.endsWith(`/${lease.toString(radix)}`));
   }
 
-  /** Returns whether the stream is held. Call it before anything that may send a response. */
+  /**
+   * Holds the stream if the users are not confirmed, and returns whether it is held. Call it before anything that may
+   * send a response. A caller may ignore the result and push its response, which the held outbox then queues.
+   */
   #holdIfUnconfirmed(): boolean {
     const outbox = this.#outbox;
     if (outbox.isHeld || this.#isClosed) return outbox.isHeld;
@@ -236,7 +250,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       this.#cancel(cancelRequest.watchId);
     } else if (progressRequest !== null) {
       this.#progressRequests++;
-      this.#floor = Math.max(this.#floor, replica.store.revision);
+      this.#minProgressRevision = Math.max(this.#minProgressRevision, replica.store.revision);
     }
     this.#inbox.resumeIfEmpty();
   }
@@ -246,10 +260,12 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const { revision } = host.replica.store;
     const header = host.replica.header(revision);
     const watch = new Watch(this, request, revision);
-    const cancelReason = watch.denial(this.#call.rights) ?? this.#refusal(watch);
+    // The caller may lack the right to read the range, or the watch may be invalid or exceed the quota.
+    const cancelReason = watch.denial(this.#call.rights) ?? this.#reasonNotToCreate(watch);
     if (cancelReason !== undefined) {
       return this.#outbox.push({ header, watchId: NO_WATCH, created: true, canceled: true, cancelReason });
     }
+
     // Id 0 asks the server to choose one.
     if (watch.id === 0) {
       while (this.#watches.has(this.#nextId)) this.#nextId++;
@@ -259,19 +275,20 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     host.size++;
     host.weights.change(this.#call.holder, watch.weight);
     watch.awaitsLock = this.#awaitsLock(watch);
+
     if (watch.next > revision) {
       host.feed.add(watch);
     } else {
       this.#lagging.add(watch);
     }
     if (watch.next > revision + 1) this.#future.add(watch);
-    if (request.progressNotify) this.#notified.add(watch);
+    if (request.progressNotify) this.#wantingNotifications.add(watch);
     this.#scheduleNotifications();
-    this.#floor = Math.max(this.#floor, revision);
+    this.#minProgressRevision = Math.max(this.#minProgressRevision, revision);
     this.#outbox.push({ header, watchId: watch.id, created: true });
   }
 
-  #refusal({ from, id, to, weight }: Watch): string | undefined {
+  #reasonNotToCreate({ from, id, to, weight }: Watch): string | undefined {
     const { weights } = this.#host;
     if (from >= to) return "mvcc: watcher range is empty";
     if (id !== 0 && this.#watches.has(id)) return "mvcc: duplicate watch ID provided on the WatchStream";
@@ -285,7 +302,11 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const watch = this.#watches.get(watchId);
     if (watch === undefined) return;
     this.#remove(watch);
-    this.#outbox.push({ header: this.#host.replica.header(), watchId, canceled: true }, 0, watch);
+    this.#outbox.push(
+      { header: this.#host.replica.header(), watchId, canceled: true },
+      /* bytes */ 0,
+      /* sender */ watch,
+    );
   }
 
   #remove(watch: Watch): void {
@@ -294,7 +315,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#watches.delete(watch.id);
     this.#lagging.delete(watch);
     this.#future.delete(watch);
-    this.#notified.delete(watch);
+    this.#wantingNotifications.delete(watch);
     host.feed.delete(watch);
     host.size--;
     host.weights.change(this.#call.holder, -watch.weight);
@@ -303,18 +324,21 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
 
   // ---- events -------------------------------------------------------------------------------------------------------
 
+  /** The feed calls this, through the watch, with a synced watch's events of one revision. */
   onEvents(watch: Watch, batch: Batch, header: ResponseHeader): void {
     if (this.#isClosed) return;
     this.#holdIfUnconfirmed();
     const revision = header.revision as number;
-    // A response that needs no queuing goes straight to the client. `mayWait` says whether it may be queued instead.
+    // A response that needs no queuing goes straight to the client. `mayQueue` says whether it may be queued instead.
     const isDirect = this.#outbox.isIdle && !isFragmented(watch, batch);
-    // While watches are lagging, the outbox must run empty, or they would never be served.
-    const mayWait = (): boolean => this.#lagging.size === 0 && this.#outbox.hasRoom(batch.bytes);
+    // Lagging watches are served only when the outbox is empty. So while there are any, new events are not queued: a
+    // steady flow of them would starve those watches.
+    const mayQueue = (): boolean => this.#lagging.size === 0 && this.#outbox.hasRoom(batch.bytes);
     try {
       if (batch.bytes > this.#host.responses.maxBytes) {
+        // The events of this revision are too large for any response. "Compacted" makes the client list the keys again.
         this.#endAsCompacted(watch, revision + 1);
-      } else if (isDirect || mayWait()) {
+      } else if (isDirect || mayQueue()) {
         this.#deliver(watch, batch, header);
       } else {
         this.fallBehind(watch, revision);
@@ -332,6 +356,11 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#host.wake(this);
   }
 
+  /**
+   * The outbox calls this, through the watch, just before it sends one of the watch's responses. If the caller has lost
+   * the right to read the range, this removes the watch and returns a cancellation to send instead. For the watch's
+   * later responses it returns undefined, which drops them.
+   */
   authorize(watch: Watch, response: WatchResponse): WatchResponse | undefined {
     if (watch.isDenied) return undefined;
     const cancelReason = watch.denial(this.#call.rights);
@@ -348,7 +377,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const revision = header.revision as number;
     watch.next = revision + 1;
     watch.isIdle = false;
-    if (revision > this.#floor) this.#floor = revision;
+    if (revision > this.#minProgressRevision) this.#minProgressRevision = revision;
     if (!isFragmented(watch, batch)) return this.#outbox.push({ header, watchId, events }, bytes, watch);
     // The fragments are queued together, because clients cannot handle another response between them.
     for (const [i, start] of [0, ...cuts].entries()) {
@@ -376,20 +405,25 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#neededBytes = 0;
     const oldest = oldestWatchable(store);
     if (watch.next < oldest) return this.#endAsCompacted(watch, oldest);
+
     const usualBytes = Math.max(MIN_PAGE_BYTES, Math.min(MAX_PAGE_BYTES, responses.free / 2));
     const maxBytes = this.#lagging.size > 1 && this.#lagging.isFirstTurn(watch) ? FIRST_PAGE_BYTES : usualBytes;
     const page = yield* readPage(store, watch, maxBytes, slice);
     if (!this.#lagging.has(watch) || this.#isClosed) return;
     this.#lagging.requeue(watch, page?.batch.bytes ?? 0);
     if (page === undefined || this.#holdIfUnconfirmed()) return;
+
     const { batch, revision } = page;
     if (batch.bytes > responses.maxBytes) return this.#endAsCompacted(watch, revision + 1);
-    if ((!this.#outbox.isIdle || isFragmented(watch, batch)) && !this.#outbox.hasRoom(batch.bytes)) {
+    // If the page must be queued and finds no room, it is dropped, and read again once there is room.
+    const mustQueue = !this.#outbox.isIdle || isFragmented(watch, batch);
+    if (mustQueue && !this.#outbox.hasRoom(batch.bytes)) {
       this.#neededBytes = batch.bytes;
       return;
     }
+
     watch.next = revision + 1;
-    this.#floor = Math.max(this.#floor, revision);
+    this.#minProgressRevision = Math.max(this.#minProgressRevision, revision);
     if (watch.next > store.revision) {
       this.#lagging.delete(watch);
       feed.add(watch);
@@ -402,11 +436,15 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   #scheduleProgress(): void {
     if (this.#progressRequests === 0 || this.#isProgressScheduled) return;
     const { feed, replica } = this.#host;
+
+    // A client resumes all its watches after the revision of a progress response. That would move a watch that starts
+    // in the future back before its start, so the response waits until the store has reached every such start.
     for (const watch of this.#future) {
       if (watch.next > replica.store.revision + 1) return this.#retryLater();
-      this.#floor = Math.max(this.#floor, watch.next - 1);
+      this.#minProgressRevision = Math.max(this.#minProgressRevision, watch.next - 1);
       this.#future.delete(watch);
     }
+
     this.#isProgressScheduled = true;
     feed.afterBacklog(() => {
       this.#isProgressScheduled = false;
@@ -424,7 +462,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const revision = feed.dispatched;
     if (this.#holdIfUnconfirmed()) return;
     this.#call.rights.login?.check();
-    if (this.#lagging.size > 0 || this.#future.size > 0 || revision < this.#floor) return this.#host.wake(this);
+    if (this.#lagging.size > 0 || this.#future.size > 0 || revision < this.#minProgressRevision)
+      return this.#host.wake(this);
     const response = { header: replica.header(revision), watchId: NO_WATCH };
     while (this.#progressRequests > 0 && this.#outbox.hasRoom(0)) {
       this.#progressRequests--;
@@ -435,10 +474,10 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   #scheduleNotifications(): void {
-    if (this.#notified.size === 0) return;
+    if (this.#wantingNotifications.size === 0) return;
     this.#notifyTimer ??= this.#host.replica.runtime.clock.setTimeout(() => {
       this.#notifyTimer = undefined;
-      this.#round ??= this.#notified.values();
+      this.#notificationRound ??= this.#wantingNotifications.values();
       this.#scheduleNotifications();
       this.#host.wake(this);
     }, PROGRESS_INTERVAL_MS);
@@ -448,11 +487,12 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const { feed, replica, slice } = this.#host;
     const watch = round.next().value as Watch | undefined;
     if (watch === undefined) {
-      this.#round = undefined;
+      this.#notificationRound = undefined;
       return;
     }
     const { dispatched } = feed;
     const isDue = watch.isIdle && !this.#lagging.has(watch) && watch.next <= dispatched + 1;
+    // A new interval begins. The watch counts as idle until `#deliver` sends it an event.
     watch.isIdle = true;
     slice.spend(1);
     if (isDue) this.#outbox.push({ header: replica.header(dispatched), watchId: watch.id }, 0, watch);

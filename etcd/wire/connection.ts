@@ -26,11 +26,9 @@ export class Connection implements Evictable {
   readonly socket: Socket;
   readonly id: string;
   readonly address: string;
-  /**
-   * Both holders derive from the address. The first is for calls that are not authenticated, such as logins. The second
-   * is for authenticated calls without a user's name, such as those of the cluster's owner.
-   */
+  /** The holder of calls that are not authenticated, such as logins. It derives from the address. */
   readonly strangerHolder: string;
+  /** The holder of authenticated calls without a user's name, such as the owner's. It derives from the address too. */
   readonly namelessHolder: string;
   /** The holder of its first authenticated call, or `strangerHolder` before that. */
   holder: string;
@@ -46,18 +44,18 @@ export class Connection implements Evictable {
   /** Whether a call on this connection has been authenticated. */
   hasAuthenticated = false;
   idleSinceMs: number;
-  /** The memory of `#replies`. */
+  /**
+   * The memory of the unfinished *replies*. A reply answers a request that has not become a call, as a refusal does.
+   */
   replyBytes = 0;
   readonly #host: Host;
-  /**
-   * The unfinished responses that belong to no call, such as refusals, with the memory of each. `#repliesSinceMs` is
-   * the time since which none of them has finished.
-   */
+  /** The unfinished replies, with the memory of each. */
   readonly #replies = new Map<Link, number>();
+  /** The time since which none of the replies has finished. */
   #repliesSinceMs = 0;
   #drainingSinceMs: number | undefined;
   /** Whether a draining connection has had the last request that it may serve. */
-  #hadLastRequest = false;
+  #refusesRequests = false;
   /** Whether a request has arrived, or has been reported as malformed. */
   #hasSeenRequest = false;
 
@@ -93,7 +91,8 @@ export class Connection implements Evictable {
   drain(): void {
     if (this.isDraining) return;
     this.#drainingSinceMs = this.idleSinceMs = this.#host.clock.now();
-    this.#hadLastRequest = this.isHttp2;
+    // HTTP/2 refuses requests from now on, and HTTP/1.1 after one more (`takeRequest`).
+    this.#refusesRequests = this.isHttp2;
     if (this.session?.destroyed === false) this.session.goaway();
     this.endStreams();
   }
@@ -106,8 +105,8 @@ export class Connection implements Evictable {
   /** Returns whether a request that has just arrived may be served. */
   takeRequest(): boolean {
     this.#hasSeenRequest = true;
-    if (this.socket.destroyed || this.#hadLastRequest) return false;
-    this.#hadLastRequest = this.isDraining;
+    if (this.socket.destroyed || this.#refusesRequests) return false;
+    this.#refusesRequests = this.isDraining;
     return true;
   }
 
@@ -131,7 +130,7 @@ export class Connection implements Evictable {
   };
 
   /**
-   * Charges a request that is not a call until its response is complete, which a client that does not read can delay.
+   * Counts a reply against the port's memory budget until it has been sent. A client that does not read can delay that.
    */
   trackReply(link: Link): void {
     const { clock } = this.#host;
@@ -153,10 +152,15 @@ export class Connection implements Evictable {
     this.#host.budget.changeBuffered(bytes);
   }
 
+  /** Ranks the connection for eviction when the buffers are full: the bytes of its replies, times their wait. */
   costAt(nowMs: number): number {
     return this.replyBytes * (nowMs - this.#repliesSinceMs);
   }
 
+  /**
+   * Returns the time since which the connection has had no call, or Infinity while it has one. At its limit of
+   * connections, the node uses this to choose one to close (transport/limits/connection-budget.ts).
+   */
   unusedSinceMs(): number {
     return this.calls.size === 0 ? this.idleSinceMs : Infinity;
   }
@@ -170,10 +174,13 @@ export class Connection implements Evictable {
     const { handshakeMs, idleMs, stallMs, drainMs, closeGraceMs } = this.#host.limits;
     this.reportMalformed();
     if (nowMs - (this.#drainingSinceMs ?? Infinity) >= drainMs) return this.destroy();
-    // A stream that was waiting for its rights begins after `drain`.
+    // `drain` has missed any stream whose caller was still being authenticated, so end the streams again.
     if (this.isDraining) this.endStreams();
     if (this.#replies.size > 0 && nowMs - this.#repliesSinceMs >= stallMs) return this.destroy();
     for (const call of this.calls) call.check(nowMs, isLeaderLost);
+
+    // Close a connection that has been without calls for too long. Until it is established, the handshake's timeout
+    // applies. After that, only HTTP/1.1 has a timeout.
     const http1Ms = this.isDraining ? closeGraceMs : idleMs;
     const timeoutMs = !this.isEstablished ? handshakeMs : this.isHttp2 ? Infinity : http1Ms;
     if (this.calls.size === 0 && nowMs - this.idleSinceMs >= timeoutMs) this.destroy();

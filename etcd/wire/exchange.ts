@@ -97,16 +97,24 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /** When the incomplete request began to arrive, and when the client last read part of the response. */
   #inputSinceMs: number;
   #outputSinceMs = 0;
+
+  // The input. Bytes flow from the client's body to the deframer, and from there as requests to the service.
+  /** False once the service has had its last request, or the call is over. */
   #wantsRequests = true;
+  /** Whether the client has sent its last byte. The deframer may still hold requests. */
   #hasBodyEnded = false;
+  /** Whether reading from the client has stopped, as backpressure. */
   #isBodyPaused = false;
-  /** Whether the service has called `pause`. `#isBodyPaused` is whether reading from the client has stopped. */
-  #isPaused = false;
+  /** Whether the service has called `pause`. */
+  #isPausedByService = false;
+  /** Whether the next request waits for the memory to decode it. */
   #isWaitingForMemory = false;
   /** The time since which a caller that holds less memory has been waiting for this call's memory. */
   #wantedSinceMs: number | undefined;
   /** Whether `#deliver` is running or scheduled. */
   #isDelivering = false;
+
+  // The life cycle: open, then over, then closed. A unary call's handler may still be running in any of the three.
   #isHandlerRunning = false;
   #isOver = false;
   #isClosed = false;
@@ -136,7 +144,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
       if (!this.#isDelivering) this.#deliver();
     });
     if (!this.method.isStream) return;
+
     try {
+      // This object is both arguments of the service's method: the stream's `Outbound` side, and its `Call`.
       this.#inbound = (this.#host.services[this.method.name] as Stream<object, object>)(this, this);
     } catch (error) {
       this.end(error);
@@ -171,30 +181,31 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#host.decoding.spend(chunk.length);
     if (!this.#isDelivering) return this.#deliver();
     this.#pauseBody(true);
-    this.#charge();
+    this.#updateBufferedBytes();
   }
 
   /** Hands the complete requests to the service, until the service pauses or the time slice for decoding is spent. */
   #deliver(): void {
     if (!this.#wantsRequests) return;
     const { decoding } = this.#host;
+    // The two returns inside the loop leave this flag set, because each has scheduled another run of `#deliver`.
     this.#isDelivering = true;
     try {
-      while (this.#wantsRequests && !this.#isPaused) {
+      while (this.#wantsRequests && !this.#isPausedByService) {
         if (decoding.isSpent) {
           decoding.deferFor(this.holder, () => this.#deliver());
-          return this.#charge();
+          return this.#updateBufferedBytes();
         }
         if (this.#deliverOne()) continue;
-        if (this.#isWaitingForMemory) return this.#charge();
+        if (this.#isWaitingForMemory) return this.#updateBufferedBytes();
         break;
       }
     } catch (error) {
       this.end(error);
     }
     this.#isDelivering = false;
-    this.#pauseBody(this.#isPaused && this.#wantsRequests);
-    this.#charge();
+    this.#pauseBody(this.#isPausedByService && this.#wantsRequests);
+    this.#updateBufferedBytes();
   }
 
   /** Returns false if there is no complete request, or no memory for it. */
@@ -205,7 +216,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
       if (this.#hasBodyEnded && !this.#isWaitingForMemory) this.#onRequestsEnd();
       return false;
     }
-    // Shrink the reservation, which was made for an upper bound on the number of fields.
+    // Shrink the reservation, which was made for an upper bound on the number of fields. Shrinking needs no room.
     this.memory.tryReserveRequest(this.#heapBytesOf(deframer.lastBytes, deframer.lastFields));
     if (this.#inbound === undefined) {
       this.#runUnary(request);
@@ -220,13 +231,14 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #decodeNext(): object | undefined {
     const deframer = this.#deframer;
     try {
-      return deframer.next(this.#reserve);
+      return deframer.next(this.#tryReserveRequest);
     } finally {
       const { lastBytes, lastFields } = deframer;
       if (lastBytes > 0) this.#host.decoding.spend(REQUEST_WORK + lastBytes + lastFields * FIELD_WORK);
     }
   }
 
+  /** Estimates the heap of a decoded request. `copies` is how many copies of the request's bytes the service holds. */
   #heapBytesOf(bytes: number, fields: number): number {
     return bytes * this.method.copies + fields * FIELD_BYTES;
   }
@@ -234,7 +246,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /**
    * Reserves the heap for decoding a request. If there is no room, it returns false, and `#deliver` runs again later.
    */
-  readonly #reserve = (bytes: number, fields: number): boolean => {
+  readonly #tryReserveRequest = (bytes: number, fields: number): boolean => {
     if (this.memory.tryReserveRequest(this.#heapBytesOf(bytes, fields))) return true;
     this.#isWaitingForMemory = true;
     this.memory.awaitRequest(this.#heapBytesOf(bytes, fields), () => {
@@ -260,7 +272,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   #runUnary(request: object): void {
     this.#stopRequests();
-    this.#charge();
+    this.#updateBufferedBytes();
     const result = (this.#host.services[this.method.name] as Unary<object, object>)(request, this);
     this.#isHandlerRunning = true;
     result.then(
@@ -273,6 +285,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isHandlerRunning = false;
     if (this.#isClosed) return this.#release();
     if (response === undefined) return this.end(error ?? new Error("the handler returned no response"));
+    // A large response keeps old values of the store alive until the client has read it. The port tracks such
+    // responses, and resets those that keep too much (slow-responses.ts).
     if (!this.send(response) && !this.#isClosed) this.#host.slowResponses.add(this);
     this.end();
   }
@@ -293,12 +307,12 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   }
 
   pause(): void {
-    this.#isPaused = true;
+    this.#isPausedByService = true;
   }
 
   resume(): void {
-    if (!this.#isPaused) return;
-    this.#isPaused = false;
+    if (!this.#isPausedByService) return;
+    this.#isPausedByService = false;
     this.#inputSinceMs = this.#host.clock.now();
     if (this.#isDelivering) return;
     // Deliver in a microtask, so that the service gets no request while it is still inside `resume`.
@@ -311,6 +325,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   send(message: object): boolean {
     if (this.#isOver) return false;
     try {
+      // The outbox estimates the memory of a large message. That estimate is capped at a quarter of the budget.
       return this.#outbox.send(message, this.#host.budget.memory.maxBytes / 4) && !this.#isOver;
     } catch (error) {
       this.end(error);
@@ -323,7 +338,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     const sent = error === undefined ? undefined : publicError(error, this.method.name, this.#host.logger);
     this.#conclude(sent);
     this.#outbox.end(sent);
-    this.#charge();
+    this.#updateBufferedBytes();
   }
 
   /** Ends the call without waiting for the service or the queued messages. */
@@ -331,16 +346,22 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (this.#isClosed) return;
     const sent = publicError(error, this.method.name, this.#host.logger);
     this.#conclude(sent);
+
+    // `cut` drops the queued messages and sends the status. It fails if a message is partly sent, which leaves a reset.
     if (this.#outbox.cut(sent)) {
-      this.#charge();
+      this.#updateBufferedBytes();
     } else {
       this.#reset();
     }
   }
 
+  /**
+   * The outbox calls this when its size has changed. `isProgress` says that the client has read everything before the
+   * change, so the wait of the remaining output starts now.
+   */
   onQueued(isProgress: boolean): void {
     if (isProgress && this.#outbox.bytes > 0) this.#outputSinceMs = this.#host.clock.now();
-    this.#charge();
+    this.#updateBufferedBytes();
   }
 
   onDrain(): void {
@@ -369,6 +390,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
         this.#controller?.abort(this.#abortReason);
         this.#inbound?.onClose();
       } catch (thrown) {
+        // The status is already decided, so this call only logs an unexpected error.
         publicError(thrown, this.method.name, this.#host.logger);
       }
     });
@@ -380,11 +402,15 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   check(nowMs: number, isLeaderLost: boolean): void {
     const { stallMs, yieldMs } = this.#host.limits;
     const isIdleStream = this.method.isStream && this.#deframer.isEmpty;
-    const isReceiving = this.#wantsRequests && !this.#isPaused && !this.#isWaitingForMemory && !isIdleStream;
+    const isReceiving = this.#wantsRequests && !this.#isPausedByService && !this.#isWaitingForMemory && !isIdleStream;
     const isOpenEnded = !this.#isOver && this.#mayLastForever;
-    // A long-lived call first tries to move its memory out of the way of its own user's calls (`tryMakeWay`).
+
+    // Find out whether another call is waiting for this call's memory. If it is a call of the same user, an open-ended
+    // call first tries to move its reservations out of the way (`tryMakeWay`), and is wanted only if that fails.
+    // `memory.isWanted` covers callers that hold less memory.
     const isWanted = (isOpenEnded && !this.memory.tryMakeWay()) || this.memory.isWanted;
     this.#wantedSinceMs = isWanted ? (this.#wantedSinceMs ?? nowMs) : undefined;
+
     if (nowMs - (this.#wantedSinceMs ?? Infinity) >= yieldMs && this.#mayLastForever) {
       this.evict("another call is waiting for the memory that it holds");
     } else if (this.#isOver) {
@@ -410,12 +436,16 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.end(etcdError("stopped"));
   }
 
+  /**
+   * The memory of the undecoded input: the deframer's buffer, and the flow-control window that a paused client may
+   * fill. `retain` returns the buffer's size, after copying any bytes that the deframer has only borrowed from a chunk.
+   */
   get #inputBytes(): number {
     return this.#deframer.retain() + (this.#isBodyPaused && this.#wantsRequests ? WINDOW_BYTES : 0);
   }
 
   /** Updates the port's count of buffered bytes with this call's undecoded input and unsent output. */
-  #charge(): void {
+  #updateBufferedBytes(): void {
     const by = this.#inputBytes + this.#outbox.bytes - this.#bufferedBytes;
     this.#bufferedBytes += by;
     this.#host.budget.changeBuffered(by);
@@ -436,7 +466,10 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#reset();
   }
 
-  /** Ends a login that `isStalled`, so that another login can take its slot at once. */
+  /**
+   * The port limits the number of logins (Authenticate calls) in progress. At that limit, it calls this on a login that
+   * `isStalled`, so that a new login can take its place at once (router.ts).
+   */
   preempt(): void {
     this.evict("there are too many logins and it has stalled");
     if (!this.#isClosed) this.#reset();
@@ -455,7 +488,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#outbox.discard();
     this.#host.slowResponses.delete(this);
     this.#pauseBody(false);
-    this.#charge();
+    this.#updateBufferedBytes();
     this.#admitted.onClose(this);
     if (!this.#isHandlerRunning) this.#release();
   }
