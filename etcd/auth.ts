@@ -247,8 +247,9 @@ class Authenticator {
     if (asNodeSecret) return { user: null, token: asNodeSecret.tokens.ofOwner };
 
     const asClientSecret = this.#acceptedSecrets.find(({ passwords }) => passwords.isClientSecret(password));
-    if (asClientSecret !== undefined)
+    if (asClientSecret !== undefined) {
       return this.#tryLogin(call, () => this.#grantForClient(name, asClientSecret, certificate));
+    }
 
     // `etcdctl --user SECRET` splits a user's secret at its first colon, into the name and the rest.
     const secret = parseUserSecret(password.trim()) ?? parseUserSecret(`${name}:${password.trim()}`);

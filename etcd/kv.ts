@@ -188,8 +188,9 @@ async function checkRowCount(replica: Replica, ranges: readonly RangeStep[], cal
   const maxRows = Math.max(MAX_TXN_ROWS, store.size);
 
   // First try an upper bound: no range has more keys than the store, plus one for each change in the history.
-  if (multiKeyRanges.length < 2 || totalRows(() => store.size + store.historyBytes / MIN_CHANGE_BYTES) <= maxRows)
+  if (multiKeyRanges.length < 2 || totalRows(() => store.size + store.historyBytes / MIN_CHANGE_BYTES) <= maxRows) {
     return;
+  }
 
   // Count the keys. A range at a compacted or future revision would make the count fail, although its branch may never
   // run. So such a range is counted at the latest revision (0).

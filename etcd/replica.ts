@@ -265,8 +265,9 @@ export class Replica {
   async warmUp(signal: AbortSignal): Promise<void> {
     // Polling stops at the first true: either the barrier has been passed, or an error other than a timeout occurred.
     const attempt = async (): Promise<boolean> => {
-      if (this.#knowsAnsweredRevision || this.leader === null || !this.#isInitialized)
+      if (this.#knowsAnsweredRevision || this.leader === null || !this.#isInitialized) {
         return this.#knowsAnsweredRevision;
+      }
       await this.#reachLeader();
       return true;
     };

@@ -462,8 +462,9 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const revision = feed.dispatched;
     if (this.#holdIfUnconfirmed()) return;
     this.#call.rights.login?.check();
-    if (this.#lagging.size > 0 || this.#future.size > 0 || revision < this.#minProgressRevision)
+    if (this.#lagging.size > 0 || this.#future.size > 0 || revision < this.#minProgressRevision) {
       return this.#host.wake(this);
+    }
     const response = { header: replica.header(revision), watchId: NO_WATCH };
     while (this.#progressRequests > 0 && this.#outbox.hasRoom(0)) {
       this.#progressRequests--;
