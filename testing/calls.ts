@@ -1,5 +1,8 @@
 // Intercepts the calls of a Clerk in a `simulateStore` test. The HTML page of a failed seed shows the calls. The fault
 // injector (chaos.ts) learns from them when a program holds a lock, and which TTLs and timeouts it uses.
+//
+// Only the run that produces the page is recorded: it has a `RunRecorder`, which gives each call an id. The page lists
+// the HTTP requests of a process beside its Clerk calls, so both are recorded through the same observer.
 
 import { DEFAULT_TTL_MS, type Changes, type ClerkFacade, type HeldLock, type Lock } from "../kvraft/internal.js";
 import type { MethodCall, CallFacts, Dispatch, Method } from "../kvraft/internal.js";
@@ -18,6 +21,7 @@ export interface CallContext {
   readonly counts: { calls: number; successfulCalls: number };
 }
 
+/** Observes the calls of one client: a program, or a Clerk of the test. */
 export class CallObserver {
   /** The TTLs that the calls have used, in ms. */
   readonly ttls = new Set<number>();
@@ -28,11 +32,12 @@ export class CallObserver {
   /** Called at the start of each call. */
   onCall: (() => void) | undefined;
   readonly #context: CallContext;
+  /** The client's number in the recording. */
   readonly #actor: number;
   readonly #locks = new Set<HeldLock>();
-  /** Describes the calls in flight, by their numbers in the record. */
+  /** Describes the calls in flight, by call id. */
   readonly #inFlight = new Map<number, string>();
-  /** The open watches, by their numbers in the record. */
+  /** The call ids of the open watches. */
   readonly #watches = new Set<number>();
 
   constructor(context: CallContext, actor: number) {
@@ -50,95 +55,107 @@ export class CallObserver {
   }
 
   attach(facade: ClerkFacade): void {
-    facade.intercept((call, next) => (call.name === Symbol.asyncDispose ? next(call) : this.#call(call, next)));
+    facade.intercept((call, next) => (call.name === Symbol.asyncDispose ? next(call) : this.#observeCall(call, next)));
   }
 
-  /** Notes the start of an HTTP request of the same process. Only the first call of the returned function counts. */
+  /**
+   * Records the start of an HTTP request that the client's process sends or serves. The returned function records the
+   * outcome ("info" means unknown), and ignores all calls after its first.
+   */
   beginRequest(side: "sent" | "served", text: string): (type: "ok" | "fail" | "info", text: string) => void {
-    const call = this.#context.recorder?.[Internal.request](this.#actor, side, text);
-    if (call === undefined) return () => {};
-    this.#inFlight.set(call, text);
-    return (type, outcome) => this.#recordEnd(call, type, outcome);
+    const callId = this.#context.recorder?.[Internal.request](this.#actor, side, text);
+    if (callId === undefined) return () => {};
+    this.#inFlight.set(callId, text);
+    return (type, outcome) => this.#recordEnd(callId, type, outcome);
   }
 
   /** Notes that the Clerk's process has died. */
   crash(): void {
     this.#locks.clear();
-    for (const call of [...this.#inFlight.keys(), ...this.#watches]) this.#recordEnd(call, "info", "");
+    for (const callId of [...this.#inFlight.keys(), ...this.#watches]) this.#recordEnd(callId, "info", "");
   }
 
-  #call(made: MethodCall, next: Dispatch): unknown {
+  #observeCall(call: MethodCall, next: Dispatch): unknown {
     // `facts` describes the method: `lock` says whether it returns a lock or runs a function under one, and `yields`
     // marks a watch.
-    const { facts, args } = made;
-    const name = String(made.name);
+    const { facts, args } = call;
+    const name = String(call.name);
     const { counts } = this.#context;
     this.onCall?.();
     this.#noteArguments(name, facts, args);
-    const returned = next(facts.lock === "runs" ? { ...made, args: args.map((each) => this.#asLocked(each)) } : made);
-    const call = this.#recordStart(name, facts, args);
-    if (call !== undefined && facts.yields !== undefined) {
-      return this.#observeWatch(returned as AsyncIterable<Changes>, call);
+
+    const dispatched = facts.lock === "runs" ? { ...call, args: args.map((each) => this.#trackingLock(each)) } : call;
+    const returned = next(dispatched);
+    const callId = this.#recordStart(name, facts, args);
+    if (callId !== undefined && facts.yields !== undefined) {
+      return this.#observeWatch(returned as AsyncIterable<Changes>, callId);
     }
     if (!(returned instanceof Promise)) {
-      if (call !== undefined) this.#recordEnd(call, "ok", "");
+      if (callId !== undefined) this.#recordEnd(callId, "ok", "");
       return returned;
     }
+
     counts.calls++;
     // The caller gets the derived promise, so that a rejection which it ignores is still unhandled.
     return returned.then(
       (result: unknown) => {
         counts.successfulCalls++;
-        if (call !== undefined) this.#recordEnd(call, "ok", describeResult(made, result));
+        if (callId !== undefined) this.#recordEnd(callId, "ok", describeResult(call, result));
         if (facts.lock === "returns" && result !== null) this.#holdUntilRelease(result as Lock);
         return result;
       },
       (error: Partial<KvraftError> | undefined) => {
-        if (call !== undefined) {
-          this.#recordEnd(call, error?.maybeApplied ? "info" : "fail", String((error?.code as unknown) ?? ""));
+        if (callId !== undefined) {
+          this.#recordEnd(callId, error?.maybeApplied ? "info" : "fail", String((error?.code as unknown) ?? ""));
         }
-        // The error may come from the program's own function, whose stack must stay.
+        // A composite method, such as `transaction`, makes several requests and may run a function of the program. The
+        // error may come from that function, so it keeps its stack trace.
         if (facts.isComposite) throw error;
-        // The recorder of calls (history.ts) also waits for each request, and V8's async stack traces stop at a promise
-        // that has two subscribers.
+        // `rejectAtCaller` gives a timeout or an abort a new stack trace, which names the program's waiting functions.
+        // The original trace lacks them: history.ts also subscribes to each request's promise, and V8's async stack
+        // traces stop at a promise with two subscribers.
         return rejectAtCaller(error);
       },
     );
   }
 
   /** Records the items and the end of a watch. */
-  #observeWatch(watch: AsyncIterable<Changes>, call: number): AsyncIterable<Changes> {
+  #observeWatch(watch: AsyncIterable<Changes>, callId: number): AsyncIterable<Changes> {
     const onItem = (item: IteratorResult<Changes>): void => {
       if (item.done === true) {
-        this.#recordEnd(call, "ok", "");
-      } else if (this.#watches.has(call)) {
-        this.#context.recorder?.[Internal.callYields](call, describeChanges(item.value));
+        this.#recordEnd(callId, "ok", "");
+      } else if (this.#watches.has(callId)) {
+        this.#context.recorder?.[Internal.callYields](callId, describeChanges(item.value));
       }
     };
     const onError = (error: Partial<KvraftError> | undefined): void =>
-      this.#recordEnd(call, error?.name === "AbortError" ? "ok" : "fail", error?.code ?? "");
+      this.#recordEnd(callId, error?.name === "AbortError" ? "ok" : "fail", error?.code ?? "");
+
     const observe = (iterator: AsyncIterator<Changes>): AsyncIterator<Changes> => {
       const next = iterator.next.bind(iterator);
       const end = iterator.return?.bind(iterator);
       return Object.assign(iterator, {
         next: () => observePromise(next(), onItem, onError),
         return: (value?: unknown) => {
-          this.#recordEnd(call, "ok", "");
+          this.#recordEnd(callId, "ok", "");
           return end?.(value);
         },
       });
     };
+
     if (!("next" in watch)) return { [Symbol.asyncIterator]: () => observe(watch[Symbol.asyncIterator]()) };
     // The result of `follow` is its own iterator.
     observe(watch as AsyncGenerator<Changes>);
     return watch;
   }
 
+  /** Mixes a call's string arguments into the run's hash, and collects the call's TTL and timeout. */
   #noteArguments(name: string, facts: CallFacts, args: readonly unknown[]): void {
     let ttlMs: unknown = facts.lock !== undefined || name === "lease" ? DEFAULT_TTL_MS : undefined;
     for (const argument of args) {
       // Two runs must count as different even if they differ only in what they write.
       if (typeof argument === "string") this.#context.runtime.note(hashString(argument));
+
       if (typeof argument !== "object" || argument === null) continue;
       if ("ttlMs" in argument) ttlMs = argument.ttlMs ?? ttlMs;
       if ("timeoutMs" in argument) addDeadline(this.timeouts, argument.timeoutMs);
@@ -147,7 +164,7 @@ export class CallObserver {
   }
 
   /** If the argument is a function, returns one that counts as holding a lock while it runs. */
-  #asLocked(argument: unknown): unknown {
+  #trackingLock(argument: unknown): unknown {
     if (typeof argument !== "function") return argument;
     return async (lock: HeldLock): Promise<unknown> => {
       this.#hold(lock);
@@ -174,31 +191,34 @@ export class CallObserver {
     this.onLock?.();
   }
 
+  /** Returns the call's id, or undefined if the run is not recorded. */
   #recordStart(name: string, facts: CallFacts, args: readonly unknown[]): number | undefined {
     const { recorder } = this.#context;
     if (recorder === undefined) return undefined;
     const [key, value] = args;
     const isValue = name.startsWith("put") || typeof value === "string" || typeof value === "number";
     const argument = isValue ? describe(value) : "";
-    const call = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
+    const callId = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
+
     if (facts.yields !== undefined) {
-      this.#watches.add(call);
+      this.#watches.add(callId);
     } else {
-      this.#inFlight.set(call, typeof key === "string" ? `${name} ${describe(key)}` : name);
+      this.#inFlight.set(callId, typeof key === "string" ? `${name} ${describe(key)}` : name);
     }
-    return call;
+    return callId;
   }
 
-  #recordEnd(call: number, type: "ok" | "fail" | "info", text: string): void {
-    const wasOpen = this.#inFlight.delete(call) || this.#watches.delete(call);
-    if (wasOpen) this.#context.recorder?.[Internal.callEnds](call, type, text);
+  #recordEnd(callId: number, type: "ok" | "fail" | "info", text: string): void {
+    const wasOpen = this.#inFlight.delete(callId) || this.#watches.delete(callId);
+    if (wasOpen) this.#context.recorder?.[Internal.callEnds](callId, type, text);
   }
 }
 
 /**
  * Observes a promise without changing the run. A derived promise would settle a microtask later, and a handler that is
- * added at once would hide an unhandled rejection. So this adds its handlers when the caller does: `await` and `then`
- * read `constructor`.
+ * added at once would hide an unhandled rejection. So the handlers are added only when the caller subscribes.
+ *
+ * Both `await` and `then` read the promise's `constructor`, so a getter on that property detects the subscription.
  */
 function observePromise<T>(
   promise: Promise<T>,
@@ -206,6 +226,7 @@ function observePromise<T>(
   onError: (error: Error) => void,
 ): Promise<T> {
   const get = (): unknown => {
+    // Remove this getter first, because the `then` below reads `constructor` too.
     Reflect.deleteProperty(promise, "constructor");
     promise.then(onValue, onError);
     return promise.constructor;

@@ -27,7 +27,7 @@ const STREAMS: readonly { readonly kinds: readonly FaultKind[]; readonly meanGap
   { kinds: SERVER_FAULTS, meanGapMs: [2000, 6000] },
   { kinds: APP_FAULTS, meanGapMs: [800, 3000] },
 ];
-/** A short call still gets about this many faults in each stream. */
+/** Even a short period of chaos gets about this many faults in each stream. */
 const MIN_FAULTS = 3;
 const SERVER_FAULT_MS: Range = [300, 4000];
 const APP_FAULT_MS: Range = [100, 6000];
@@ -81,7 +81,7 @@ export class Chaos {
   readonly #context: ChaosContext;
   readonly #baseConditions: LinkConditions;
   readonly #lossRates = new Map<Fault, number>();
-  #planned = 0;
+  #plannedFaults = 0;
 
   constructor(context: ChaosContext) {
     this.#context = context;
@@ -95,14 +95,16 @@ export class Chaos {
       const random = forkRandom(this.#context.random, "chaos");
       const kinds = stream.kinds.filter((kind) => selected.includes(kind));
       if (kinds.length === 0) continue;
+
       const meanGapMs = Math.min(sample(random, stream.meanGapMs), ms / MIN_FAULTS);
       for (let atMs = random.next() * meanGapMs; atMs < ms; atMs += 2 * random.next() * meanGapMs) {
-        const number = ++this.#planned;
+        const number = ++this.#plannedFaults;
         const fault = { number, kind: pick(random, kinds), random: forkRandom(random, "fault"), period };
         if (onlyFaults?.has(number) === false) continue;
         clock.setTimeout(() => (APP_FAULTS.includes(fault.kind) ? this.#aim(fault) : this.#hitServers(fault)), atMs);
       }
     }
+
     await clock.sleep(ms);
     for (const undo of period.undos) undo();
   }
@@ -112,14 +114,22 @@ export class Chaos {
     const { kind, random } = fault;
     const durationMs = sample(random, SERVER_FAULT_MS);
     if (kind === "loss") return this.#undoAfter(fault, durationMs, this.#loseMessages(fault));
+
+    // Half of the faults aim at the leader.
     const leader = servers.leader();
     const anyServer = pick(random, servers.members);
     const target = random.next() < 0.5 ? (leader ?? anyServer) : anyServer;
-    if (kind !== "partition") return this.#stop(fault, target, target === leader ? " while it leads" : "", durationMs);
+    if (kind !== "partition") {
+      // The fault is a crash or a pause.
+      return this.#crashOrPause(fault, target, target === leader ? " while it leads" : "", durationMs);
+    }
+
+    // A partition cuts off one side: the target and some others, at most half of the servers.
     const side = new Set([target]);
     const size = random.int(1, Math.max(1, Math.floor(servers.members.length / 2)));
     while (side.size < size) side.add(pick(random, servers.members));
-    const text = describePartition([[...side]]) + (leader && side.has(leader) ? ", with the leader" : "");
+    const description = describePartition(/* sides */ [[...side]]);
+    const text = description + (leader && side.has(leader) ? ", with the leader" : "");
     if (side.size < servers.members.length) this.#cutOff(fault, [...side], text, durationMs);
   }
 
@@ -129,19 +139,24 @@ export class Chaos {
     const { kind, random, period } = fault;
     const moment = pick(random, this.#aims());
     if (moment === null) return this.#hitAnyProgram(fault);
+
     const holders = moment === "lock" ? this.#awakeTargets(kind).filter(({ calls }) => calls.holdsLock) : [];
     if (holders.length > 0) return this.#hitProgram(fault, pick(random, holders), moment);
+
+    // Most moments lie between a request of the program and its reply. A fault that cuts the program off drops that
+    // reply.
     const trigger: Trigger = {
       moment,
       dropsReply: kind === "isolateApp",
-      // Up to three such moments pass first. Otherwise a program that works in bursts would be hit only in the first
-      // call of each burst.
+      // The fault skips 0 to 3 occurrences of its moment, and small numbers are more likely. Otherwise a program that
+      // works in bursts would be hit only in the first call of each burst.
       skips: moment === "lock" ? 0 : Math.floor(sample(random, [1, 5])) - 1,
       canHit: (program) => canHit(kind, program),
       // The timer lets the code that is running reach its next wait, and fires before the reply arrives.
       fire: (program) => clock.setTimeout(() => this.#hitProgram(fault, program, moment), 0),
     };
     moments.arm(trigger);
+
     const leftMs = period.endMs - clock.now();
     // A start may be far off, because it takes a crash first.
     const waitMs = moment === "startup" ? leftMs * 0.9 : Math.min(MAX_WAIT_MS, leftMs / 2);
@@ -151,8 +166,9 @@ export class Chaos {
   }
 
   /**
-   * Returns the moments to draw from. Programs that send requests to other machines may use little of the store, so for
-   * them only the kinds of moments that have already occurred are drawn.
+   * Returns the moments to draw from. Once a program has sent a request to another program, the list has only the kinds
+   * of moments that have occurred in this run. Such programs may hardly use the store, and a fault would wait in vain
+   * for a lock or a commit.
    */
   #aims(): readonly (Moment | null)[] {
     const { moments } = this.#context;
@@ -177,26 +193,29 @@ export class Chaos {
     if (fault.kind === "isolateApp") {
       this.#cutOff(fault, [program], `${program.name} is cut off${when}`, durationMs);
     } else {
-      this.#stop(fault, program, when, durationMs);
+      this.#crashOrPause(fault, program, when, durationMs);
     }
   }
 
   #cutOff(fault: Fault, side: readonly MachineMember[], text: string, durationMs: number): void {
     const onHeal = this.#log(fault, text, side);
+    // With `bindsPrograms: false`, the programs outside `side` still reach every server.
     this.#undoAfter(fault, durationMs, this.#context.partitions.begin({ sides: [side], bindsPrograms: false, onHeal }));
   }
 
   /** Crashes or pauses a machine, unless another fault has stopped it already. */
-  #stop(fault: Fault, member: MachineMember, when: string, durationMs: number): void {
+  #crashOrPause(fault: Fault, member: MachineMember, when: string, durationMs: number): void {
     const { machine, name } = member;
     if (!machine.isOn || machine.isPaused) return;
     const isCrash = fault.kind === "crash" || fault.kind === "crashApp";
     const logEnd = this.#log(fault, `${name} ${isCrash ? "crashes" : "is paused"}${when}`, [member]);
     if (isCrash) {
-      machine.crash(false);
+      machine.crash(/* power */ false);
     } else {
       machine.pause();
     }
+
+    // `boot` changes with each crash, so it shows whether something else has crashed the machine in the meantime.
     const { boot } = machine;
     this.#undoAfter(fault, durationMs, () => {
       logEnd();

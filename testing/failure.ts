@@ -60,16 +60,24 @@ export function divergenceError(first: Run, second: Run): SeedFailedError {
   return new SeedFailedError("NOT_DETERMINISTIC", lines.join("\n"), { seed, cause });
 }
 
-/** Writes the page of a failure, and returns its error. `recorded` is the same run as `shrunk.run`, with a recorder. */
+/**
+ * Writes the page of a failure, and returns its error. Three runs of the seed contribute:
+ *
+ * - `original` is the run that failed first, with all its faults.
+ * - `shrunk.run` fails with as few of those faults as the search has found. The message describes this run.
+ * - `recorded` repeats `shrunk.run` with a recorder, for the page.
+ */
 export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageDir: string): SeedFailedError {
   const { run } = shrunk;
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
-  // Only the recorded run knows the calls in flight. The error still comes from the unrecorded run, because if that one
-  // used real I/O, the recorded run may not have failed.
-  const failed = { ...run, waiting: recorded.waiting };
-  const thrown = errorLines(failed);
+
+  // Take only the calls in flight from the recorded run, which alone tracks them. Its error is not used, because a test
+  // that does real I/O is not repeatable, and may have passed when it was recorded.
+  const runWithCalls = { ...run, waiting: recorded.waiting };
+  const thrown = errorLines(runWithCalls);
   const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${thrown.join("\n  ")}`];
+
   const warnings = [...run.warnings].map((warning) => shortened(`Possible cause: ${warning}`));
   if (warnings.length > 0) {
     lines.push(...truncated(warnings, MAX_WARNING_LINES));
@@ -84,13 +92,15 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
     "",
     `Replay: run this test with ${replayVariables(seed, onlyFaults)} ${shellVariables({ TZ: timeZone() })}`,
   );
+
   let page: string | undefined;
   try {
-    page = writePage(recorded, errorLines(failed, MAX_PAGE_LINES).join("\n"), shrunk.isMinimal, pageDir);
+    page = writePage(recorded, errorLines(runWithCalls, MAX_PAGE_LINES).join("\n"), shrunk.isMinimal, pageDir);
     lines.push(`Page:   ${page}`);
   } catch (error) {
     lines.push(`Page:   none, because ${(error as Error).message}`);
   }
+
   const code = codeOf(run) === "NOT_DETERMINISTIC" ? "NOT_DETERMINISTIC" : "SEED_FAILED";
   return new SeedFailedError(code, lines.join("\n"), { seed, cause: run.failure?.error, page });
 }
@@ -100,11 +110,11 @@ function timeZone(): string {
   return process.env["TZ"] ?? new Intl.DateTimeFormat().resolvedOptions().timeZone;
 }
 
-/** The program that has failed comes first. */
+/** Returns the last output of a few machines. The program that has failed comes first. */
 function outputLines({ output, failure }: Run): string[] {
   const all = [...(output?.lastLines ?? [])].filter(([, lines]) => lines.length > 0);
-  const hasFailed = ([{ name }]: (typeof all)[number]): number => Number(name === failure?.program);
-  const shown = all.toSorted((a, b) => hasFailed(b) - hasFailed(a)).slice(0, MAX_OUTPUT_MACHINES);
+  const priorityOf = ([{ name }]: (typeof all)[number]): number => Number(name === failure?.program);
+  const shown = all.toSorted((a, b) => priorityOf(b) - priorityOf(a)).slice(0, MAX_OUTPUT_MACHINES);
   return shown.flatMap(([{ name }, lines]) => [
     "",
     `The last output of ${name}:`,
@@ -120,19 +130,25 @@ function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
   const before = chaosFaultsOf(original).length;
   const after = chaosFaultsOf(run).length;
   if (run.faults.length === 0) return NO_FAULT;
+  // Nothing was shrunk if `chaos` injected no fault, or if the search was skipped or gave up before it removed one.
   if (before === 0 || (run === original && !isMinimal)) return "Faults:";
   const search = isMinimal ? "" : "; the search for fewer reached its limit";
   return `The fewest faults that still cause it (${after} of ${before} random ones${search}):`;
 }
 
+/**
+ * Returns a line such as "1.200 s  server 2 crashes, for 0.500 s". An instant fault shows no length. A fault without a
+ * number comes from the test, and not from `chaos`.
+ */
 function describeFault({ number, text, fromMs, toMs }: LoggedFault): string {
   const length = toMs === undefined ? ", until the end" : `, for ${seconds(toMs - fromMs)}`;
   return `${seconds(fromMs).padStart(9)}  ${text}${toMs === fromMs ? "" : length}${number === undefined ? " (by the test)" : ""}`;
 }
 
-/** An error from another realm, as under Jest, is no instance of this realm's Error. */
+/** Returns the text of a run's error, as at most `max` lines. */
 function errorLines(run: Run, max: number = MAX_ERROR_LINES): string[] {
   const { failure } = run;
+  // `instanceof Error` would miss an error from another realm, as under Jest, so look at the fields.
   const { name = "Error", message } = (failure?.error ?? {}) as Partial<Error>;
   const text = typeof message === "string" ? `${name}: ${message}` : inspect(failure?.error);
   const lines = stripVTControlCharacters(codeOf(run) === "SIMULATION_TIMEOUT" ? describeTimeout(run) : text)
@@ -142,7 +158,10 @@ function errorLines(run: Run, max: number = MAX_ERROR_LINES): string[] {
   return truncated(lines, max);
 }
 
-/** The simulator's own list names hosts and not programs, and the servers' messages would fill the screen. */
+/**
+ * Says what the test and its programs were waiting for. This replaces the message of the simulator's timeout error,
+ * which names hosts instead of programs, and would fill the screen with the servers' messages.
+ */
 function describeTimeout({ waiting }: Run): string {
   const lines = waiting.length > 0 ? waiting : ["no call is in flight, so it waits for a timer, a watch or a promise"];
   return ["SimulationTimeout: the body has not returned", ...lines].join("\n");
@@ -169,6 +188,7 @@ function writePage(run: Run, text: string, isMinimal: boolean, pageDir: string):
   } else if (isMinimal) {
     hints.unshift("Of the random faults, this run has only the fewest that still cause it.");
   }
+
   const record = recorder.finish({ outcome: { ok: false, text, hints }, illegal: null, hash: report.traceHash });
   // A logger may colour its output for a terminal.
   const texts = record.texts.map((each) => stripVTControlCharacters(each));

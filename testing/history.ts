@@ -50,6 +50,8 @@ export class StoreHistory {
     const prefixes = [...this.#excludedPrefixes];
     const included = [...this.#events].filter(([key]) => !prefixes.some((prefix) => key.startsWith(prefix)));
     const history = included.flatMap(([, events]) => events).sort((a, b) => a.time - b.time);
+    // A new key starts above the versions of all deleted keys. `othersDelete` tells the checker that keys outside this
+    // history may have been deleted too, so a new key may start at any version.
     return checkLinearizable(history, { othersDelete: true, maxNodes: MAX_SEARCH_NODES });
   }
 
@@ -73,7 +75,9 @@ export class StoreHistory {
   #recordRead(query: Query, reads: Reads | undefined, pending: Promise<unknown>): void {
     const key = keyReadBy(query);
     if (key === null || this.#excludedKeys.has(key)) return;
-    // A Clerk may answer a read of the value alone from its own writes, and the result then has no version.
+
+    // To the checker, a "read" returns the value and the version, and a "get" only the value. If the caller wants only
+    // the value, the Clerk may answer from its own writes, without a version.
     const f = reads === "value" ? "get" : "read";
     const complete = this.#invoke({ f, key });
     pending.then(
@@ -90,6 +94,7 @@ export class StoreHistory {
     const process = this.#operations++;
     const events = getOrMake(this.#events, key, (): HistoryEvent[] => []);
     const add: Completion = (type, value) => {
+      // The checker counts time in nanoseconds.
       events.push({ process, type, f, key, value, time: Math.round(this.#clock.now() * 1e6) });
     };
     add("invoke", input);
@@ -143,6 +148,7 @@ function outputOf([kind]: WriteOp, result: unknown): HistoryValue | undefined {
 /** Returns null unless the query reads the latest value of one key. */
 function keyReadBy(query: Query): string | null {
   if (typeof query === "string") return query;
+  // `at` is the revision to read, and 0 means the latest.
   return query[0] === QueryKind.entry && query[EntryQueryAt.at] === 0 ? query[EntryQueryAt.key] : null;
 }
 

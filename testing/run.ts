@@ -47,16 +47,20 @@ export interface Run {
   hasSkippedChaos?: boolean;
   /** Whether a program has called a Clerk of the test. */
   hasBorrowedClerk?: boolean;
-  /** The hash of the bytes of all messages. The trace has their times, but only a part of their content. */
+  /** The hash of the bytes of all messages. `report.traceHash` covers their times, but only a part of their content. */
   messageHash?: string;
   failure?: Failure;
   check?: CheckResult;
   recorder?: RunRecorder;
   output?: Output;
+  /** What the services have sent or printed. It shows where two runs of a seed begin to differ. */
   sent?: Sent;
 }
 
-/** All runs of one plan must be equal, so they share the keys and signatures that their services have made. */
+/**
+ * A journal keeps the results that no seed controls, such as the cryptographic keys and signatures that services have
+ * generated. All runs of one plan must be equal, so they share a journal.
+ */
 const journals = new WeakMap<RunPlan, Journal>();
 
 /**
@@ -81,17 +85,20 @@ export async function runOnce(
     faults: [],
     waiting: [],
   };
-  let started: StoreCluster | undefined;
-  const hash = createHash("sha256");
+  let startedCluster: StoreCluster | undefined;
+  const messageHasher = createHash("sha256");
 
   const main = (runtime: SimRuntime): Promise<StoreHistory> => {
     const { clock } = runtime;
-    let messages: NetObserver = plan.isCompared === true ? { sent: ({ bytes }) => void hash.update(bytes) } : {};
+    // The network has one observer. It records the messages of a recorded run, or else hashes those of a compared run.
+    let messages: NetObserver =
+      plan.isCompared === true ? { sent: ({ bytes }) => void messageHasher.update(bytes) } : {};
     if (messagesFromMs !== undefined) {
       const replay = replayVariables(seed, onlyFaults);
       run.recorder = new RunRecorder({ title: `Seed ${seed}`, servers, clients: 0, seed, replay, clock });
       messages = recordMessages(run.recorder, messagesFromMs);
     }
+
     const history = new StoreHistory(clock);
     const log = new FaultLog(clock, run.recorder);
     const output = new Output(run.recorder);
@@ -99,6 +106,7 @@ export async function runOnce(
     run.faults = log.faults;
     run.output = output;
     run.sent = sent;
+
     return new Promise((resolve, reject) => {
       const cluster = new StoreCluster(settings, {
         runtime,
@@ -112,7 +120,8 @@ export async function runOnce(
         messages,
         output,
         sent,
-        onSpawnSends: (data) => void hash.update(data),
+        // The TCP data that programs of `cluster.spawn` send counts as messages too.
+        onSpawnSends: (data) => void messageHasher.update(data),
         journal: getOrMake(journals, plan, () => []),
         warn: (message) => void run.warnings.add(message),
         onBorrowedClerk: () => void (run.hasBorrowedClerk = true),
@@ -121,7 +130,7 @@ export async function runOnce(
           reject(error);
         },
       });
-      started = cluster;
+      startedCluster = cluster;
       const finished = cluster.leader().then(() => body(cluster));
       finished.then(() => resolve(history), reject);
     });
@@ -130,11 +139,12 @@ export async function runOnce(
   const cancellation = signal === undefined ? {} : { signal };
   const onEnd = (report: SimReport): void => {
     run.report = report;
-    run.messageHash = hash.copy().digest("hex");
-    run.waiting = started?.waiting() ?? [];
-    run.hasSkippedChaos = started?.isInChaos === true && chaosFaultsOf(run).length === 0;
-    started?.close();
+    run.messageHash = messageHasher.copy().digest("hex");
+    run.waiting = startedCluster?.waiting() ?? [];
+    run.hasSkippedChaos = startedCluster?.isInChaos === true && chaosFaultsOf(run).length === 0;
+    startedCluster?.close();
   };
+
   try {
     const history = await simulate({ seed, limitMs, globals: "virtual", onEnd, ...cancellation }, main);
     run.check = history.check();
@@ -145,8 +155,10 @@ export async function runOnce(
   } catch (error) {
     run.failure ??= { error };
   }
-  const aborted = refusal("simulateStore", cancellation);
-  if (aborted !== undefined) throw aborted;
+
+  // An abort is no failure of the seed. `refusal` returns an AbortError if the signal has aborted.
+  const abortError = refusal("simulateStore", cancellation);
+  if (abortError !== undefined) throw abortError;
   return run;
 }
 

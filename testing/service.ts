@@ -12,7 +12,7 @@ import type { Endpoint } from "./network/index.js";
 import type { Output } from "./output.js";
 import type { Boot, BootContext } from "./services/index.js";
 
-/** A test can read this many of the last characters, or up to twice as many. */
+/** Once a service's output exceeds twice this many characters, it is cut back to the last this many. */
 const MAX_OUTPUT_LENGTH = 1_000_000;
 const LISTEN_POLL_MS = 5;
 /** The default of systemd. */
@@ -29,11 +29,9 @@ export interface ServiceContext {
   readonly warn: (message: string) => void;
   /** Lets the test wait for something, and names that if the seed times out. */
   readonly wait: <T>(what: string, options: CallOptions, promise: Promise<T>) => Promise<T>;
-  /**
-   * `endpoint` returns the process's network state. It and `boot` must be called from code that runs on the service's
-   * machine.
-   */
+  /** Returns the process's network state. The caller must be running on the service's machine. */
   readonly endpoint: () => Endpoint;
+  /** Creates a boot. The caller must be running on the service's machine. */
   readonly boot: (process: Process, context: Pick<BootContext, "print" | "kill" | "warn">) => Boot;
 }
 
@@ -43,11 +41,12 @@ export class Service implements ProgramMain {
   signalCode: string | null = null;
   output = "";
   endpoint: Endpoint | undefined;
+  /** Resolves when the boot ends, to its exit code, or to null if it was killed. */
   ended: Promise<number | null> = Promise.resolve(null);
   readonly #program: () => Program;
   readonly #context: ServiceContext;
   #boot: Boot | undefined;
-  #onEnded: (code: number | null) => void = () => {};
+  #resolveEnded: (code: number | null) => void = () => {};
 
   constructor(program: () => Program, context: ServiceContext) {
     this.#program = program;
@@ -57,10 +56,13 @@ export class Service implements ProgramMain {
   run(process: Process): void {
     this.exitCode = null;
     this.signalCode = null;
-    this.ended = new Promise((resolve) => (this.#onEnded = resolve));
+    this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     this.endpoint = this.#context.endpoint();
+
     // The entry file runs in an event of its own, after `run` or `start` has returned.
     process.clock.setTimeout(() => {
+      // This serves the program's `process.kill` on itself. An invalid signal throws at once, and a valid one arrives
+      // in a later event.
       const kill = (signal: unknown): void =>
         void process.clock.setTimeout(this.kill.bind(this, signalName(signal)), 0);
       this.#boot = this.#context.boot(process, { print: (text) => this.#print(text), kill, warn: this.#context.warn });
@@ -68,6 +70,7 @@ export class Service implements ProgramMain {
     }, 0);
   }
 
+  /** The machine calls this if the program exits by itself, just before `onEnd`. */
   onExit(code: number): void {
     this.exitCode = code;
     this.#hangUp(`exits with code ${code}`);
@@ -79,10 +82,11 @@ export class Service implements ProgramMain {
     }
   }
 
+  /** The machine calls this at the end of every boot: after an exit, a fatal signal or a crash. */
   onEnd(): void {
     if (this.exitCode === null) this.signalCode ??= "SIGKILL";
     this.dispose();
-    this.#onEnded(this.exitCode);
+    this.#resolveEnded(this.exitCode);
   }
 
   dispose(): void {
@@ -93,10 +97,14 @@ export class Service implements ProgramMain {
 
   kill(signal: NodeJS.Signals): void {
     this.#context.recorder?.[Internal.programEvent](this.#program().actor, "signal", `gets ${signal}`);
+
+    // The program survives if `deliver` finds a listener to hand the signal to, or if the signal is harmless by
+    // default.
     if (signal !== "SIGKILL" && (this.#boot?.deliver(signal) || HARMLESS_SIGNALS.has(signal))) return;
+
     this.signalCode = signal;
     this.#hangUp(`is killed by ${signal}`);
-    this.#program().machine.crash(false);
+    this.#program().machine.crash(/* power */ false);
     if (this.#context.restarts) this.#scheduleRestart();
   }
 
@@ -121,8 +129,9 @@ export class Service implements ProgramMain {
   }
 }
 
+/** Accepts a signal's name or its number, and returns the name. */
 function signalName(signal: unknown): NodeJS.Signals {
-  const [name] = Object.entries(SIGNALS).find((entry) => (entry as unknown[]).includes(signal)) ?? [];
+  const [name] = Object.entries(SIGNALS).find((nameAndNumber) => (nameAndNumber as unknown[]).includes(signal)) ?? [];
   if (name === undefined) throw mustBe("the signal", 'the name or the number of one, such as "SIGTERM"', signal);
   return name as NodeJS.Signals;
 }
@@ -152,6 +161,8 @@ export class ServiceHandle extends MachineHandle implements SimulatedService {
   kill(signal: string | number = "SIGTERM"): void {
     const name = signalName(signal);
     if (!this.isOn) return;
+
+    // Without restarts, SIGKILL is the same as `crash`: the service stays down until the test starts it.
     if (name === "SIGKILL" && !this.#context.restarts) return this.crash();
     if (name === "SIGSTOP") return this.isPaused ? undefined : this.pause();
     if (name === "SIGCONT") this.resume();

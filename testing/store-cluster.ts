@@ -1,5 +1,11 @@
 // The `cluster` object that `simulateStore` passes to a test. It ties together the store's servers, the programs under
 // test, the partitions and the fault injector. contract.ts documents its methods.
+//
+// A program is code under test on a simulated machine of its own. It is either a function (`cluster.spawn`) or a
+// service: a whole Node program, given by its entry file (`cluster.run`). A boot is one start of a program.
+//
+// The test and all programs share one real process. To tell whose code is running, the simulator keeps a scope for each
+// boot and one for the test's body. Each scope has its own clock object, so the current clock identifies the caller.
 
 import { ClerkFacade, KV_SERVICE, type Clerk } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
@@ -43,9 +49,11 @@ export interface RunContext extends CallContext {
   readonly output: Output;
   /** The results that no seed controls, such as generated keys. A repeated run reuses them. */
   readonly journal: Journal;
+  /** Collects what services send or print, so that two runs of a seed can be compared. */
   readonly sent: Sent;
   /** The names of the programs and of the test's Clerks, by client number. */
   readonly clientNames: string[];
+  /** Called with the TCP data that a program of `spawn` sends, so that two runs of a seed can be compared. */
   readonly onSpawnSends: (data: Uint8Array | string) => void;
   readonly warn: ServiceContext["warn"];
   /** Called when a program uses a Clerk of the test, which escapes the program's crashes and pauses. */
@@ -64,7 +72,7 @@ export class StoreCluster implements SimulatedCluster {
   readonly random: Random;
   readonly #context: RunContext;
   readonly #servers: Servers;
-  readonly #handles: readonly MachineHandle[];
+  readonly #serverHandles: readonly MachineHandle[];
   readonly #programs: Program[] = [];
   /**
    * Maps the machines and Clerks that the test holds to their members. A member is a server, a program or a Clerk of
@@ -78,9 +86,10 @@ export class StoreCluster implements SimulatedCluster {
   /** The numbers of unfinished calls of `chaos` and `leader`. */
   readonly #pending = { chaos: 0, leader: 0 };
   readonly #waits = new Set<{ readonly what: string }>();
+  /** The scopes of this run. `current` is the scope of the calling code. */
   readonly #scopes = runningScopes() as Scopes;
-  /** Finds the program of the calling code, by its clock. Each boot (one start of a program) has its own. */
-  readonly #boots = new WeakMap<Clock, { program?: Program; sockets: Sockets }>();
+  /** The program and the sockets of each boot. */
+  readonly #bootsByClock = new WeakMap<Clock, { program?: Program; sockets: Sockets }>();
   readonly #services: Service[] = [];
   #serviceHost: ServiceHost | undefined;
   readonly #restoreConsole: (() => void) | undefined;
@@ -91,6 +100,7 @@ export class StoreCluster implements SimulatedCluster {
     this.clock = runtime.clock;
     this.random = runtime.random;
     this.#context = context;
+
     const observer: NetObserver = {
       ...messages,
       sent: (message) => {
@@ -101,11 +111,12 @@ export class StoreCluster implements SimulatedCluster {
     this.#servers = new Servers(runtime, settings, observer, recorder);
     const { members } = this.#servers;
     this.servers = [...members.keys()];
-    this.#handles = members.map((member) => {
+    this.#serverHandles = members.map((member) => {
       const handle = new MachineHandle(member, log);
       this.#members.set(handle, member);
       return handle;
     });
+
     this.#partitions = new Partitions(members);
     this.#chaos = new Chaos({
       clock: this.clock,
@@ -117,8 +128,10 @@ export class StoreCluster implements SimulatedCluster {
       log,
       onlyFaults,
     });
-    const callingProgram = (): Member | undefined => this.#boots.get(this.#scopes.current.clock)?.program;
+
+    const callingProgram = (): Member | undefined => this.#bootsByClock.get(this.#scopes.current.clock)?.program;
     this.#restoreConsole = recorder && context.output.copyConsole(callingProgram);
+
     // Bind the methods, because a test may destructure its cluster.
     for (const name of ["clerk", "spawn", "run", "machine", "leader", "partition", "heal", "chaos"] as const) {
       Reflect.set(this, name, this[name].bind(this));
@@ -147,8 +160,9 @@ export class StoreCluster implements SimulatedCluster {
     const { runtime, clientNames } = this.#context;
     const client = clientNames.length;
     const member = this.#addClient(`clerk ${client}`);
-    // A Clerk copies its runtime, which would lose the methods of the simulation's class.
-    const own: Runtime = {
+
+    // This is a plain object, because `#makeClerk` spreads it, and a spread would lose the methods of a class instance.
+    const clerkRuntime: Runtime = {
       clock: this.clock,
       random: forkRandom(this.random, member.name),
       timeOfDay: () => timeOfDay(runtime),
@@ -156,9 +170,10 @@ export class StoreCluster implements SimulatedCluster {
     };
     const calls = new CallObserver(this.#context, member.actor);
     calls.onCall = () => {
-      if (runningScopes()?.current.clock !== this.clock) this.#context.onBorrowedClerk();
+      const isCalledOutsideTestBody = runningScopes()?.current.clock !== this.clock;
+      if (isCalledOutsideTestBody) this.#context.onBorrowedClerk();
     };
-    return this.#makeClerk(member, calls, this.#servers.cluster.clientEnds(client), own);
+    return this.#makeClerk(member, calls, this.#servers.cluster.clientEnds(client), clerkRuntime);
   }
 
   spawn<T>(main: (clerk: Clerk) => T, options: SpawnOptions = {}): SimulatedProgram<Awaited<T>> {
@@ -166,8 +181,11 @@ export class StoreCluster implements SimulatedCluster {
     checkIsOptions("spawn", options, ["name"]);
     const { clientNames, log, onProgramError } = this.#context;
     const name = checkSpawnOptions(options, "").name ?? `program ${clientNames.length}`;
+
     let onResult: (value: Awaited<T>) => void;
     const result = new Promise<Awaited<T>>((resolve) => (onResult = resolve));
+    // The machine calls `run` at each boot, after `program` below has been created. If the boot numbers differ when
+    // `main` finishes, the machine has crashed in the meantime, and the outcome does not count.
     const run = async (process: Process): Promise<void> => {
       try {
         const value = await main(this.#makeClerk(program, program.calls, process.servers, process));
@@ -181,6 +199,7 @@ export class StoreCluster implements SimulatedCluster {
       onExit: (code) =>
         code === 0 ? onResult(undefined as Awaited<T>) : onProgramError(name, exitError("the program", code)),
     });
+
     const handle = Object.assign(new MachineHandle(program, log), { result });
     this.#members.set(handle, program);
     program.machine.start();
@@ -192,6 +211,9 @@ export class StoreCluster implements SimulatedCluster {
     const spec = specOf(file, options, `service${this.#services.length + 1}`);
     const host = (this.#serviceHost ??= this.#makeServiceHost());
     host.reserve(spec.name);
+
+    // The context, the service and the program refer to each other. The callbacks use `program` only once it has
+    // started.
     const context: ServiceContext = {
       clock: this.clock,
       log,
@@ -201,14 +223,15 @@ export class StoreCluster implements SimulatedCluster {
       restarts: spec.restart,
       wait: (what, limits, promise) => this.#wait(what, limits, promise),
       endpoint: () => host.network.current(),
-      boot: (process, own) => {
+      boot: (process, serviceCallbacks) => {
         const makeClerk = (): Clerk => this.#makeClerk(program, program.calls, process.servers, process);
         const servers = (): ReturnType<Servers["statesSeenBy"]> => this.#servers.statesSeenBy(program.host);
-        return host.boot(spec, { runtime: process, makeClerk, servers }, own);
+        return host.boot(spec, { runtime: process, makeClerk, servers }, serviceCallbacks);
       },
     };
     const service: Service = new Service(() => program, context);
     const program = this.#addProgram(spec.name, service, spec.crashes);
+
     const handle = new ServiceHandle(program, service, context);
     this.#services.push(service);
     this.#members.set(handle, program);
@@ -227,7 +250,9 @@ export class StoreCluster implements SimulatedCluster {
 
   machine(server: number): SimulatedMachine {
     refusePromise("machine", server);
-    return this.#handles[integer(0, this.#handles.length - 1)(server, "a server's number")] as MachineHandle;
+    return this.#serverHandles[
+      integer(0, this.#serverHandles.length - 1)(server, "a server's number")
+    ] as MachineHandle;
   }
 
   async leader(): Promise<number> {
@@ -238,6 +263,7 @@ export class StoreCluster implements SimulatedCluster {
       leader = this.#servers.leader();
     }
     this.#pending.leader--;
+    // A server's actor number is its server number.
     return leader.actor;
   }
 
@@ -249,8 +275,10 @@ export class StoreCluster implements SimulatedCluster {
     if (others.length === 0 && [...this.#servers.members, ...this.#programs].every((each) => named.includes(each))) {
       throw new InvalidArgumentError("the partition cuts nothing, because all are on one side; leave some of them out");
     }
+
     const actors = named.map(({ actor }) => actor);
     const onHeal = this.#context.log.begin("partition", describePartition(sides), actors);
+    // With `bindsPrograms: true`, a program that no side names reaches only the servers that no side names.
     return this.#partitions.begin({ sides, bindsPrograms: true, onHeal });
   }
 
@@ -268,9 +296,11 @@ export class StoreCluster implements SimulatedCluster {
     checkIsOptions("chaos", options, ["faults"]);
     const { faults = ALL_FAULTS } = checkChaosOptions(options, "");
     if (faults.length === 0) throw mustBe("faults", `a list with one or more of ${ALL_FAULTS.join(", ")}`, faults);
+
     this.#pending.chaos++;
     await this.#chaos.run(ms, faults);
     this.#pending.chaos--;
+
     // This is checked last, because a test may spawn its programs while the chaos runs.
     if (!faults.some((kind) => this.#hasTarget(kind))) {
       const remedy = "spawn a program, add servers, or choose other faults";
@@ -280,13 +310,15 @@ export class StoreCluster implements SimulatedCluster {
 
   #hasTarget(kind: FaultKind): boolean {
     if (APP_FAULTS.includes(kind)) return this.#programs.some((program) => canHit(kind, program));
-    return kind !== "partition" || this.#handles.length > 1;
+    return kind !== "partition" || this.#serverHandles.length > 1;
   }
 
   #wait<T>(what: string, options: CallOptions, promise: Promise<T>): Promise<T> {
     const wait = { what };
     this.#waits.add(wait);
-    const limited = withDeadline(this.clock, `the wait for ${what}`, options, promise, (limit) => limit(false));
+    const limited = withDeadline(this.clock, `the wait for ${what}`, options, promise, (makeError) =>
+      makeError(/* maybeApplied */ false),
+    );
     return limited.finally(() => this.#waits.delete(wait));
   }
 
@@ -295,18 +327,21 @@ export class StoreCluster implements SimulatedCluster {
     const client = clientNames.length;
     const member = this.#addClient(name);
     const calls = new CallObserver(this.#context, member.actor);
-    const servers = this.#handles.length;
+
+    const servers = this.#serverHandles.length;
     const context = { runtime, network: this.#servers.cluster.network, servers, name: clientName(client) };
     const machine = new AppMachine(servers + client, context, calls, {
       run: (process) => {
+        // `chaos` aims some faults at the first reads after each start, which `earlyReads` counts.
         program.earlyReads = 0;
-        this.#boots.set(process.clock, { program, sockets: process.sockets });
+        this.#bootsByClock.set(process.clock, { program, sockets: process.sockets });
         if (program.isService) recorder?.[Internal.programEvent](member.actor, "start", "starts");
         main.run(process);
       },
       onExit: (code) => main.onExit(code),
       onEnd: () => main.onEnd?.(),
     });
+
     const isService = main instanceof Service;
     const program: Program = { ...member, machine, calls, isKeptDown: false, earlyReads: 0, isService, mayCrash };
     this.#programs.push(program);
@@ -316,22 +351,29 @@ export class StoreCluster implements SimulatedCluster {
     return program;
   }
 
-  /** The test's body gets a host of its own. Like the test's Clerks, it is on no side of a partition. */
+  /**
+   * Creates the `ServiceHost`, which boots all services and owns their TCP network. The test's body joins that network
+   * as a client named "test". Like the test's Clerks, it is on no side of a partition.
+   */
   #makeServiceHost(): ServiceHost {
     const { journal, recorder, sent, onProgramError, onSpawnSends } = this.#context;
     const test = this.#addClient("test");
     const testCalls = new CallObserver(this.#context, test.actor);
     this.#observers.set(test, testCalls);
+
+    // The callback describes the machine that a scope runs on: a program's, or else the test's. `host` is that
+    // machine's node in the simulated network.
     const serviceHost = new ServiceHost(this.#scopes, journal, ({ clock }) => {
-      const { program, sockets } = this.#boots.get(clock) ?? { sockets: socketsOf(test.host) };
+      const { program, sockets } = this.#bootsByClock.get(clock) ?? { sockets: socketsOf(test.host) };
       const { name, host, actor } = program ?? test;
       const calls = program?.calls ?? testCalls;
       return {
         host,
         sockets,
         fail: (error) => onProgramError(name, error),
-        // Note only what programs send. The test's own libraries keep their state, such as a pool of random bytes, from
-        // run to run, so the test's own bytes may differ.
+        // Outgoing data is noted to compare two runs: a service's in `sent`, and a spawned program's by `onSpawnSends`.
+        // The test's own data is left out, because it may differ: the test's libraries keep their state, such as a pool
+        // of random bytes, from run to run.
         note: (data) => (program?.isService ? sent.add(name, data) : program && onSpawnSends(data)),
         beginRequest: (side, text) => calls.beginRequest(side, text),
         onRequestData: () => {

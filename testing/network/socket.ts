@@ -1,6 +1,9 @@
 // Puts a `net.Socket` on the simulated TCP. The socket stays Node's own object, so HTTP and all libraries accept it.
 // Only the methods that implement its stream, and the properties that Node would read from the operating system, are
 // replaced on it.
+//
+// An `Endpoint` (endpoint.ts) is the network state of one simulated process. Its `place` is the machine that the
+// process runs on, with that machine's hooks into the test.
 
 import { isIP, type Socket as NetSocket } from "node:net";
 
@@ -62,13 +65,15 @@ export function connect(socket: NetSocket, args: readonly unknown[], endpoint: E
   const name = address.host || "localhost";
   const { host, sockets } = endpoint.place;
   const target = endpoint.names.find(name, host);
-  const isNowhere = target === undefined || (target === host && !endpoint.ports.has(port));
-  if (isNowhere && DATABASE_DRIVER.test(packageOf(callingFile()) ?? "")) {
+  const hasNoServer = target === undefined || (target === host && !endpoint.ports.has(port));
+  if (hasNoServer && DATABASE_DRIVER.test(packageOf(callingFile()) ?? "")) {
     endpoint.refuse(`a database at ${name}:${port}`, "node:net");
   }
+
   if (socket.destroyed) revive(socket);
   const onConnect = callbackIn(args);
   if (onConnect !== undefined) socket.once("connect", onConnect);
+
   const driver = new SocketDriver(socket, endpoint);
   if (target !== undefined) {
     driver.dial(sockets.connect({ host: target.name, port }) as SimulatedSocket);
@@ -82,6 +87,7 @@ export function connect(socket: NetSocket, args: readonly unknown[], endpoint: E
 
 /** Node lets a closed socket connect again, and offers no other way to reset its stream. */
 function revive(socket: NetSocket): void {
+  // After the peer's FIN, Node may have given the socket a `write` of its own that always fails.
   Reflect.deleteProperty(socket, "write");
   (socket as NetSocket & { _undestroy(): void })._undestroy();
 }
@@ -103,7 +109,9 @@ export class SocketDriver implements Connection {
   readonly #endpoint: Endpoint;
   readonly #inContext: (act: () => void) => void;
   #tcp: SimulatedSocket | undefined;
+  /** Records the connection's writes for the page of a failed seed. Only a recorded run has a tap. */
   #tap: Tap | undefined;
+  /** The callback of the write in progress. */
   #onDrain: Callback | undefined;
   #hasRef = true;
   #isReading = true;
@@ -138,6 +146,7 @@ export class SocketDriver implements Connection {
     this.#isClient = !this.#isLocal(tcp);
     tcp.once("connect", () =>
       this.#inContext(() => {
+        // Make up an ephemeral port for `socket.localPort`.
         this.#onConnected(tcp, FIRST_CLIENT_PORT + this.#endpoint.connections.size);
         socket.emit("connect");
         socket.emit("ready");
@@ -164,8 +173,9 @@ export class SocketDriver implements Connection {
   }
 
   /**
-   * Node keeps an HTTP parser, and through it the whole program, until its socket closes. But closing would call the
-   * listeners.
+   * Frees the socket without running any of the program's code. Until a socket closes, Node keeps its HTTP parser in
+   * memory, and through the parser the whole program. Closing the socket would call the program's listeners, so this
+   * closes only the parser.
    */
   discard(): void {
     const socket: NetSocket & { parser?: { close(): void } | null } = this.#socket;
@@ -191,15 +201,19 @@ export class SocketDriver implements Connection {
     const socket = this.#socket;
     // The stream decides whether to end its own side.
     this.#tcp = Object.assign(tcp, { allowHalfOpen: true });
+    // Data from another machine may be split and joined at random, as on a real network.
     if (!this.#isLocal(tcp)) tcp.chunking = this.#endpoint.place.chunking;
     this.#tap = this.#endpoint.place.tapTo(tcp.remoteAddress);
     tcp.observer = this.#tap;
+
     tcp.on("data", (bytes) => this.#inContext(() => this.#receive(bytes)));
     tcp.on("drain", () => this.#inContext(() => this.#drain()));
     tcp.once("end", () =>
       this.#inContext(() => {
         this.#stopReading();
         socket.push(null);
+        // As in Node, an empty read makes the stream emit "end" even if nobody reads it, unless data is left in its
+        // buffer.
         socket.read(0);
       }),
     );
@@ -218,6 +232,7 @@ export class SocketDriver implements Connection {
 
   #onConnected(tcp: SimulatedSocket, localPort: number): void {
     const { names, place } = this.#endpoint;
+    // A host that looks up its own address gets the loopback address, which is right only for a local connection.
     const localAddress = names.addressOf(place.host.name, this.#isLocal(tcp) ? place.host : undefined);
     this.#define({
       connecting: false,
@@ -249,12 +264,15 @@ export class SocketDriver implements Connection {
       socket.once("connect", () => this.#write(bytes, done));
       return;
     }
+
     socket.bytesWritten += bytes.length;
     idleTimers.get(this.#socket)?.refresh();
+    // The determinism check compares the noted bytes of two runs.
     this.#endpoint.note(bytes);
     // A socket has a parser for as long as `node:http` uses it, so not after an upgrade.
     this.#tap?.written(bytes, Boolean(Reflect.get(socket, "parser")));
     if (this.#isClient && bytes.length > 0) this.#endpoint.place.onRequestData();
+
     if (this.#tcp?.write(bytes) === true) {
       this.#drain();
     } else {

@@ -23,7 +23,8 @@ interface Agent extends http.Agent {
 
 /** Node's own settings for its global agents. */
 const GLOBAL_AGENT = { keepAlive: true, scheduling: "lifo", timeout: 5000 } as const;
-const RANDOM_SUBTLE = /^(generateKey|sign|encrypt|wrapKey|encapsulate\w+)$/;
+/** The methods of `crypto.subtle` whose results may be random. A repeated run reuses the results of the first run. */
+const RANDOMIZED_CRYPTO_METHODS = /^(generateKey|sign|encrypt|wrapKey|encapsulate\w+)$/;
 
 /** `current` returns the endpoint of the calling code. */
 export function standInsOf(current: () => Endpoint, realWork: RealWork, fetch: StandIn<unknown>): StandIns {
@@ -52,8 +53,9 @@ function offloaded(holder: object, name: string, realWork: RealWork): StandIn<un
   return ({ self, args, proceed }) => {
     if (runningScopes() === null) return proceed();
     const copies = args.map(copyOf);
+    // `realWork` calls `start` outside the simulation, so this second call of the method reaches the real function.
     const start = (): Promise<unknown> => Reflect.apply(Reflect.get(holder, name), self, copies);
-    return RANDOM_SUBTLE.test(name) ? realWork.runRepeatably(name, start) : realWork.run(start);
+    return RANDOMIZED_CRYPTO_METHODS.test(name) ? realWork.runRepeatably(name, start) : realWork.run(start);
   };
 }
 
@@ -85,8 +87,8 @@ function socketTable(current: () => Endpoint): Table<net.Socket> {
 }
 
 /**
- * Serves a method of a server that has listened in a simulation. If `act` returns nothing, the method returns the
- * server.
+ * Returns a stand-in for a method of `net.Server`. If the server has listened in a simulation, it has a driver, and the
+ * stand-in calls `act`. Otherwise the real method runs. If `act` returns nothing, the stand-in returns the server.
  */
 function ifDriven(act: (driver: ServerDriver, args: unknown[]) => unknown): StandIn<net.Server> {
   return ({ self, args, proceed }) => {
@@ -115,7 +117,11 @@ const HTTP_SERVER_TABLE: Table<net.Server> = {
   closeAllConnections: ifDriven((driver) => driver.http?.closeAll()),
 };
 
-/** Returns the holder of the agent that an endpoint uses in place of a module's global one. */
+/**
+ * Each endpoint has its own replacement for the global agent of `node:http` or `node:https`, so that machines share no
+ * connection pool. Returns an object with that agent in a writable property, because a program may assign another
+ * agent.
+ */
 export function ownGlobalAgent(
   endpoint: Endpoint,
   module: Pick<typeof http, "globalAgent" | "Agent">,
@@ -123,9 +129,13 @@ export function ownGlobalAgent(
   return getOrMake(endpoint.globalAgents, module.globalAgent, () => ({ globalAgent: new module.Agent(GLOBAL_AGENT) }));
 }
 
+/** Stands in for `Agent.addRequest`, through which outgoing HTTP requests pass. */
 function addRequest({ self, args, proceed }: WrappedCall<Agent>, endpoint: Endpoint): unknown {
+  // A real global agent hands the request to the endpoint's own agent, which calls this stand-in again.
   const module = [http, process.getBuiltinModule("node:https")].find(({ globalAgent }) => globalAgent === self);
   if (module !== undefined) return (ownGlobalAgent(endpoint, module).globalAgent as Agent).addRequest(...args);
+
+  // Record the request and its outcome for the report of a failure. "info" means that the outcome is unknown.
   const [request, { host, port }] = args as [http.ClientRequest, http.RequestOptions];
   const end = endpoint.place.beginRequest("sent", `${request.method} ${host}:${port}${request.path}`);
   observeEvents(request, (event, detail: http.IncomingMessage & NodeJS.ErrnoException) => {
@@ -144,9 +154,11 @@ function addRequest({ self, args, proceed }: WrappedCall<Agent>, endpoint: Endpo
 
 /** TLS is plain text, with a peer that is always trusted. */
 function connectTls(args: readonly unknown[]): net.Socket {
-  const given = args.filter((each) => typeof each === "object");
-  const options: net.TcpNetConnectOpts & { socket?: net.Socket } = Object.assign({}, addressIn(args), ...given);
+  // `tls.connect` takes an options object, or a port and a host followed by options. Merge them into one object.
+  const optionObjects = args.filter((each) => typeof each === "object");
+  const options: net.TcpNetConnectOpts & { socket?: net.Socket } = Object.assign({}, addressIn(args), ...optionObjects);
   const socket = options.socket ?? net.connect({ ...options, path: undefined });
+
   const onSecure = callbackIn(args);
   if (onSecure !== undefined) socket.once("secureConnect", onSecure);
   const announce = (): boolean => socket.emit("secureConnect");

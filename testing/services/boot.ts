@@ -27,6 +27,7 @@ export interface ServiceSpec {
 
 export interface BootContext {
   readonly pid: number;
+  /** The scopes of the whole run. A scope holds the clock and the random source that the globals use in one boot. */
   readonly scopes: Scopes;
   readonly endpoint: Endpoint;
   readonly realWork: RealWork;
@@ -45,6 +46,7 @@ const ENDED: ScopeProgram = { keepAlive: () => {}, onUncaught: () => {} };
 
 export class Boot implements ScopeProgram {
   readonly #context: BootContext;
+  /** This boot's own scope. */
   readonly #scope: Scope;
   readonly #process: ProgramProcess;
   readonly #loader: Loader;
@@ -56,7 +58,8 @@ export class Boot implements ScopeProgram {
    * this error is reported as the cause.
    */
   #ignoredHook: Error | undefined;
-  #isCheckDue = false;
+  /** True while a timer of `#whenIdle` is pending, so that no second check of the event loop starts. */
+  #isIdleCheckPending = false;
   #isEvaluating = true;
   #isExiting = false;
 
@@ -66,9 +69,13 @@ export class Boot implements ScopeProgram {
     this.#context = context;
     this.#scope = scopes.current;
     this.#scope.program = this;
+
+    // A view is this boot's own version of a built-in module or of a module of kvraft. `provide` builds each view at
+    // its first import, by which time `builtins` below exists.
     const views = new Map<string, unknown>();
     const provide = (id: string): unknown => getOrMake(views, id, () => this.#viewOf(id, builtins));
-    const system: ProcessContext = {
+
+    const processContext: ProcessContext = {
       ...spec,
       pid,
       endpoint,
@@ -77,10 +84,12 @@ export class Boot implements ScopeProgram {
       warn: (message) => this.#warn(message),
       guarded: (callback) => this.#guarded(callback),
       exit: (code) => this.#exit(code),
+      // Ask the real `process` whether the module exists. For an unknown id the result is undefined, as in Node.
       getBuiltinModule: (id) => process.getBuiltinModule(id) && provide(builtinId(id)),
     };
-    this.#process = makeProcess(system);
+    this.#process = makeProcess(processContext);
     const console = makeConsole(this.#process);
+
     let files: Files | undefined;
     this.#cleanUps.push(() => files?.close());
     const builtins: BuiltinContext = {
@@ -90,7 +99,7 @@ export class Boot implements ScopeProgram {
       process: this.#process,
       console,
       provide,
-      files: () => (files ??= new Files(endpoint, system.print, (text) => this.#warn(`${spec.name} ${text}`))),
+      files: () => (files ??= new Files(endpoint, processContext.print, (text) => this.#warn(`${spec.name} ${text}`))),
       onHook: (refusal) => {
         this.#ignoredHook = refusal;
         this.#warn(refusal.message);
@@ -98,7 +107,8 @@ export class Boot implements ScopeProgram {
       createRequire: (file) => this.#loader.requireFor(file),
       onEnd: (cleanUp) => this.#cleanUps.push(cleanUp),
     };
-    const globals = makeGlobals(system, { process: this.#process, console, ...compressionStreams(realWork) });
+
+    const globals = makeGlobals(processContext, { process: this.#process, console, ...compressionStreams(realWork) });
     this.#loader = new Loader({ entry: spec.file, fakes: spec.fakes, globals, provide });
   }
 
@@ -136,7 +146,9 @@ export class Boot implements ScopeProgram {
   }
 
   onUncaught(error: unknown, promise?: unknown): void {
+    // The simulator throws an "unwinding" error only to stop the program's code, after it has dealt with the cause.
     if (isUnwinding(error) || !this.#scope.isAlive()) return;
+
     const origin = promise === undefined ? "uncaughtException" : "unhandledRejection";
     try {
       const refusal = this.#refusalBehind(error);
@@ -153,6 +165,7 @@ export class Boot implements ScopeProgram {
   /** If an error is due to something that the simulator does not support, returns the error that says so. */
   #refusalBehind(error: unknown): unknown {
     const { code, cause } = Object(error) as NodeJS.ErrnoException;
+    // files.ts fails a write with EROFS, which a program may handle, and attaches the refusal as the cause.
     if (code === "EROFS") return this.#refusalBehind(cause);
     if (code === "MODULE_NOT_FOUND") return this.#ignoredHook;
     return code === "NOT_SIMULATED" ? error : undefined;
@@ -169,7 +182,6 @@ export class Boot implements ScopeProgram {
     this.#context.endpoint.place.fail(error);
   }
 
-  /** Builds a view: this boot's own version of a built-in module or of a module of kvraft. */
   #viewOf(id: string, builtins: BuiltinContext): unknown {
     if (id.startsWith("node:")) return builtinView(id, builtins);
     const view = kvraftView(id, this.#context.endpoint, this.#context.store);
@@ -179,6 +191,7 @@ export class Boot implements ScopeProgram {
 
   #print(data: string | Uint8Array): void {
     if (!this.#scope.isAlive()) return;
+    // The determinism check compares what two runs have printed, as well as what they have sent.
     this.#context.endpoint.note(data);
     this.#context.print(typeof data === "string" ? data : Buffer.from(data).toString());
   }
@@ -207,18 +220,21 @@ export class Boot implements ScopeProgram {
    * the promises that are settling now may start more work.
    */
   #checkLoopSoon(): void {
-    if (this.#isCheckDue || this.#handles.size > 0) return;
-    this.#isCheckDue = true;
+    if (this.#isIdleCheckPending || this.#handles.size > 0) return;
+    this.#isIdleCheckPending = true;
     this.#whenIdle(() => {
       this.#process.emit("beforeExit", Number(this.#process.exitCode ?? 0));
-      this.#isCheckDue = true;
+
+      // A listener may have started new work, so check a second time.
+      this.#isIdleCheckPending = true;
       this.#whenIdle(() => this.#exit(this.#process.exitCode ?? (this.#isEvaluating ? UNSETTLED_AWAIT : 0)));
     });
   }
 
+  /** Finishes the pending check in a later event: calls `act` if no handle keeps the program alive then. */
   #whenIdle(act: () => void): void {
     this.#scope.clock.setTimeout(() => {
-      this.#isCheckDue = false;
+      this.#isIdleCheckPending = false;
       if (this.#handles.size === 0) act();
     }, 0);
   }
