@@ -1,5 +1,10 @@
-// Builds the built-in modules of Node that a simulated service imports. Each boot gets its own views: copies of the
-// real modules, in which I/O is simulated or refused. A module that this file does not name is refused.
+// Builds the built-in modules of Node that a simulated service imports. Each boot (one start of the service) gets its
+// own views: copies of the real modules, in which I/O is simulated or refused. A module that this file does not name is
+// refused.
+//
+// `refusingView(endpoint, id, real, own, allowed)` from view.ts builds most views. It copies the module `real`, and
+// replaces the members that `own` has. Each remaining function fails the seed when it is called, unless its name
+// matches the pattern `allowed`.
 
 import { EventEmitter } from "node:events";
 import type * as http from "node:http";
@@ -37,13 +42,13 @@ export interface BuiltinContext {
 }
 
 /** These do no I/O, or follow the simulation already. All boots get the real module. */
-const SHARED =
+const SHARED_MODULES =
   /^(assert|buffer|constants|diagnostics_channel|events|path|punycode|querystring|readline|stream|string_decoder|timers|url|util\/types|vm)(\/|$)/;
 /**
  * Libraries load these in case they need them. So loading them succeeds, and calling one of their functions is refused,
- * unless its name matches the pattern.
+ * unless its name matches the pattern. `/^$/` allows no function.
  */
-const LOADABLE: Readonly<Record<string, RegExp>> = {
+const LOAD_ONLY_MODULES: Readonly<Record<string, RegExp>> = {
   child_process: /^$/,
   dgram: /^$/,
   http2: /^Http2Server(Request|Response)$/,
@@ -84,7 +89,7 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
       },
     });
     const own = { ...secureServers("net", "secureConnection"), TLSSocket, createSecureContext: () => ({}) };
-    return refusingView(endpoint, "node:tls", real("tls"), own, /^(connect|checkServerIdentity|get\w+)$/);
+    return refusingView(endpoint, "node:tls", real("tls"), own, /* allowed */ /^(connect|checkServerIdentity|get\w+)$/);
   },
   dns: dnsView,
   "dns/promises": ({ provide }) => (provide("node:dns") as View)["promises"],
@@ -94,17 +99,19 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
       ...((real("os")["userInfo"] as Callable)(options) as object),
       homedir: homedir(),
     });
-    const own = { ...constants("os", ["cpus", "freemem", "loadavg", "uptime"]), networkInterfaces: () => ({}) };
+    const own = { ...frozenReadings("os", ["cpus", "freemem", "loadavg", "uptime"]), networkInterfaces: () => ({}) };
     return refusingView(
       endpoint,
       "node:os",
       real("os"),
       { ...own, homedir, userInfo, hostname: () => name },
+      // All other functions are allowed, except `setPriority`.
       /^(?!setPriority)/,
     );
   },
   v8: ({ endpoint }) => {
-    const own = constants("v8", ["getHeapStatistics", "getHeapSpaceStatistics", "getHeapCodeStatistics"]);
+    const own = frozenReadings("v8", ["getHeapStatistics", "getHeapSpaceStatistics", "getHeapCodeStatistics"]);
+    // The pattern allows `serialize`, `deserialize`, and classes such as `Serializer`.
     return refusingView(endpoint, "node:v8", real("v8"), own, /erialize/);
   },
   tty: ({ endpoint }) => refusingView(endpoint, "node:tty", real("tty"), { isatty: () => false }),
@@ -124,28 +131,42 @@ const VIEWS: Readonly<Record<string, (context: BuiltinContext) => unknown>> = {
 /** @throws KvraftError (NOT_SIMULATED), which a library may catch if the module is optional for it. */
 export function builtinView(id: string, context: BuiltinContext): unknown {
   const name = id.slice("node:".length);
-  if (SHARED.test(name) && real(name) !== undefined) return real(name);
+  if (SHARED_MODULES.test(name) && real(name) !== undefined) return real(name);
   if (Object.hasOwn(VIEWS, name)) return VIEWS[name]?.(context);
-  if (Object.hasOwn(LOADABLE, name)) return refusingView(context.endpoint, id, real(name), {}, LOADABLE[name]);
+  if (Object.hasOwn(LOAD_ONLY_MODULES, name))
+    return refusingView(context.endpoint, id, real(name), {}, LOAD_ONLY_MODULES[name]);
   throw notSimulated(id, id);
 }
 
-function constants(module: string, names: readonly string[]): View {
+/** Returns replacements for the named functions that always repeat their first result, so that all runs are equal. */
+function frozenReadings(module: string, names: readonly string[]): View {
   return Object.fromEntries(names.map((name) => [name, constant(name, real(module)[name] as Callable)]));
 }
 
-/** The boot's loader calls no hooks. */
+/**
+ * Builds the view of `node:module`. The boot's loader (loader.ts) calls no hooks, so each way to install one is
+ * reported:
+ *
+ * - A patch of `Module.prototype` throws.
+ * - A call of `register` or `registerHooks` fails the seed.
+ * - A patch of `_load` or `_resolveFilename` has no effect, and causes a warning.
+ */
 function moduleView({ endpoint, createRequire, onHook }: BuiltinContext): View {
   const refusalOf = (name: string): Error =>
     notSimulated(`the hook ${name} of node:module`, "node:module", HOOK_ADVICE);
   const refusePatch = (_: object, name: string | symbol): never => {
     throw refusalOf(`prototype.${String(name)}`);
   };
+
+  // `Module.prototype` has a working `require`, and accepts no patches.
   function require(this: { filename?: string } | undefined, specifier: string): unknown {
+    // This is the test's `process`. Every boot has the same working directory.
     return (createRequire(this?.filename ?? `${process.cwd()}/`) as Callable)(specifier);
   }
-  const methods = refusingView(endpoint, "node:module", real("module")["prototype"] as object, { require });
-  const prototype = new Proxy(methods, { defineProperty: refusePatch });
+  const prototypeMethods = refusingView(endpoint, "node:module", real("module")["prototype"] as object, { require });
+  const prototype = new Proxy(prototypeMethods, { defineProperty: refusePatch });
+
+  // `members` holds the module's exports, and `view` watches them for patches.
   const own: View = { createRequire, prototype, enableCompileCache: () => ({}), syncBuiltinESMExports: nothing };
   for (const name of ["register", "registerHooks"].filter((each) => each in real("module"))) {
     own[name] = () => endpoint.refuse(`${name} of node:module`, "node:module", HOOK_ADVICE);
@@ -157,7 +178,9 @@ function moduleView({ endpoint, createRequire, onHook }: BuiltinContext): View {
       return Reflect.defineProperty(members, name, descriptor);
     },
   });
-  // A patch through this name must not reach the loader of the test's process.
+
+  // The export `Module` offers the same members again. It reads from and writes to the view, so that a patch such as
+  // `Module._load = ...` does not reach the loader of the test's process.
   members["Module"] = new Proxy(members["Module"] as Callable, {
     get: (target, name) => Reflect.get(name in members ? members : target, name),
     set: (_, name, value) => Reflect.set(view, name, value),
@@ -168,6 +191,7 @@ function moduleView({ endpoint, createRequire, onHook }: BuiltinContext): View {
 function httpView(endpoint: Endpoint, name: string, own: View): View {
   const module = real(name) as unknown as typeof http;
   const holder = ownGlobalAgent(endpoint, module);
+  // `globalAgent: undefined` keeps `viewOf` from copying the real agent. The accessors then expose the endpoint's own.
   return Object.defineProperty(viewOf(module, { ...own, globalAgent: undefined }), "globalAgent", {
     get: () => holder.globalAgent,
     set: (agent: http.Agent) => {
@@ -201,10 +225,12 @@ function dnsView({ endpoint }: BuiltinContext): View {
     return Reflect.get(Object(options), "all") === true ? [found] : found;
   };
   const resolve4: Callable = (name) => [addressOf(name)];
+
   const settings = { setDefaultResultOrder: nothing, setServers: nothing };
   const ownPromises = { ...settings, lookup: promised(lookup), resolve4: promised(resolve4) };
   const own = {
     ...settings,
+    // The callback gets `(error, addresses)` with the option `all`, and otherwise `(error, address, family)`.
     lookup: deferred(lookup, (found) => (Array.isArray(found) ? [found] : Object.values(found as object))),
     resolve4: deferred(resolve4),
     promises: refusingView(endpoint, "node:dns/promises", real("dns/promises"), ownPromises, /^get/),
@@ -235,5 +261,6 @@ function asyncHooksView({ endpoint, onEnd }: BuiltinContext): View {
       return storage;
     },
   });
+  // All other functions are allowed, except `createHook`.
   return refusingView(endpoint, "node:async_hooks", real("async_hooks"), { AsyncLocalStorage }, /^(?!createHook)/);
 }

@@ -1,5 +1,7 @@
 // The `fetch` of simulated programs. It is built on `node:http`, which reaches the simulated network, and uses Node's
 // own Request and Response. Node's `fetch` would not do, because its connection pool and timers outlive a run.
+//
+// Errors imitate those of undici, the HTTP client behind Node's `fetch`, whose codes start with "UND_ERR".
 
 import http from "node:http";
 import { pipeline, Readable } from "node:stream";
@@ -43,10 +45,14 @@ interface Hop {
 
 export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: readonly unknown[]): Promise<Response> {
   const [input, init] = args as [string | URL | Request, RequestInit | undefined];
+  // The signal of `init` overrides that of a Request, and `signal: null` removes it. This file handles aborts itself,
+  // so the new Request gets no signal.
   const signal = (init?.signal === undefined ? (input as Partial<Request>).signal : init.signal) ?? undefined;
   const request = new Request(input, withoutSignal(init));
   const ownHeaders = new Headers(request.headers);
+  // `bodyOf` may change the content type in `ownHeaders`, to give a form a seeded boundary.
   const body = await bodyOf(request, init, ownHeaders);
+
   const agent = getOrMake(agents, endpoint, () => new http.Agent({ keepAlive: true, timeout: KEEP_ALIVE_MS }));
   let hop: Hop = { url: new URL(request.url), method: request.method, headers: ownHeaders, body };
   for (let redirects = 0; ; redirects++) {
@@ -54,6 +60,7 @@ export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: re
     const refusal = refusalOf(hop.url, hop.headers, hop.body);
     if (refusal !== undefined) throw failed(refusal);
     if (hop.body === null) hop.headers.delete("content-length");
+
     const reply = await send(hop, agent, signal);
     const { statusCode: status = 0, headers } = reply;
     if (!REDIRECTS.has(status) || headers.location === undefined || request.redirect === "manual") {
@@ -61,6 +68,8 @@ export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: re
       const url = hop.url.href.replace(/#.*/, "");
       return asFetched(response, url, redirects > 0);
     }
+
+    // Discard the body of the redirect.
     reply.on("error", () => {}).resume();
     if (request.redirect === "error") throw failed(new Error("unexpected redirect"));
     if (redirects === MAX_REDIRECTS) throw failed(new Error("redirect count exceeded"));
@@ -70,15 +79,15 @@ export async function fetchOver(endpoint: Endpoint, realWork: RealWork, args: re
 
 /** Gives a response what its constructor cannot: a URL, a type and immutable headers. */
 function asFetched(response: Response, url: string, isRedirected: boolean): Response {
-  const method = { writable: true, configurable: true };
+  const methodDescriptor = { writable: true, configurable: true };
   for (const name of ["append", "delete", "set"]) {
-    Object.defineProperty(response.headers, name, { ...method, value: refuseChange });
+    Object.defineProperty(response.headers, name, { ...methodDescriptor, value: refuseChange });
   }
   return Object.defineProperties(response, {
     url: { value: url },
     redirected: { value: isRedirected },
     type: { value: "basic" },
-    clone: { ...method, value: () => asFetched(Response.prototype.clone.call(response), url, isRedirected) },
+    clone: { ...methodDescriptor, value: () => asFetched(Response.prototype.clone.call(response), url, isRedirected) },
   });
 }
 
@@ -94,7 +103,7 @@ function failed(cause: unknown): TypeError {
  * `node:http` reports a connection that the other side has closed like one that was reset. Node's fetch tells them
  * apart.
  */
-function asUndici(error: NodeJS.ErrnoException): Error {
+function asUndiciError(error: NodeJS.ErrnoException): Error {
   if (error.code !== "ECONNRESET" || error.syscall !== undefined) return error;
   return Object.assign(new Error("other side closed"), { name: "SocketError", code: "UND_ERR_SOCKET" });
 }
@@ -103,6 +112,8 @@ function redirected({ url: from, method, headers, body }: Hop, status: number, l
   const url = URL.parse(location, from.href);
   if (url === null || !/^https?:$/.test(url.protocol)) throw failed(new Error(`cannot redirect to ${location}`));
   if (url.origin !== from.origin) for (const name of CREDENTIAL_HEADERS) headers.delete(name);
+
+  // As the Fetch standard says, 303 turns every method but HEAD into GET, and 301 and 302 turn only POST into GET.
   const becomesGet = status === 303 ? method !== "HEAD" : status < 303 && method === "POST";
   if (becomesGet) {
     for (const name of BODY_HEADERS) headers.delete(name);
@@ -128,19 +139,26 @@ function send(
       headers: { ...DEFAULT_HEADERS, ...Object.fromEntries(headers), ...length, host: url.host },
       timeout: CONNECT_TIMEOUT_MS,
     });
+
     const abort = (): void => {
       reject(signal?.reason);
       request.destroy(Object.assign(new Error("aborted"), { code: "ABORTED" }));
     };
     signal?.addEventListener("abort", abort);
+
+    // The option `timeout` above applies until the socket has connected, and this timeout from then on. Either calls
+    // the handler.
     request.setTimeout(SILENCE_TIMEOUT_MS, () => {
       const code = request.socket?.connecting ? "UND_ERR_CONNECT_TIMEOUT" : "UND_ERR_HEADERS_TIMEOUT";
       request.destroy(Object.assign(new Error(`${url.host} has not answered in time`), { code }));
     });
+
+    // An error before the response rejects the fetch. A later one fails the response's body.
     let reply: http.IncomingMessage | undefined;
     request.on("response", (incoming) => resolve((reply = incoming)));
-    request.on("error", (cause) => (reply ? reply.destroy(cause) : reject(failed(asUndici(cause)))));
+    request.on("error", (cause) => (reply ? reply.destroy(cause) : reject(failed(asUndiciError(cause)))));
     request.on("close", () => signal?.removeEventListener("abort", abort));
+
     if (body === null || Buffer.isBuffer(body)) {
       request.end(body ?? undefined);
     } else {
@@ -158,6 +176,7 @@ function responseOf({ method }: Hop, reply: http.IncomingMessage, realWork: Real
     reply.on("error", () => {}).resume();
     return new Response(null, { status, statusText, headers });
   }
+
   const format = DECODERS[reply.headers["content-encoding"]?.toLowerCase() ?? ""];
   // As in a browser, a truncated or empty body is no error of the decoder.
   const finishFlush = format === "Unzip" ? zlib.constants.Z_SYNC_FLUSH : zlib.constants.BROTLI_OPERATION_FLUSH;
@@ -190,7 +209,7 @@ function webStreamOf(source: Readable, signal: AbortSignal | undefined): Readabl
       if (isOpen()) controller.close();
     });
     source.on("error", (cause) =>
-      controller.error(signal?.aborted ? signal.reason : new TypeError("terminated", { cause: asUndici(cause) })),
+      controller.error(signal?.aborted ? signal.reason : new TypeError("terminated", { cause: asUndiciError(cause) })),
     );
   };
   const cancel = (): void => {

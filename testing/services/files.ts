@@ -1,5 +1,8 @@
 // Builds the `node:fs` that a simulated service imports. It reads the real files at once, and calls back in virtual
 // time. It writes only to stdout and stderr, and other writes fail with EROFS.
+//
+// Most functions are written once, in their synchronous form. `deferred` and `promised` (view.ts) derive the callback
+// form and the promise form.
 
 import fs from "node:fs";
 import { dirname } from "node:path";
@@ -38,7 +41,7 @@ const systemReadings = new Map<string, unknown>();
  * The files in /proc and /sys describe the test's own process. The first result of each read is reused, so that all
  * runs are equal.
  */
-function steady(name: string, call: Callable): Callable {
+function cachingSystemFiles(name: string, call: Callable): Callable {
   return (...args) => {
     if (!/^\/(proc|sys)\//.test(String(args[0]))) return call(...args);
     return getOrMake(systemReadings, JSON.stringify([name, ...args]), () => call(...args));
@@ -46,33 +49,43 @@ function steady(name: string, call: Callable): Callable {
 }
 
 export class Files {
+  /** The program's `node:fs`. */
   readonly view: View;
+  /** The program's `node:fs/promises`. */
   readonly promises: View;
   readonly #print: (data: string | Uint8Array) => void;
   readonly #warn: (message: string) => void;
   /** The program may use only its own descriptors, not those of the test's process. */
-  readonly #open = new Set<unknown>();
+  readonly #openDescriptors = new Set<unknown>();
 
   constructor(endpoint: Endpoint, print: (data: string | Uint8Array) => void, warn: (message: string) => void) {
     this.#warn = warn;
     this.#print = print;
-    const calls = this.#calls();
-    const own: View = {};
-    const ownPromises: View = { open: promised((...args) => this.#handleOf(calls["open"]?.(...args))) };
+
+    // Derive the three forms of each call, such as `statSync`, `stat` and `promises.stat`. Only `promises.open` is
+    // written separately, because it returns a file handle instead of a descriptor.
+    const calls = this.#syncCalls();
+    const functions: View = {};
+    const promiseFunctions: View = { open: promised((...args) => this.#handleOf(calls["open"]?.(...args))) };
     for (const [name, call] of Object.entries(calls)) {
-      own[`${name}Sync`] = call;
-      own[name] = /^(read|write)$/.test(name) ? withBuffer(name, call) : deferred(call);
-      if (name in fs.promises) ownPromises[name] ??= promised(call);
+      functions[`${name}Sync`] = call;
+      functions[name] = /^(read|write)$/.test(name) ? withBuffer(name, call) : deferred(call);
+      if (name in fs.promises) promiseFunctions[name] ??= promised(call);
     }
-    Object.assign(own["realpath"] as object, { native: own["realpath"] });
-    this.promises = refusingView(endpoint, "node:fs/promises", fs.promises, ownPromises);
+    // Node also offers `fs.realpath.native`.
+    Object.assign(functions["realpath"] as object, { native: functions["realpath"] });
+
+    // Every other function fails the seed when it is called, unless it is `HARMLESS`.
+    this.promises = refusingView(endpoint, "node:fs/promises", fs.promises, promiseFunctions);
     this.view = refusingView(
       endpoint,
       "node:fs",
       fs,
-      { ...own, ...this.#streams(), promises: this.promises },
+      { ...functions, ...this.#streams(), promises: this.promises },
       HARMLESS,
     );
+
+    // `exists` does not fit the scheme above, because its callback has no error argument.
     const exists = promised(fs.existsSync as Callable);
     this.view["exists"] = Object.assign(
       (path: string, callback: Callable) => void setImmediate(callback, fs.existsSync(path)),
@@ -83,16 +96,17 @@ export class Files {
   }
 
   close(): void {
-    for (const descriptor of this.#open) fs.closeSync(descriptor as number);
-    this.#open.clear();
+    for (const descriptor of this.#openDescriptors) fs.closeSync(descriptor as number);
+    this.#openDescriptors.clear();
   }
 
   /** Returns the synchronous form of each call that works. */
-  #calls(): Record<string, Callable> {
-    const onOwn =
+  #syncCalls(): Record<string, Callable> {
+    // Returns the real synchronous function, guarded so that it refuses a descriptor which the program has not opened.
+    const checkingDescriptor =
       (name: string): Callable =>
       (descriptor, ...rest) => {
-        const isForeign = typeof descriptor === "number" && !this.#open.has(descriptor);
+        const isForeign = typeof descriptor === "number" && !this.#openDescriptors.has(descriptor);
         if (isForeign) throw systemError(name, "EBADF", `descriptor ${descriptor}`);
         return realSync(name)(descriptor, ...rest);
       };
@@ -105,8 +119,9 @@ export class Files {
       return bytes.length;
     };
     const writeFile: Callable = (target, data) => void write(target, data);
+
     return {
-      ...Object.fromEntries(READS_BY_PATH.map((name) => [name, steady(name, realSync(name))])),
+      ...Object.fromEntries(READS_BY_PATH.map((name) => [name, cachingSystemFiles(name, realSync(name))])),
       ...Object.fromEntries(WRITES_BY_PATH.map((name) => [name, (path: unknown) => this.#refuseWrite(path, name)])),
       ...Object.fromEntries(
         WRITES_TO_SECOND_PATH.map((name) => [name, (_: unknown, path: unknown) => this.#refuseWrite(path, name)]),
@@ -114,23 +129,24 @@ export class Files {
       open: (path, flags) => {
         if (!READING_FLAGS.has(flags)) this.#refuseWrite(path);
         const descriptor = fs.openSync(path as string, "r");
-        this.#open.add(descriptor);
+        this.#openDescriptors.add(descriptor);
         return descriptor;
       },
       close: (descriptor) => {
-        if (!OUTPUTS.has(descriptor)) onOwn("close")(descriptor);
-        this.#open.delete(descriptor);
+        if (!OUTPUTS.has(descriptor)) checkingDescriptor("close")(descriptor);
+        this.#openDescriptors.delete(descriptor);
       },
       readFile: (path, options) => {
         if (!READING_FLAGS.has(Reflect.get(Object(options), "flag"))) this.#refuseWrite(path);
-        return steady("readFile", onOwn("readFile"))(path, options);
+        const readFile = cachingSystemFiles("readFile", checkingDescriptor("readFile"));
+        return readFile(path, options);
       },
       mkdir: (path, options) => {
         if (!fs.existsSync(path as string)) this.#refuseWrite(path, "mkdir");
         if (Reflect.get(Object(options), "recursive") !== true) throw systemError("mkdir", "EEXIST", String(path));
       },
-      read: onOwn("read"),
-      fstat: onOwn("fstat"),
+      read: checkingDescriptor("read"),
+      fstat: checkingDescriptor("fstat"),
       fsync: () => {},
       write,
       writeFile,
@@ -138,7 +154,10 @@ export class Files {
     };
   }
 
-  /** Fails as a read-only file system does. If the program does not catch the error, its cause fails the seed. */
+  /**
+   * Throws EROFS, as a read-only file system does. If the program does not catch the error, the test fails with the
+   * error's `cause`, which says that writes are not simulated.
+   */
   #refuseWrite(target: unknown, syscall = "open"): never {
     const path = String(target);
     // The warning names only the folder, because a temporary file has another name in each seed.
@@ -168,19 +187,20 @@ export class Files {
     return streams;
   }
 
+  /** Returns the file handle that `promises.open` resolves to. */
   #handleOf(fd: unknown): object {
-    const on =
+    const handleMethod =
       (name: string): Callable =>
       (...args) =>
         (promisify(this.view[name] as Callable) as Callable)(fd, ...args);
     const createReadStream = (options: object): unknown =>
       (this.view["createReadStream"] as Callable)("", { ...options, fd });
-    const close = on("close");
+    const close = handleMethod("close");
     return {
       fd,
-      read: on("read"),
-      readFile: on("readFile"),
-      stat: on("fstat"),
+      read: handleMethod("read"),
+      readFile: handleMethod("readFile"),
+      stat: handleMethod("fstat"),
       createReadStream,
       close,
       [Symbol.asyncDispose]: close,
@@ -188,10 +208,15 @@ export class Files {
   }
 }
 
-/** `read` and `write` also hand the caller's buffer back. */
+/**
+ * Returns the callback form of `read` or `write`, which also hand the caller's buffer back. The callback gets
+ * `(error, bytes, buffer)`, and the promisified form resolves to an object such as `{ bytesRead, buffer }`.
+ */
 function withBuffer(name: string, call: Callable): Callable {
-  const count = name === "read" ? "bytesRead" : "bytesWritten";
-  const value = promised((fd, buffer, ...rest) => ({ [count]: call(fd, buffer, ...rest), buffer }));
+  const countField = name === "read" ? "bytesRead" : "bytesWritten";
+  const promisified = promised((fd, buffer, ...rest) => ({ [countField]: call(fd, buffer, ...rest), buffer }));
+  // The second argument of `deferred` maps the call's result and its arguments `[fd, buffer]` to the values that the
+  // callback gets.
   const withCallback = deferred(call, (bytes, [, buffer]) => [bytes, buffer]);
-  return Object.defineProperty(withCallback, promisify.custom, { value });
+  return Object.defineProperty(withCallback, promisify.custom, { value: promisified });
 }

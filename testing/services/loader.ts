@@ -1,6 +1,17 @@
 // The module loader of a simulated service, for CommonJS and ES modules. Each start of the service gets its own. It
 // evaluates every file anew, also those in node_modules, so no state survives a restart or is shared between machines.
 // Node's own loaders cannot do that, because they never forget an ES module.
+//
+// compile.ts turns each file into a function. An ES module becomes a generator, roughly:
+//
+//   with (scope) function* (importer, publish) { publish(getters of the exports); yield; the module's code }
+//
+// `scope` holds the service's globals and a getter for each import. Loading then has two phases, as in Node. Linking
+// runs the generator's first step for a module and all that it imports. Evaluation runs the second steps, imports
+// first.
+//
+// A module's id is the path of its file, or a name such as "node:fs". A fake is the test's replacement for a module:
+// either an object with the exports, or the path of another file.
 
 import { dirname } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -52,7 +63,10 @@ interface Instance {
   readonly requested: Map<string, Instance>;
   /** Evaluates its own code. */
   run(): Promise<unknown> | undefined;
-  /** "linked" means that none of its code has run yet. An object holds the error that its evaluation has thrown. */
+  /**
+   * "linked" means that none of its code has run yet. "evaluated" means that `#evaluate` has returned, but the module
+   * may still be `waiting`. An object holds the error that its evaluation has thrown.
+   */
   state: "linked" | "evaluating" | "evaluated" | { readonly error: unknown };
   /** Set while it, or a module that it imports, waits at a top-level `await`. */
   waiting?: Promise<unknown> | undefined;
@@ -66,8 +80,9 @@ export class Loader {
   readonly #cache = Object.create(null) as Record<string, CommonJsModule | undefined>;
   readonly #instances = new Map<string, Instance>();
   /**
-   * A module with a top-level `await` is compiled to an async generator, whose first step publishes its exports. Its
-   * code can start at once only after that step has settled. This is the promise of the latest such step.
+   * A module with a top-level `await` is compiled to an async generator, so its linking step returns a promise. Its
+   * code can start synchronously only after that promise has settled. This is the promise of the last such module
+   * linked.
    */
   #linking: Promise<unknown> | undefined;
 
@@ -78,7 +93,8 @@ export class Loader {
   /** Returns a promise if the program waits at a top-level `await`. */
   start(): Promise<unknown> | undefined {
     const entry = this.#link(this.#options.entry);
-    const fakes = TYPESCRIPT.test(entry.id) && entry.syntax === undefined ? this.#linkAwaitingFakes() : [];
+    const isTypeScriptAsCommonJs = TYPESCRIPT.test(entry.id) && entry.syntax === undefined;
+    const fakes = isTypeScriptAsCommonJs ? this.#linkAwaitingFakes() : [];
     if (this.#linking === undefined) return this.#evaluate(entry);
     return this.#linking.then(async () => {
       for (const fake of fakes) await this.#evaluate(fake);
@@ -99,7 +115,10 @@ export class Loader {
     return [...this.#options.fakes.values()].includes(id);
   }
 
-  /** A fake is the test's own file, so it may be an ES module in any package. */
+  /**
+   * Throws, as Node does, if an ES module lies in a package that declares CommonJS. Two kinds of files are exempt:
+   * those that import-checks.ts does not hold to Node's rules, such as installed packages, and the test's own fakes.
+   */
   #checkFormat(id: string): void {
     if (!isDeclaredScript(id) || !followsNodeRules(id) || this.#isFakeFile(id)) return;
     throw new SyntaxError(`${id} is an ES module, but its package.json has "type": "commonjs"; rename it to .mjs`);
@@ -111,7 +130,7 @@ export class Loader {
     const require = (specifier: string): unknown => {
       const id = this.#resolve(specifier, file, "require");
       const exports = this.#require(id, file);
-      return TYPESCRIPT.test(file) && !this.#isLoaded(id) ? markedIfModule(exports) : exports;
+      return TYPESCRIPT.test(file) && !this.#comesFromFile(id) ? markedIfModule(exports) : exports;
     };
     const resolve = (specifier: string, options?: NodeJS.RequireResolveOptions): string =>
       resolverOf(file)(specifier, options);
@@ -141,8 +160,10 @@ export class Loader {
     if (!isFile(id)) return this.#options.provide(id.startsWith("kvraft") ? id : builtinId(id));
     const cached = this.#cache[id];
     if (cached !== undefined) return cached.exports;
+
     const compiled = compile(id);
-    if (compiled.syntax !== undefined) return this.#requireModule(id);
+    if (compiled.syntax !== undefined) return this.#requireEsModule(id);
+
     const path = dirname(id);
     const module: CommonJsModule = {
       id,
@@ -167,12 +188,15 @@ export class Loader {
     return module.exports;
   }
 
-  #requireModule(id: string): unknown {
+  #requireEsModule(id: string): unknown {
     const instance = this.#link(id);
     if (this.#evaluate(instance) !== undefined) {
       const error = new Error(`${id} waits at a top-level await, so it cannot be required; use import()`);
       throw Object.assign(error, { code: "ERR_REQUIRE_ASYNC_MODULE" });
     }
+
+    // These are Node's rules. An export named "module.exports" replaces the namespace. Otherwise a module with a
+    // default export gets the mark `__esModule`, by which compiled imports find that export.
     const namespace = this.#namespaceOf(instance);
     if ("module.exports" in namespace) return namespace["module.exports"];
     if (!("default" in namespace) || "__esModule" in namespace) return namespace;
@@ -207,19 +231,22 @@ export class Loader {
   #linkImport(specifier: string, importer: string): Instance {
     const id = this.#resolve(specifier, importer, "import");
     const [, suffix = ""] = /^(?:[./]|file:)[^?#]*(.*)/.exec(specifier) ?? [];
-    // `isCopy` selects Node's way to import a CommonJS file (`#copyCommonJs`) over a bundler's (`#wrapCommonJs`).
-    const isScript = this.#isLoaded(id) && !TYPESCRIPT.test(id) && !this.#instances.get(id)?.syntax;
-    const isCopy = isScript && followsNodeRules(importer) && !this.#isFakeFile(id) && !compile(id).syntax;
-    return this.#link(id, suffix, isCopy);
+
+    // A CommonJS file can be imported in Node's way (`#copyCommonJs`) or in a bundler's (`#wrapCommonJs`). Node's way
+    // applies if the file is JavaScript, is no fake and no ES module, and its importer is held to Node's rules.
+    const mayBeCommonJs = this.#comesFromFile(id) && !TYPESCRIPT.test(id) && !this.#instances.get(id)?.syntax;
+    const copiesExports = mayBeCommonJs && followsNodeRules(importer) && !this.#isFakeFile(id) && !compile(id).syntax;
+    return this.#link(id, suffix, copiesExports);
   }
 
   /** Creates the instances of a module and of all that it imports. No code of theirs runs yet. */
-  #link(id: string, suffix = "", isCopy = false): Instance {
-    const key = id + suffix + (isCopy ? "\0copy" : "");
+  #link(id: string, suffix = "", copiesExports = false): Instance {
+    const key = id + suffix + (copiesExports ? "\0copy" : "");
     const known = this.#instances.get(key);
     if (known !== undefined) return known;
-    const isLoaded = this.#isLoaded(id);
-    const compiled = isLoaded ? compile(id) : undefined;
+
+    const comesFromFile = this.#comesFromFile(id);
+    const compiled = comesFromFile ? compile(id) : undefined;
     const instance: Instance = {
       id,
       suffix,
@@ -227,12 +254,13 @@ export class Loader {
       getters: new Map(),
       namespace: Object.create(null, { [Symbol.toStringTag]: { value: "Module" } }) as object,
       requested: new Map(),
-      run: () => (isCopy ? this.#copyCommonJs(instance) : this.#wrapCommonJs(instance)),
+      // For an ES module, `#linkEsModule` replaces this function.
+      run: () => (copiesExports ? this.#copyCommonJs(instance) : this.#wrapCommonJs(instance)),
       state: "linked",
     };
     this.#instances.set(key, instance);
     try {
-      if (compiled?.syntax !== undefined) this.#linkModule(instance, compiled.syntax, compiled.bodyIn);
+      if (compiled?.syntax !== undefined) this.#linkEsModule(instance, compiled.syntax, compiled.bodyIn);
     } catch (error) {
       this.#instances.delete(key);
       throw error;
@@ -241,7 +269,8 @@ export class Loader {
   }
 
   /** Whether a module comes from its file, and not from the simulator or the test. */
-  #isLoaded(id: string): boolean {
+  #comesFromFile(id: string): boolean {
+    // The second condition holds if there is no fake, or if the fake is a path.
     return isFile(id) && typeof (this.#options.fakes.get(id) ?? "") === "string";
   }
 
@@ -268,27 +297,30 @@ export class Loader {
   #wrapCommonJs({ id, getters }: Instance): undefined {
     const exports = this.#require(id);
     const holder = Object(exports) as Record<string, unknown>;
-    const mayHaveDefault = !this.#isLoaded(id) || (id.endsWith(".ts") && "__esModule" in holder);
+    const mayHaveDefault = !this.#comesFromFile(id) || (id.endsWith(".ts") && "__esModule" in holder);
     const names = Object.getOwnPropertyNames(holder);
     for (const name of names) if (name !== "prototype") getters.set(name, () => holder[name]);
     if (!mayHaveDefault || !getters.has("default")) getters.set("default", () => exports);
   }
 
-  #linkModule(instance: Instance, syntax: ModuleSyntax, bodyIn: (scope: object) => ModuleBody): void {
+  #linkEsModule(instance: Instance, syntax: ModuleSyntax, bodyIn: (scope: object) => ModuleBody): void {
     const { id, getters, requested } = instance;
     this.#checkFormat(id);
+
     const scope = Object.create(this.#options.globals) as object;
     // TypeScript compiles such a file to CommonJS, so it may use these.
     if (TYPESCRIPT.test(id) && !isDeclaredModule(id)) {
       Object.assign(scope, { require: this.requireFor(id), __filename: id, __dirname: dirname(id) });
     }
     for (const [local, binding] of syntax.imports) {
+      // The exporting module may not be linked yet, so its getter is looked up at the first use, and then cached.
       let get: Getter | undefined;
       Object.defineProperty(scope, local, { get: () => (get ??= this.#getterOf(instance, binding))?.() });
     }
     const body = bodyIn(scope);
-    callWithoutThis(scope);
-    // The compiled body is a generator. Its first step publishes the exports, and its second runs the module's code.
+    unbindImportedFunctions(scope);
+
+    // The generator's first step publishes the exports. It comes before the imports are linked, which may form a cycle.
     const steps = body(this.#importerFor(id, instance.suffix), (published) => {
       for (const [name, get] of published) getters.set(name, get);
     });
@@ -297,11 +329,14 @@ export class Loader {
     for (const specifier of syntax.requests) {
       getOrMake(requested, specifier, () => this.#linkImport(specifier, id));
     }
+
+    // `checkImports` skips the modules for which this returns undefined: those that the test has replaced by an object.
     const idOf = (from: string): string | undefined => {
       const other = (requested.get(from) as Instance).id;
       return typeof (this.#options.fakes.get(other) ?? "") === "string" ? other : undefined;
     };
     checkImports(id, syntax, idOf);
+
     instance.run = () => {
       for (const binding of neededBindings(id, syntax)) this.#checkImport(instance, binding);
       const step = steps.next();
@@ -309,11 +344,13 @@ export class Loader {
     };
   }
 
+  /** Throws if the binding names an export that an ES module lacks. */
   #checkImport(importer: Instance, binding: Binding): void {
     const { from, name } = binding;
     const { id, syntax } = importer.requested.get(from) as Instance;
-    // A fake need not have the names that a module only hands on.
-    if (this.#isFakeFile(id) && [...(importer.syntax?.reexports.values() ?? [])].includes(binding)) return;
+    // A fake need not have a name that the importer only re-exports.
+    const isReexportOfFake = this.#isFakeFile(id) && [...(importer.syntax?.reexports.values() ?? [])].includes(binding);
+    if (isReexportOfFake) return;
     if (syntax === undefined || this.#getterOf(importer, binding) !== undefined) return;
     throw new SyntaxError(`${importer.id}: the module "${from}" does not provide an export named "${name}"`);
   }
@@ -386,10 +423,14 @@ function markedIfModule(exports: unknown): unknown {
 
 /**
  * Makes imported functions get undefined as `this`, as in Node. A compiled module finds its imports in a `with` scope,
- * and a call through `with` would pass that scope as `this`. So if an imported function uses `this`, each lookup copies
- * it to the variable outside the scope, and `Symbol.unscopables` sends the lookup on to that variable.
+ * and a call through `with` would pass that scope as `this`.
+ *
+ * So compile.ts also declares a plain variable for each import, outside the `with` statement, and leaves the setters of
+ * these variables in `scope[SETTERS]`. Before `with` resolves a name, it reads `scope[Symbol.unscopables][name]`, and
+ * skips the scope if that is true. The getter installed here copies the import to its plain variable, and returns true
+ * if the import is a function that mentions `this`.
  */
-function callWithoutThis(scope: object): void {
+function unbindImportedFunctions(scope: object): void {
   const setters = Reflect.get(scope, SETTERS) as Record<string, (value: unknown) => void>;
   const unscopables = Object.create(null) as object;
   for (const [local, set] of Object.entries(setters)) {

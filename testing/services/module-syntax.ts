@@ -40,7 +40,8 @@ export interface Edit {
 
 const OPTIONS: Options = { ecmaVersion: "latest", preserveParens: true };
 const DYNAMIC_IMPORT = /\bimport\s*\(/;
-const NEEDS_WALK = /\bawait\b|\bimport\s*[(.]/;
+/** A source without a match has no `await`, `import()` or `import.meta`, so its syntax tree need not be searched. */
+const AWAIT_OR_IMPORT_EXPRESSION = /\bawait\b|\bimport\s*[(.]/;
 
 /** @throws SyntaxError */
 export function rewriteModule(source: string): { code: string; syntax: ModuleSyntax } {
@@ -55,7 +56,7 @@ export function rewriteModule(source: string): { code: string; syntax: ModuleSyn
     hasTopLevelAwait: false,
   };
   const edits = program.body.flatMap((statement) => takeDeclaration(statement, syntax));
-  if (NEEDS_WALK.test(source)) {
+  if (AWAIT_OR_IMPORT_EXPRESSION.test(source)) {
     edits.push(...importerEdits(program));
     syntax.hasTopLevelAwait = awaits(program);
   }
@@ -79,8 +80,8 @@ function takeDeclaration(node: Program["body"][number], syntax: ModuleSyntax): E
   switch (node.type) {
     case "ImportDeclaration":
       for (const each of node.specifiers) {
-        const whole = each.type === "ImportDefaultSpecifier" ? "default" : "*";
-        const name = each.type === "ImportSpecifier" ? nameOf(each.imported) : whole;
+        const impliedName = each.type === "ImportDefaultSpecifier" ? "default" : "*";
+        const name = each.type === "ImportSpecifier" ? nameOf(each.imported) : impliedName;
         syntax.imports.set(each.local.name, { from: from as string, name });
       }
       return [{ start, end, text: ";" }];
@@ -108,6 +109,7 @@ function takeDeclaration(node: Program["body"][number], syntax: ModuleSyntax): E
       if (name !== undefined) return [{ start, end: declaration.start, text: ";" }];
       return [
         { start, end: declaration.start, text: `;let ${DEFAULT}=` },
+        // End the `let` with a semicolon, unless the statement has one after its declaration.
         { start: end, end, text: declaration.end === end ? ";" : "" },
       ];
     }
@@ -151,6 +153,7 @@ function childrenOf(node: AnyNode): AnyNode[] {
 /** Returns a node and its descendants. If `includes` rejects one, its whole subtree is left out. */
 export function nodesOf(root: AnyNode, includes: (node: AnyNode) => boolean = () => true): AnyNode[] {
   const nodes = [root];
+  // This is a breadth-first walk: the loop also visits the nodes that it appends.
   for (const node of nodes) for (const child of childrenOf(node)) if (includes(child)) nodes.push(child);
   return nodes;
 }
@@ -171,11 +174,13 @@ export function awaits(node: AnyNode): boolean {
   return (node.type === "VariableDeclaration" && node.kind === "await using") || childrenOf(node).some(awaits);
 }
 
+/** Returns the source with the edits applied. Every line break stays. */
 export function applied(source: string, edits: readonly Edit[]): string {
   let code = "";
   let position = 0;
   for (const { start, end, text } of edits.toSorted((a, b) => a.start - b.start || a.end - b.end)) {
     const blanks = source.slice(start, end).replaceAll(/[^\n]/g, " ");
+    // The text takes the place of blanks only in the range's first line, so that it swallows no line break.
     const overwritten = Math.min(text.length, `${blanks}\n`.indexOf("\n"));
     code += source.slice(position, start) + text + blanks.slice(overwritten);
     position = end;

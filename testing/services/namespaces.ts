@@ -1,6 +1,13 @@
 // Compiles the namespaces in a simulated service's TypeScript. Sucrase, with which typescript.ts strips the types,
 // would drop them. Each passes through Sucrase as a labeled block, and then becomes a function that fills an object, as
-// in the compiler's output.
+// in the compiler's output. For example, with `ns` for the parameter that holds the namespace's object:
+//
+//   source     namespace A { export const x = 1; }
+//   labeled    var A; $kvraftNamespace0: { export const x = 1; }
+//   compiled   var A; (function (ns) { (() => { const x = 1; ns.x = x; })() })(A || (A = {}));
+//
+// TypeScript merges the blocks of namespaces that have the same name. Here each block becomes a function of its own,
+// and they fill the same object.
 
 import {
   parse,
@@ -13,7 +20,9 @@ import {
 
 import { applied, declaredBy, nodesOf, type Edit } from "./module-syntax.js";
 
+/** Matches a namespace up to its opening brace. The groups capture `export`, `declare` and the dotted name. */
 const HEAD = /(?<![\w$.])(export\s+)?(declare\s+)?(?:namespace|module)[ \t]+([\w$.]+)\s*(?=\{)/g;
+/** The prefix of each block's label. The compiled code also uses it to name the parameter `ns` of the example above. */
 const LABEL = "$kvraftNamespace";
 
 /** The source text before a namespace's opening brace. */
@@ -32,7 +41,10 @@ interface Namespace extends Head {
   readonly block: Block;
   /** The statements of the enclosing file or namespace. */
   readonly siblings: readonly AnyNode[];
-  /** It includes the names of the enclosing namespaces. */
+  /**
+   * The name with those of the enclosing namespaces, such as "A.B.". The trailing dot keeps "A." from being a prefix of
+   * "AB.".
+   */
   readonly fullName: string;
 }
 
@@ -44,11 +56,17 @@ export function withNamespaces(
 ): string {
   const heads = headsIn(text);
   if (heads.length === 0) return strip(text);
-  // A first pass rules out the heads in strings and comments, and the namespaces that hold only types.
-  const labels = heads.map((head) => ({ ...head, text: `;${head.label}:` }));
-  const found = namespacesIn(statementsOf(strip(applied(text, labels))), heads);
-  const declarations = found.map((each) => ({ ...each, text: `;${variableOf(each, found)}${each.label}:` }));
-  const code = strip(applied(text, declarations));
+
+  // The first pass is a trial, which finds the real namespaces. It rules out the heads in strings and comments, and the
+  // namespaces that hold only types.
+  const trialEdits = heads.map((head) => ({ ...head, text: `;${head.label}:` }));
+  const real = namespacesIn(statementsOf(strip(applied(text, trialEdits))), heads);
+
+  // The second pass starts again from the source. It labels only the real namespaces, and declares their variables.
+  const edits = real.map((each) => ({ ...each, text: `;${variableDeclarationOf(each, real)}${each.label}:` }));
+  const code = strip(applied(text, edits));
+
+  // Find the labeled blocks in the stripped code, and turn them into functions.
   const namespaces = namespacesIn(statementsOf(code), heads);
   const [name] = namespaces.flatMap((each) => borrowedNames(each, namespaces));
   if (name !== undefined) throw refusal(`the bare name "${name}" from another block of a namespace`);
@@ -97,34 +115,46 @@ function exportsOf({ block }: Namespace): ExportNamedDeclaration[] {
   return statements.filter((node) => node.type === "ExportNamedDeclaration");
 }
 
-/** A namespace needs no variable if it merges with a class, a function, an enum or an earlier namespace. */
-function variableOf(namespace: Namespace, all: readonly Namespace[]): string {
+/**
+ * Returns code such as `var A;`. Returns "" if the variable exists already, because the namespace merges with a class,
+ * a function, an enum or an earlier namespace.
+ */
+function variableDeclarationOf(namespace: Namespace, all: readonly Namespace[]): string {
   const [name] = namespace.path;
   const first = all.find(({ siblings, path }) => siblings === namespace.siblings && path[0] === name);
   if (first !== namespace || namespace.siblings.flatMap(namesOf).includes(name)) return "";
   return `${namespace.isExported ? "export " : ""}var ${name};`;
 }
 
-/** Returns the exports of merged blocks that this block may use as variables. They are not in its scope. */
+/**
+ * Returns the names that this block seems to take from other blocks of the same or an enclosing namespace, such as `x`
+ * in `namespace A { export const x = 1 } namespace A { f(x) }`. TypeScript rewrites that `x` to `A.x`. Here it would be
+ * out of scope, so the caller refuses the file.
+ */
 function borrowedNames(namespace: Namespace, all: readonly Namespace[]): string[] {
   const { block, fullName } = namespace;
-  const isApart = (other: Namespace): boolean => other.block.start > block.start || other.block.end < block.end;
-  const merged = all.filter((other) => fullName.startsWith(other.fullName) && isApart(other));
+  const doesNotEnclose = (other: Namespace): boolean => other.block.start > block.start || other.block.end < block.end;
+  const merged = all.filter((other) => fullName.startsWith(other.fullName) && doesNotEnclose(other));
+
   const nodes = nodesOf(block, (node) => !isBlock(node));
   const properties = nodes.flatMap((node) => (node.type === "MemberExpression" && !node.computed ? node.property : []));
-  const own = [...namespace.path, ...block.body.body.flatMap(namesOf)];
+  const ownNames = [...namespace.path, ...block.body.body.flatMap(namesOf)];
   const isUsed = (name: string): boolean =>
     nodes.some((node) => node.type === "Identifier" && node.name === name && !properties.includes(node));
   return merged
     .flatMap(exportsOf)
     .flatMap(namesOf)
-    .filter((name) => !own.includes(name) && isUsed(name));
+    .filter((name) => !ownNames.includes(name) && isUsed(name));
 }
 
+/** Returns the edits that turn the labeled form into the compiled form, as in the example at the top of this file. */
 function asFunction(namespace: Namespace): Edit[] {
   const { block, path } = namespace;
   const [outer, ...inner] = path;
+  // For `namespace A.B`, the function gets `A`, and steps down to `B` with `var B = ns = ns.B ??= {};`.
   const descents = inner.map((name) => `var ${name} = ${LABEL} = ${LABEL}.${name} ??= {};`);
+
+  // Remove each `export` keyword, and publish the names after their declaration.
   const exports = exportsOf(namespace).flatMap(({ start, end, declaration }) => {
     if (!declaration) return [{ start, end, text: ";" }];
     return [
@@ -132,6 +162,8 @@ function asFunction(namespace: Namespace): Edit[] {
       { start: end, end, text: `;${publish(declaration)}` },
     ];
   });
+
+  // The first edit replaces the label and opens the two functions. The last one closes and calls them.
   return [
     { start: block.start, end: block.body.start, text: `(function (${LABEL}) {${descents.join("")}(() =>` },
     ...exports,
@@ -144,8 +176,11 @@ function publish(declaration: Declaration): string {
   const isMutable = declaration.type === "VariableDeclaration" && declaration.kind !== "const";
   const statements = declaredBy(declaration).map((name) => {
     if (!isMutable) return `${LABEL}.${name} = ${name};`;
-    // An inner namespace or enum goes on with the object of an earlier block.
+
+    // An inner namespace or enum begins as a variable without a value. If an earlier block has published an object
+    // under that name, the variable takes that object, so that the two merge.
     const merge = `if (${name} === void 0) ${name} = ${LABEL}.${name};`;
+    // The property follows the variable. For `x`, this yields `get: () => x, set: (x$) => x = x$`.
     const accessors = `get: () => ${name}, set: (${name}$) => ${name} = ${name}$`;
     const descriptor = `{ enumerable: true, configurable: true, ${accessors} }`;
     return `${merge}globalThis.Object.defineProperty(${LABEL}, "${name}", ${descriptor});`;

@@ -1,5 +1,8 @@
-// Builds the `process`, the `console` and the global object that a simulated service sees. Each boot gets its own, so
-// that its environment, output and exit are separate from the test's.
+// Builds the `process`, the `console` and the global object that a simulated service sees. Each boot (one start of the
+// service) gets its own, so that its environment, output and exit are separate from the test's.
+//
+// In this file, `process` is the test's global, whose `hrtime` and `nextTick` follow the simulation. `realProcess` is
+// Node's own object. The two differ under Jest, which gives each test a `process` of its own.
 
 import { Console } from "node:console";
 import { EventEmitter } from "node:events";
@@ -53,7 +56,8 @@ const OF_REAL_PROCESS = [
   "version",
   "versions",
 ];
-const READINGS = ["availableMemory", "constrainedMemory", "cpuUsage", "memoryUsage", "resourceUsage"];
+/** These functions always repeat their first result, so that all runs are equal. */
+const FROZEN_READINGS = ["availableMemory", "constrainedMemory", "cpuUsage", "memoryUsage", "resourceUsage"];
 const REFUSED = ["binding", "chdir", "dlopen", "setgid", "setuid"];
 const USE_EVENTS = "use an EventEmitter, or replace that module with a fake through the option modules of run";
 const USE_HTTP = "use a package that is built on node:http, such as ws";
@@ -98,20 +102,24 @@ export function makeProcess(context: ProcessContext): ProgramProcess {
       const name = (typeof type === "string" ? type : type?.type) ?? "Warning";
       const error = typeof warning === "string" ? Object.assign(new Error(warning), { name }) : warning;
       print(`(node:${pid}) ${error.name}: ${error.message}\n`);
+      // A fake of the test uses this type of warning to address the tester, instead of only the service's output.
       if (error.name === "SimulationWarning") context.warn(error.message);
-      process.nextTick(() => own.emit("warning", error));
+      process.nextTick(() => programProcess.emit("warning", error));
     },
+    // As in Node, a variable that is already set wins over the file.
     loadEnvFile: (path = ".env") => Object.assign(env, { ...parseEnv(readFileSync(path, "utf8")), ...env }),
     getBuiltinModule: context.getBuiltinModule,
     getActiveResourcesInfo: () => [],
     setSourceMapsEnabled: () => {},
   };
+
   for (const name of OF_REAL_PROCESS) members[name] = Reflect.get(realProcess, name);
-  for (const name of READINGS) members[name] = constant(name, Reflect.get(realProcess, name) as Callable);
+  for (const name of FROZEN_READINGS) members[name] = constant(name, Reflect.get(realProcess, name) as Callable);
   for (const name of REFUSED) members[name] = () => endpoint.refuse(`process.${name}`, "node:process");
   Object.assign(members["memoryUsage"] as object, { rss: constant("rss", realProcess.memoryUsage.rss) });
-  const own = Object.assign(new EventEmitter(), members) as unknown as ProgramProcess;
-  return own;
+
+  const programProcess = Object.assign(new EventEmitter(), members) as unknown as ProgramProcess;
+  return programProcess;
 }
 
 /** As in Node, a value becomes a string when it is assigned. */
@@ -151,10 +159,10 @@ function copyOfReflect(): object {
 
 /**
  * Returns the names that shadow the real globals in a boot's files. What the program adds to `globalThis` lands there
- * too.
+ * too. `overrides` holds the globals that the boot has built already, such as `process` and `console`.
  */
-export function makeGlobals(context: ProcessContext, own: View): object {
-  const globals = Object.assign(Object.create(null) as View, own, {
+export function makeGlobals(context: ProcessContext, overrides: View): object {
+  const globals = Object.assign(Object.create(null) as View, overrides, {
     Reflect: copyOfReflect(),
     queueMicrotask: (callback: Callable) => queueMicrotask(context.guarded(callback)),
   }) as View;
@@ -163,7 +171,10 @@ export function makeGlobals(context: ProcessContext, own: View): object {
       return context.endpoint.refuse(`the global ${name}`, name, advice);
     };
   }
-  // Symbols are not inherited, because under one of them the package undici would find Node's real dispatcher.
+
+  // The program's `globalThis` writes to `globals`, and reads the real global object for the names that `globals`
+  // lacks. It never reads a symbol there. Node's `fetch` keeps its real connection pool under a symbol, and the package
+  // undici, on which that `fetch` is built, would find and use the pool.
   const holderOf = (key: string | symbol): object => (key in globals || typeof key === "symbol" ? globals : globalThis);
   const global = new Proxy(globals, {
     get: (_, key) => Reflect.get(holderOf(key), key),
@@ -175,7 +186,8 @@ export function makeGlobals(context: ProcessContext, own: View): object {
       if (!Object.hasOwn(globalThis, key)) return undefined;
       return { get: () => Reflect.get(globalThis, key), configurable: true };
     },
-    // A global stays configurable if a program redefines it without saying so.
+    // Redefining a real global creates a new property on `globals`, which would by default not be configurable. So an
+    // existing global stays configurable, unless the descriptor says otherwise.
     defineProperty: (_, key, descriptor) =>
       Reflect.defineProperty(globals, key, key in holderOf(key) ? { configurable: true, ...descriptor } : descriptor),
   });

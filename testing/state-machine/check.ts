@@ -1,5 +1,9 @@
 // `checkStateMachine`, a property-based test of a program's own state machine. For each seed it draws commands and
 // queries, and looks for a fault (trial.ts). It then shrinks the steps by delta debugging, and reports them.
+//
+// A trial runs the same steps on several replicas, one after the other, and treats each in a more demanding way. The
+// `rank` of a finding is the position of the replica that has shown the fault. `rules` is the state machine's version:
+// the number that says by which rules a command is applied.
 
 import { stripVTControlCharacters } from "node:util";
 
@@ -47,7 +51,7 @@ function checkFunction(value: unknown, field: string): unknown {
   throw mustBe(field, field === "machine" ? "a function that returns a new state machine" : "a function", value);
 }
 
-const CHECKS = {
+const OPTION_CHECKS = {
   machine: checkFunction,
   command: checkFunction,
   query: checkFunction,
@@ -78,37 +82,47 @@ const CHECKS = {
  * });
  */
 export async function checkStateMachine(options: CheckStateMachineOptions): Promise<void> {
-  checkIsOptions("checkStateMachine", options, Object.keys(CHECKS));
-  const given = someOf(CHECKS)(options, "");
+  checkIsOptions("checkStateMachine", options, Object.keys(OPTION_CHECKS));
+  // `someOf` checks only the options that are present, so the two required ones are checked again.
+  const given = someOf(OPTION_CHECKS)(options, "");
   checkFunction(given.machine, "machine");
   checkFunction(given.command, "command");
   const { firstSeed, seeds } = seedRangeOf("checkStateMachine", given, process.env, DEFAULT_SEEDS);
+
   const make = options.machine as () => Machine;
   const queries: QueryTally = { hasWorked: false };
   const tryOut = (steps: Step[], seed: number): Promise<Finding | undefined> => {
-    const aborted = refusal("checkStateMachine", given);
-    return aborted === undefined ? findFault(make, steps, seed, queries) : Promise.reject(aborted);
+    // `refusal` returns an AbortError if the signal has aborted.
+    const abortError = refusal("checkStateMachine", given);
+    return abortError === undefined ? findFault(make, steps, seed, queries) : Promise.reject(abortError);
   };
+
   let hasApplied = false;
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
-    // With virtual globals, a generator that uses Math.random or the clock replays too.
+    // The steps are drawn in a simulation, so that a generator that uses Math.random or the clock replays too. Drawing
+    // may already find a fault, such as a missing method, which is reported without steps.
     const steps = await simulate({ seed, globals: "virtual" }, async ({ random }) => drawSteps(options, random)).catch(
       (error: unknown) => Promise.reject(error instanceof Fault ? failureOf(seed, error, []) : error),
     );
+
     const found = await tryOut(steps, seed);
     if (found !== undefined) {
       const shrunk = await shrink(found, (kept) => tryOut(kept, seed));
-      // The first life has no other to differ from.
+      // If `apply` differs between replicas, look for a clock or randomness in it. The first replica (rank 0) has no
+      // earlier one to differ from.
       const isApplyInconsistent = shrunk.rank > 0 && shrunk.fault.method === "apply";
       const suspect = isApplyInconsistent ? await suspectOf(make, shrunk.steps) : undefined;
       throw failureOf(seed, shrunk.fault, shrunk.steps, suspect);
     }
     hasApplied ||= steps.some(({ method }) => method === "apply");
   }
+
+  // No seed has failed. That means little if no command was applied, or if every query threw.
   if (!hasApplied) {
     const remedy = "let command() return valid commands, and pass the newest version as rules";
     throw new InvalidArgumentError(`isCommand or minRules has refused every command; ${remedy}`, "command");
   }
+  // `firstError` is absent if no query has thrown.
   if (queries.hasWorked || !("firstError" in queries)) return;
   const firstError = stripVTControlCharacters(String(queries.firstError));
   const problem = `the state machine's query() has thrown for every query, at first ${firstError}`;
@@ -136,6 +150,7 @@ function drawSteps(options: CheckStateMachineOptions, random: Random): Step[] {
   const steps: Step[] = [];
   let context = { index: 1, term: 1, rules: firstRules, limits: NO_LIMITS };
   for (let i = 0; i < STEPS_PER_SEED; i++) {
+    // The version rises from `firstRules` to `newestRules`, and each version gets an equal share of the steps.
     const rules = firstRules + Math.floor(((newestRules - firstRules + 1) * i) / STEPS_PER_SEED);
     const query = random.next() < QUERY_SHARE ? options.query : undefined;
     const mayShareIndex = query === undefined && steps.at(-1)?.method === "apply" && rules === context.rules;
@@ -144,6 +159,7 @@ function drawSteps(options: CheckStateMachineOptions, random: Random): Step[] {
       const term = context.term + Number(random.next() < NEW_TERM_SHARE);
       context = { index: context.index + random.int(1, 3), term, rules, limits: NO_LIMITS };
     }
+
     if (query !== undefined) {
       steps.push({ method: "query", value: copyOf(query(random), "the query"), context });
       continue;
@@ -165,7 +181,8 @@ function isAdmitted(
     if (isCommand !== undefined && !callSync("isCommand", () => isCommand(command))) return false;
     return (callSync("minRules", () => machine.minRules?.(command)) ?? FIRST_RULES) <= rules;
   } catch (fault) {
-    // A check that throws fails only its call, but one that returns a promise checks nothing.
+    // `callSync` throws a Fault in two cases. If the check has thrown, the Fault has a cause, and a leader would only
+    // refuse the command. If the check has returned a promise, the Fault has no cause, and is a bug to report.
     if ((fault as Fault).cause === undefined) throw fault;
     return false;
   }
@@ -177,6 +194,7 @@ async function shrink(found: Finding, tryOut: (steps: Step[]) => Promise<Finding
   const stillFails = async (kept: readonly Step[]): Promise<boolean> => {
     runs++;
     const finding = await tryOut([...kept]);
+    // A finding of a higher rank names the cause less surely, so it does not count as the same failure.
     if (finding === undefined || finding.rank > best.rank) return false;
     best = finding;
     return true;

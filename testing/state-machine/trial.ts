@@ -2,7 +2,10 @@
 //
 // Each replica lives one of the `LIVES`, which differs from the life before it in one way, such as being queried. So
 // the first replica that disagrees with its predecessor shows which method is at fault. Each life has its own date
-// and its own random numbers.
+// and its own random numbers. A life's rank is its index in `LIVES`.
+//
+// `Surroundings` controls the clock that the replicas see. Its `date` is a small number that selects one of several
+// calendar dates, over a year apart. A life uses its rank as that number.
 
 import { isDeepStrictEqual, types } from "node:util";
 
@@ -29,7 +32,7 @@ export interface Finding {
 
 /** The outcomes of the generated queries, over all trials. */
 export interface QueryTally {
-  /** Whether a query has answered or waited. */
+  /** Whether some query has not thrown: it has answered, or its promise is pending, as for a long poll. */
   hasWorked: boolean;
   firstError?: unknown;
 }
@@ -37,7 +40,10 @@ export interface QueryTally {
 interface Life {
   /** Names the replica in a report. */
   readonly replica: string;
-  /** The method to blame if this life goes differently, and what is then wrong with that method. */
+  /**
+   * The method to blame if this life goes differently, and what is then wrong with that method. The report joins the
+   * two into one sentence, such as "snapshot() or restore() loses state".
+   */
   readonly method: string;
   readonly problem: string;
   /** Whether timers and promises run after each command. */
@@ -49,12 +55,12 @@ interface Life {
   readonly between?: "snapshot" | "restore fresh" | "restore older";
 }
 
-const DIFFERS =
+const NOT_DETERMINISTIC_PROBLEM =
   "is not deterministic; put times and random values into the command, and keep all state in the object, not in its module";
 
 const LIVES: readonly Life[] = [
-  { replica: "the first replica", method: "apply", problem: DIFFERS },
-  { replica: "a replica that has started later", method: "apply", problem: DIFFERS },
+  { replica: "the first replica", method: "apply", problem: NOT_DETERMINISTIC_PROBLEM },
+  { replica: "a replica that has started later", method: "apply", problem: NOT_DETERMINISTIC_PROBLEM },
   {
     replica: "a replica that pauses after each command",
     method: "apply",
@@ -92,7 +98,8 @@ const LIVES: readonly Life[] = [
   },
 ];
 
-const ORDER = {
+/** The blame if two canonical snapshots have the same bytes, but in a different order. */
+const WRONG_ORDER_BLAME = {
   method: "canonicalSnapshot",
   problem:
     "depends on the order of entries; sort them, or if their order matters, let snapshot() and restore() keep it",
@@ -120,6 +127,7 @@ export async function findFault(
 
 /** Names the first clock, timer or randomness that the steps use. The simulator's strict guard throws at it. */
 export async function suspectOf(make: () => Machine, steps: readonly Step[]): Promise<string | undefined> {
+  // The guard's message starts like "Date.now() inside a simulation would...". Only the function's name is kept.
   const usedBy = (who: string, act: () => unknown): Promise<string | undefined> =>
     simulate({ seed: 1 }, async () => void act()).catch((error: unknown) =>
       error instanceof SimulationGuardError ? `${who} uses ${error.message.split(" inside a")[0]}` : undefined,
@@ -132,10 +140,12 @@ export async function suspectOf(make: () => Machine, steps: readonly Step[]): Pr
 }
 
 /** If a method throws that has worked in an earlier life, this life has broken the state, and gets the blame. */
-function traced(fault: Fault, life: Life): Fault {
+function reassignBlame(fault: Fault, life: Life): Fault {
   const isRestored = life.between?.startsWith("restore") === true;
-  const hasWorked = fault.method === "apply" ? life.method !== "apply" : isRestored && fault.method !== "restore";
-  if (!hasWorked || !types.isNativeError(fault.cause)) return fault;
+  // `apply` has worked once the lives that test it are over. `query` and the snapshot methods have worked once the
+  // lives that restore begin.
+  const hasWorkedBefore = fault.method === "apply" ? life.method !== "apply" : isRestored && fault.method !== "restore";
+  if (!hasWorkedBefore || !types.isNativeError(fault.cause)) return fault;
   return new Fault(
     life.method,
     `${life.problem}\n  Then ${fault.method}() failed: ${String(fault.cause)}`,
@@ -143,7 +153,11 @@ function traced(fault: Fault, life: Life): Fault {
   );
 }
 
-/** Describes an error that no call has thrown. The simulator's own advice for I/O is meant for whole programs. */
+/**
+ * Describes an error that no call has thrown. The text follows a method's name in the report, as in "apply() or another
+ * method has started real I/O on a file". It drops the simulator's own advice for I/O, which is meant for whole
+ * programs.
+ */
 function backgroundProblemOf(error: unknown): string {
   const io = /has started real I\/O (on a file|with a socket).*(?=, for which)/.exec(String(error));
   if (io === null) return `has failed in the background: ${String(error)}`;
@@ -154,9 +168,10 @@ class Trial {
   readonly #make: () => Machine;
   readonly #steps: readonly Step[];
   readonly #tally: QueryTally;
-  readonly #around = new Surroundings();
+  readonly #surroundings = new Surroundings();
   /** What the latest life has shown of each result, answer and snapshot. */
   readonly #seen = new Map<string, Observation>();
+  /** The rank of the current life, or -1 before the first. */
   #rank = -1;
   #stepsTaken = 0;
   /** False if even new machines give different snapshots, such as with an id that the constructor draws. */
@@ -169,16 +184,19 @@ class Trial {
   }
 
   async run(): Promise<void> {
+    // Snapshot a new machine at each date, to learn whether snapshots can be compared at all.
     const digests = LIVES.map((_, date) => {
-      this.#around.date = date;
-      return digestOf(this.#start().capture("snapshot")(), true);
+      this.#surroundings.date = date;
+      // `capture` begins a snapshot, and returns the function that reads its chunks.
+      return digestOf(this.#newReplica().capture("snapshot")(), /* isUnordered */ true);
     });
     this.#hasRepeatableSnapshots = new Set(digests).size === 1;
+
     for (const life of LIVES) {
-      this.#around.date = ++this.#rank;
+      this.#surroundings.date = ++this.#rank;
       const live = (): Promise<void> => this.#live(life);
-      await (life.pauses ? this.#around.withShortTimers(live) : live()).catch((error: unknown) => {
-        throw error instanceof Fault ? traced(error, life) : error;
+      await (life.pauses ? this.#surroundings.withShortTimers(live) : live()).catch((error: unknown) => {
+        throw error instanceof Fault ? reassignBlame(error, life) : error;
       });
     }
   }
@@ -190,37 +208,40 @@ class Trial {
     return { fault, steps: this.#steps.slice(0, this.#stepsTaken), rank: this.#rank };
   }
 
-  #start(): Replica {
-    const replica = new Replica(this.#make(), this.#around);
+  #newReplica(): Replica {
+    const replica = new Replica(this.#make(), this.#surroundings);
     replica.setRules(this.#steps[0]?.context.rules ?? FIRST_RULES);
     return replica;
   }
 
   async #live(life: Life): Promise<void> {
-    let replica = this.#start();
-    let older = this.#start();
+    let replica = this.#newReplica();
+    let older = this.#newReplica();
     let finishSnapshots: (() => void) | undefined;
     const betweenEntries = async (): Promise<void> => {
       if (life.between === "snapshot") {
         finishSnapshots?.();
         finishSnapshots = this.#beginSnapshots(replica);
       } else {
-        const target = life.between === "restore fresh" ? new Replica(this.#make(), this.#around) : older;
+        const target = life.between === "restore fresh" ? new Replica(this.#make(), this.#surroundings) : older;
         await target.restore(replica);
         older = replica;
         replica = target;
       }
     };
 
-    // State that is kept in a module shows in a machine that has got no command.
+    // If the machine keeps state in its module, commands also change the machines that are created later. One life is
+    // enough to show that, so only the first checks it. `name` says in the report when the machine was created.
     const compareNewMachine = (name: string): void => {
-      if (this.#rank === 0) this.#compareState({ ...life, replica: name }, this.#start(), "a new machine");
+      if (this.#rank === 0) this.#compareState({ ...life, replica: name }, this.#newReplica(), "a new machine");
     };
 
     this.#stepsTaken = 0;
     compareNewMachine("a replica created before step 1");
-    // The first lives await nothing here, so a change that `apply` defers is missing from their state.
     if (life.between !== undefined) await betweenEntries();
+
+    // The first two lives never reach an `await` in this loop, so a change that `apply` defers is missing from their
+    // state. The life that pauses then differs from them.
     for (const [at, { method, value, context }] of this.#steps.entries()) {
       const number = ++this.#stepsTaken;
       replica.setRules(context.rules);
@@ -230,7 +251,8 @@ class Trial {
         await this.#query(life, replica, `the outcome of step ${number}`, value);
       }
       compareNewMachine(`a replica created after step ${number}`);
-      if (life.pauses) await this.#around.sleep(2);
+      // In a life that pauses, every timer is due within 1 ms, so a sleep of 2 ms lets it fire.
+      if (life.pauses) await this.#surroundings.sleep(2);
       if (life.between !== undefined && context.index !== this.#steps[at + 1]?.context.index) await betweenEntries();
     }
 
@@ -240,22 +262,29 @@ class Trial {
     }
     // This lets the simulator report real I/O or an unhandled rejection before the next life begins, and moves the
     // monotonic clock.
-    await this.#around.sleep(1);
+    await this.#surroundings.sleep(1);
   }
 
   /** Compares a query's outcome, unless it varies on this very replica, by chance or with the date. */
   async #query(life: Life, replica: Replica, what: string, query: unknown): Promise<void> {
     const onError = (error: unknown): void => void (this.#tally.firstError ??= error);
-    const ask = (): Promise<unknown> => this.#around.ask(() => replica.query(query, onError));
+    const ask = (): Promise<unknown> => this.#surroundings.ask(() => replica.query(query, onError));
+
+    // The outcome is an answer, a marker that the query waits, or "an error". It is undefined if the query has started
+    // real work that has not finished in time, and then it is not compared.
     const outcome = await ask();
     this.#tally.hasWorked ||= outcome !== "an error";
+
+    // If the outcome differs from the previous life's, ask again at all the dates. If the outcome then changes, it
+    // varies by itself, and the difference is no fault.
     let isConstant = outcome !== undefined;
     for (let i = 0; isConstant && this.#differs(what, outcome) && i < REPEATED_QUERIES; i++) {
-      this.#around.date = i % LIVES.length;
-      await this.#around.sleep(1);
+      this.#surroundings.date = i % LIVES.length;
+      await this.#surroundings.sleep(1);
       isConstant = isDeepStrictEqual(await ask(), outcome);
     }
-    this.#around.date = this.#rank;
+    this.#surroundings.date = this.#rank;
+
     if (isConstant) {
       this.#compare(life, what, outcome);
     } else {
@@ -270,11 +299,11 @@ class Trial {
     const begun = methods.flatMap((method) => {
       const chunks = this.#comparableSnapshot(replica, method);
       if (chunks === undefined || machine.hasStableSnapshots !== true) return [];
-      return { method, digest: digestOf(chunks, true), read: replica.capture(method) };
+      return { method, digest: digestOf(chunks, /* isUnordered */ true), read: replica.capture(method) };
     });
     return () => {
       for (const { method, digest, read } of begun) {
-        if (digestOf(read(), true) === digest) continue;
+        if (digestOf(read(), /* isUnordered */ true) === digest) continue;
         throw new Fault(method, "shows later commands; copy the state before it returns, or remove hasStableSnapshots");
       }
     };
@@ -290,11 +319,13 @@ class Trial {
   #compareState(life: Life, replica: Replica, state: string): void {
     if (replica.machine.canonicalSnapshot !== undefined) {
       const chunks = replica.capture("canonicalSnapshot")();
+      // First compare the bytes in any order (`true`), which finds different content. Then compare them in order.
       this.#compare(life, `the content of canonicalSnapshot() of ${state}`, digestOf(chunks, true), chunks);
-      this.#compare({ ...life, ...ORDER }, `canonicalSnapshot() of ${state}`, digestOf(chunks), chunks);
+      this.#compare({ ...life, ...WRONG_ORDER_BLAME }, `canonicalSnapshot() of ${state}`, digestOf(chunks), chunks);
     } else if (this.#hasRepeatableSnapshots) {
       const what = `the snapshot of ${state}`;
       const chunks = this.#comparableSnapshot(replica, "snapshot");
+      // Forget the previous life's snapshot, so that this one is only stored for the next life, and not compared.
       if (life.changesLayout) this.#seen.delete(what);
       if (chunks !== undefined) this.#compare(life, what, digestOf(chunks, true), chunks);
     }
@@ -304,6 +335,9 @@ class Trial {
     return this.#seen.has(what) && !isDeepStrictEqual(value, this.#seen.get(what)?.value);
   }
 
+  /**
+   * Throws a Fault if the value differs from the last one seen under the name `what`. Otherwise it stores the value.
+   */
   #compare({ replica, method, problem }: Life, what: string, value: unknown, chunks?: Uint8Array[]): void {
     const observed = { value, replica, chunks };
     const seen = this.#seen.get(what);
