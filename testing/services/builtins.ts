@@ -133,8 +133,9 @@ export function builtinView(id: string, context: BuiltinContext): unknown {
   const name = id.slice("node:".length);
   if (SHARED_MODULES.test(name) && real(name) !== undefined) return real(name);
   if (Object.hasOwn(VIEWS, name)) return VIEWS[name]?.(context);
-  if (Object.hasOwn(LOAD_ONLY_MODULES, name))
+  if (Object.hasOwn(LOAD_ONLY_MODULES, name)) {
     return refusingView(context.endpoint, id, real(name), {}, LOAD_ONLY_MODULES[name]);
+  }
   throw notSimulated(id, id);
 }
 
