@@ -30,35 +30,43 @@ export interface Hits {
 export class RateLimitStore {
   /** express-rate-limit uses this to notice two limiters that would count the same request twice. */
   prefix: string;
-  readonly #root: PrefixedKeys;
-  /** The prefix in use is final only once the Clerk is available, so calls read this field inside `use`. */
-  #keys: PrefixedKeys;
+  /** The keys under the given or default prefix, without a window's length. */
+  readonly #baseKeys: PrefixedKeys;
+  /**
+   * The keys of the counters: `#baseKeys`, or the same with the window's length appended. The constructor may get a
+   * promise of a Clerk, and which prefix applies is known only once that has resolved. So calls read this field inside
+   * a callback of `#baseKeys.use`, which waits for the Clerk.
+   */
+  #counterKeys: PrefixedKeys;
   /** Whether another store has the default prefix, so that this one adds its window's length to it. */
   #addsWindow = false;
   #isInitialized = false;
   #hasWarnedOfOutage = false;
   #windowMs = 60_000;
   /**
-   * The reads of a window's end that are in flight, by caller. Concurrent requests share one, because the Clerk's later
-   * writes of a key wait for its reads. So a request that joins a read began before that read, and the read's timeout
-   * never ends it early.
+   * The reads of a window's end that are in flight, by caller. Concurrent requests share one. The Clerk makes later
+   * writes of a key wait for its reads, so a request whose increment finishes during a read began before that read.
+   * Hence the read's timeout cannot expire before the request's own.
    */
-  readonly #reads = new Map<string, Promise<number>>();
+  readonly #windowReads = new Map<string, Promise<number>>();
   /**
    * The reads of `get`, which are shared by stricter rules: a count must not come from a read that began before the
    * call.
    */
-  readonly #counts = new SharedReads();
+  readonly #counterReads = new SharedReads();
 
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk | PromiseLike<Clerk>, options: AdapterOptions = {}) {
     const source = clerkSource("RateLimitStore", clerk);
-    this.#root = prefixedKeys("RateLimitStore", source, options, { defaultPrefix: "rate-limit/" });
-    this.#keys = this.#root;
-    this.prefix = this.#keys.prefix;
+    this.#baseKeys = prefixedKeys("RateLimitStore", source, options, { defaultPrefix: "rate-limit/" });
+    this.#counterKeys = this.#baseKeys;
+    this.prefix = this.#counterKeys.prefix;
     if (options.prefix !== undefined) return;
+
+    // If another store on this Clerk already has the default prefix, `claimDefaultPrefix` runs the callback as soon as
+    // the Clerk is available. `consequence` completes its warning "two stores have the default prefix, so ...".
     const consequence = "all but the first add their window's length to it, and share counters if that is equal";
-    claimDefaultPrefix("RateLimitStore", this.#root, consequence, () => {
+    claimDefaultPrefix("RateLimitStore", this.#baseKeys, consequence, () => {
       this.#addsWindow = true;
       this.#chooseKeys();
     });
@@ -72,17 +80,17 @@ export class RateLimitStore {
 
   #chooseKeys(): void {
     // A store that no limiter initializes keeps the default keys, so a program can use one to read or reset a counter.
-    if (this.#addsWindow && this.#isInitialized) this.#keys = this.#root.within(String(this.#windowMs));
-    this.prefix = this.#keys.prefix;
+    if (this.#addsWindow && this.#isInitialized) this.#counterKeys = this.#baseKeys.within(String(this.#windowMs));
+    this.prefix = this.#counterKeys.prefix;
   }
 
   async get(caller: string | number): Promise<Hits | undefined> {
-    const entry = await this.#keepOpen((keys) => this.#counts.entry(keys, String(caller)));
+    const entry = await this.#withCounterKeys((keys) => this.#counterReads.entry(keys, String(caller)));
     return entry === null ? undefined : hitsOf(Math.max(0, Number(entry.value)), entry.remainingMs ?? this.#windowMs);
   }
 
   async increment(caller: string | number): Promise<Hits> {
-    return await this.#keepOpen(async (keys) => {
+    return await this.#withCounterKeys(async (keys) => {
       const count = await this.#add(keys, caller, 1);
       // The window's end is read even for a count of 1: the window may have begun before this request, if `decrement`
       // has refunded the earlier ones.
@@ -91,12 +99,13 @@ export class RateLimitStore {
   }
 
   /**
-   * After `init`, an outage or a closed store causes only a warning, because older limiters do not catch this call's
-   * error.
+   * Refunds one request. If a limiter uses this store, and so has called `init`, an outage or a closed store causes
+   * only a warning, because older versions of express-rate-limit do not catch this call's error. Otherwise the call
+   * rejects.
    */
   async decrement(caller: string | number): Promise<void> {
     try {
-      await this.#keepOpen(async (keys) => {
+      await this.#withCounterKeys(async (keys) => {
         // If the request's window has ended, the decrement has created a new counter at -1. Set that counter back to 0.
         if ((await this.#add(keys, caller, -1)) < 0) await this.#add(keys, caller, 1);
       });
@@ -114,32 +123,38 @@ export class RateLimitStore {
   }
 
   async resetKey(caller: string | number): Promise<void> {
-    await this.#root.use(() => {
-      this.#counts.beforeReplace(String(caller));
-      return this.#keys.delete(String(caller));
+    await this.#baseKeys.use(() => {
+      // Send the waiting reads of this counter first, so that the delete does not overtake them.
+      this.#counterReads.beforeReplace(String(caller));
+      return this.#counterKeys.delete(String(caller));
     });
   }
 
   async resetAll(): Promise<void> {
-    await this.#root.use(() => this.#keys.clear());
+    await this.#baseKeys.use(() => this.#counterKeys.clear());
   }
 
-  #keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
-    return this.#root.use(() => this.#keys.keepOpen(work));
+  /**
+   * Waits for the Clerk, so that `#counterKeys` is final, and then runs `work`. The `keys` that `work` gets are the
+   * counters' keys, in a form that stays usable while the Clerk closes (see `PrefixedKeys.keepOpen`).
+   */
+  #withCounterKeys<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
+    return this.#baseKeys.use(() => this.#counterKeys.keepOpen(work));
   }
 
   /**
    * Adds `by` to a caller's counter. The caller may be a number, because a `keyGenerator` often returns a user's id.
    */
   #add(keys: PrefixedKeys, caller: string | number, by: number): Promise<number> {
-    this.#counts.beforeIncrement(String(caller));
+    // `SharedReads` must learn of each write, so that the write does not overtake a `get` called just before it.
+    this.#counterReads.beforeIncrement(String(caller));
     const options = { ...keys.limits, ttlMs: this.#windowMs };
     return keys.use((clerk) => clerk.increment(keys.keyOf(String(caller)), by, options));
   }
 
   #remainingMs(keys: PrefixedKeys, caller: string): Promise<number> {
-    return getOrMake(this.#reads, caller, () =>
-      this.#readWindow(keys, caller).finally(() => this.#reads.delete(caller)),
+    return getOrMake(this.#windowReads, caller, () =>
+      this.#readWindow(keys, caller).finally(() => this.#windowReads.delete(caller)),
     );
   }
 

@@ -64,30 +64,40 @@ export function sessionStore<Store extends object>(
   clerk: Clerk | PromiseLike<Clerk>,
   options: SessionStoreOptions = {},
 ): Store & OptionalMethods {
+  // A JavaScript caller may pass anything here, so the casts allow for a missing module or class.
   const Base = (expressSession as Partial<typeof expressSession> | undefined)?.Store as (new () => Store) | undefined;
   if (typeof Base !== "function") {
     throw new InvalidArgumentError(
       "sessionStore needs the module express-session first; write sessionStore(session, clerk)",
     );
   }
+
   const known = [...ADAPTER_OPTIONS, "ttlMs", "minRenewalMs"];
   const source = clerkSource("sessionStore", clerk);
   const keys = prefixedKeys("sessionStore", source, options, { defaultPrefix: "sessions/", known });
   const { ttlMs = DAY_MS, minRenewalMs = 0 } = options;
+  // `integer` returns a validator, which throws if the option is out of range.
   integer(1, MAX_TTL_MS, "milliseconds")(ttlMs, "ttlMs");
   integer(0, MAX_TTL_MS, "milliseconds")(minRenewalMs, "minRenewalMs");
   if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
 
+  // Concurrent requests for one session can share a read. For that, `reads` must be told before each write:
+  // - `beforeReplace` announces a put or delete. The reads that wait are sent first, so the write cannot overtake them.
+  // - `beforeUpdate` announces a renewal of the TTL, which may overtake them.
+  //
+  // Below, `openKeys` are the same keys as `keys`, but stay usable while the Clerk closes (`PrefixedKeys.keepOpen`).
   const reads = new SharedReads();
+
   const get = async (id: string): Promise<StoredSession | null> => {
-    const entry = await keys.keepOpen((open) => reads.entry(open, id));
+    const entry = await keys.keepOpen((openKeys) => reads.entry(openKeys, id));
     return entry && sessionOf(entry);
   };
+
   /**
-   * Writes a session. The shared reads learn of the write only once the Clerk is available. Reads that were called
-   * earlier begin only then, and the write must not overtake them.
+   * Puts or deletes a session. If the Clerk is still a promise, earlier `get` calls have not reached `reads` yet. So
+   * the write is announced inside `keys.use`, which waits for the Clerk and keeps the calls in order.
    */
-  const replace = <T>(id: string, write: () => Promise<T>): Promise<T> =>
+  const replaceSession = <T>(id: string, write: () => Promise<T>): Promise<T> =>
     keys.use(() => {
       reads.beforeReplace(id);
       return write();
@@ -95,26 +105,36 @@ export function sessionStore<Store extends object>(
   const set = async (id: string, session: StoredSession): Promise<void> => {
     const text = JSON.stringify(session);
     const leftMs = ttlOf(session, ttlMs);
-    await replace(id, () => keys.put(id, text, leftMs));
+    await replaceSession(id, () => keys.put(id, text, leftMs));
   };
   const destroy = async (id: string): Promise<void> => {
-    await replace(id, () => keys.delete(id));
+    await replaceSession(id, () => keys.delete(id));
   };
-  const renew = async (open: PrefixedKeys, id: string, leftMs: number): Promise<void> => {
+
+  const renew = async (openKeys: PrefixedKeys, id: string, leftMs: number): Promise<void> => {
     reads.beforeUpdate(id);
-    await open.use((kv) => kv.touch(keys.keyOf(id), leftMs, keys.limits));
+    await openKeys.use((kv) => kv.touch(keys.keyOf(id), leftMs, keys.limits));
   };
+
   /**
    * Renews only the TTL and the cookie. A slow request therefore cannot undo a later change of the session's data, or a
    * logout.
    */
-  const touch = async (open: PrefixedKeys, id: string, session: StoredSession): Promise<void> => {
+  const touch = async (openKeys: PrefixedKeys, id: string, session: StoredSession): Promise<void> => {
     const leftMs = ttlOf(session, ttlMs);
     if (leftMs <= 0) return await destroy(id);
+
+    // First renew the TTL. If every request renews, the renewal runs in parallel with the read of the session.
+    // Otherwise the read decides whether a renewal is due.
     const alwaysRenews = minRenewalMs === 0;
-    const [entry] = await Promise.all([reads.entryUnlessReplaced(open, id), alwaysRenews && renew(open, id, leftMs)]);
+    const [entry] = await Promise.all([
+      reads.entryUnlessReplaced(openKeys, id),
+      alwaysRenews && renew(openKeys, id, leftMs),
+    ]);
     if (entry === null) return;
-    if (!alwaysRenews && needsRenewal(entry, leftMs, minRenewalMs)) await renew(open, id, leftMs);
+    if (!alwaysRenews && needsRenewal(entry, leftMs, minRenewalMs)) await renew(openKeys, id, leftMs);
+
+    // Then store the cookie if its settings have changed, unless the stored session has changed since the read.
     if (!session.cookie) return;
     const stored = sessionOf(entry);
     if (isDeepStrictEqual(settingsOf(stored), settingsOf(session))) return;
@@ -122,14 +142,15 @@ export function sessionStore<Store extends object>(
       if ((await tx.get(entry.key)) !== entry.value) return;
       tx.put(entry.key, JSON.stringify({ ...stored, cookie: session.cookie }), { ttlMs: leftMs });
     };
-    await open.use((kv) => kv.transaction(putCookie, keys.limits));
+    await openKeys.use((kv) => kv.transaction(putCookie, keys.limits));
   };
+
   return Object.assign(new Base(), {
     get: (id: string, done: Callback<StoredSession | null>) => reply(get(id), done),
     set: (id: string, session: StoredSession, done?: Callback<void>) => reply(set(id, session), done),
     touch: (id: string, session: StoredSession, done?: Callback<void>) =>
       reply(
-        keys.keepOpen((open) => touch(open, id, session)),
+        keys.keepOpen((openKeys) => touch(openKeys, id, session)),
         done,
       ),
     destroy: (id: string, done?: Callback<void>) => reply(destroy(id), done),
@@ -166,22 +187,26 @@ async function allSessions(keys: PrefixedKeys, withTtl = true): Promise<Record<s
 }
 
 /**
- * Takes the cookie's expiry from the key, which `touch` renews. `session.save()` writes that date back, so it must be
- * current.
+ * Parses a stored session, and updates its cookie's expiry from the key's TTL. `touch` renews only the TTL, so the
+ * stored expiry may be stale. A later `session.save()` would turn a stale expiry into a TTL that is too short.
  */
 function sessionOf({ key, value, ttlMs, remainingMs }: Entry): StoredSession {
   const session = fromJson("sessionStore", key, value) as StoredSession;
   if (!session?.cookie?.expires || remainingMs === undefined) return session;
+
   const expires = new Date(wallClock.now() + remainingMs);
+  // The lag is positive if the key expires after the stored cookie.
   const lagMs = expires.getTime() - new Date(session.cookie.expires).getTime();
-  const outlastsKey = ttlMs === MAX_TTL_MS && lagMs < 0;
-  if (outlastsKey || Math.abs(lagMs) <= Math.min(MAX_LAG_MS, remainingMs * MAX_LAG_FRACTION)) return session;
+  // A TTL is capped at `MAX_TTL_MS`. A cookie that lasts longer keeps its own expiry.
+  const cookieOutlastsKey = ttlMs === MAX_TTL_MS && lagMs < 0;
+  if (cookieOutlastsKey || Math.abs(lagMs) <= Math.min(MAX_LAG_MS, remainingMs * MAX_LAG_FRACTION)) return session;
   return { ...session, cookie: { ...session.cookie, expires: expires.toISOString() } };
 }
 
 /** Returns whether a TTL of `leftMs` would extend a session by enough, or would shorten it. */
 function needsRenewal({ remainingMs = Infinity }: Entry, leftMs: number, minRenewalMs: number): boolean {
   const gainMs = leftMs - remainingMs;
+  // A small loss is only the lag of a call (see `MAX_LAG_MS`), and does not count as shortening.
   const shortens = -gainMs > Math.min(MAX_LAG_MS, leftMs * MAX_LAG_FRACTION);
   return shortens || gainMs >= Math.min(minRenewalMs, leftMs / 2);
 }

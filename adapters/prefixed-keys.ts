@@ -3,8 +3,14 @@
 //
 // A name is stored as the prefix followed by the name, in which "/" and the prefix's last character are
 // percent-encoded. So the keys under "rate/" never mix with those under "rate/login/", whatever names the callers
-// choose. And under a prefix without "/", each name is a folder of its own, which spreads the names over the shards of
-// a sharded store.
+// choose.
+//
+// A sharded store places a key by its folder: the text before its first "/", or else the whole key. So all keys under
+// "rate/" are in one shard, while those under "rate:" spread over the shards.
+//
+// A Clerk's facade (`ClerkFacade`) is the internal object behind its public methods, and offers some shortcuts.
+// `unwrappedFacadeOf(clerk, ...methods)` returns it, unless the program has wrapped the Clerk or replaced one of the
+// named methods. In that case the adapter uses only the public methods.
 
 import {
   JOBS,
@@ -60,8 +66,8 @@ export class PrefixedKeys {
   readonly prefix: string;
   readonly limits: CallOptions;
   /**
-   * The Clerk's facade, if a call may share another call's read of the same key (shared-reads.ts). Only the keys that
-   * `keepOpen` passes on may, and only if the program has not wrapped the Clerk's `entry`.
+   * The Clerk's facade, if a call may share another call's read of the same key (shared-reads.ts). It is set only
+   * in the instance that `keepOpen` gives to its `work`, and only if the program has not replaced the Clerk's `entry`.
    */
   readonly sharing: ClerkFacade | undefined;
   readonly #separator: string;
@@ -79,20 +85,25 @@ export class PrefixedKeys {
     return new PrefixedKeys(this.source, this.keyOf(namespace) + this.#separator, this.limits);
   }
 
+  /** Runs `work` with the Clerk. If the adapter was given a promise of a Clerk, this waits for it first. */
   use<T>(work: (clerk: Clerk) => Promise<T>): Promise<T> {
     return this.source.use(work, this.limits);
   }
 
   /**
-   * Runs an adapter call of several steps. If `work` uses the keys that it is given, the Clerk's `close` lets it
-   * finish.
+   * Runs an adapter call of several steps, and makes the Clerk's `close` wait for it. `work` gets a copy of this
+   * object, and must make its calls through that copy, because a closing Clerk refuses all other calls.
    */
   keepOpen<T>(work: (keys: PrefixedKeys) => Promise<T>): Promise<T> {
     return this.use((clerk) => {
       const facade = unwrappedFacadeOf(clerk);
       if (facade === undefined || facade.isClosing) return work(this);
-      return facade.keepOpen((admitted) => {
-        const source: ClerkSource = { clerk: admitted, use: (step) => step(admitted) };
+
+      return facade.keepOpen((openClerk) => {
+        // `openClerk` is a view of the Clerk that still accepts calls during `close`. The copy sends all its calls
+        // there.
+        const source: ClerkSource = { clerk: openClerk, use: (step) => step(openClerk) };
+        // The last argument is `sharing`, which is undefined if the program has replaced the method `entry`.
         return work(new PrefixedKeys(source, this.prefix, this.limits, unwrappedFacadeOf(clerk, "entry")));
       });
     });
@@ -115,8 +126,8 @@ export class PrefixedKeys {
   }
 
   /**
-   * Unlike `entry`, this stays fast among writes of the same key. A program's own or wrapped Clerk gets a plain
-   * `entry`.
+   * Reads only the value. `entry` waits for the Clerk's writes of the key that are in flight, whereas this read can be
+   * answered from their results. A Clerk that the program has wrapped or implemented itself gets a call of `entry`.
    */
   async value(name: string): Promise<Value | null> {
     const entry = await this.use((clerk) => {
@@ -150,7 +161,9 @@ export class PrefixedKeys {
   async *scan(options: ScanOptions = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
     const { start = "", ...rest } = options;
     const limits = { ...this.limits, ...(rest.signal && { signal: rest.signal }) };
+    // If the Clerk is still a promise, `use` serves only to wait for it.
     const clerk = this.source.clerk ?? (await this.source.use(async (arrived) => arrived, limits));
+
     let position: { after?: string } = {};
     for (;;) {
       try {
@@ -206,6 +219,8 @@ export function prefixedKeys(
   if (typeof prefix !== "string" || !/[/:]$/.test(prefix)) {
     throw mustBe(`the prefix of ${name}`, `text that ends with "/" or ":", such as "${defaultPrefix}"`, prefix);
   }
+  // Names under a prefix that ends with "/" keep their ":" unescaped. So an adapter with the prefix "app/" would take
+  // the key "app/cache:x" for its own name "cache:x".
   if (prefix.includes("/") && prefix.endsWith(":")) {
     throw new InvalidArgumentError(
       `${name}: an adapter with a shorter prefix could clear the keys under ${visibleJson(prefix)}; write ${visibleJson(`${prefix.slice(0, -1)}/`)}`,

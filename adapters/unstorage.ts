@@ -64,7 +64,9 @@ export function kvraftDriver<Given extends Clerk | PromiseLike<Clerk> = Clerk>(
   clerk: Given,
   options?: DriverOptions,
 ): KvraftDriver<Given extends Clerk ? Clerk : Given>;
-// TypeScript infers the parameters of a `typeof kvraftDriver` only if all overloads have the same type parameters.
+// This overload is the plain signature for a Clerk, which a wrapper or mock of type `typeof kvraftDriver` relies on. It
+// declares the unused `_Given`, because TypeScript infers the parameters of such a wrapper only if all overloads have
+// the same type parameters.
 // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- wrappers need it
 export function kvraftDriver<_Given extends Clerk | PromiseLike<Clerk> = Clerk>(
   clerk: Clerk,
@@ -90,13 +92,17 @@ export default function configuredDriver(options: DriverOptions & StoreLocation)
   const name = "kvraft/unstorage";
   // Nitro also passes the name by which it has found this module.
   checkSettingNames(name, options ?? null, ["driver", ...DRIVER_OPTIONS, ...LOCATION_OPTIONS]);
+
+  // Split the options into those of the driver and the rest, which say where the store is.
   const { driver: _, prefix, timeoutMs, ttl, ...location } = options as DriverOptions & { driver?: string };
-  const own = new OwnClerk(name, location as StoreLocation);
-  const ofDriver = { prefix, timeoutMs, ttl } as DriverOptions;
-  const driver = driverOf(keysOf(name, own, ofDriver), ofDriver, () => own.pin());
+  const ownClerk = new OwnClerk(name, location as StoreLocation);
+  const driverOptions = { prefix, timeoutMs, ttl } as DriverOptions;
+
+  // `getInstance` hands the Clerk to the program, so it pins the Clerk, which is then no longer closed when idle.
+  const driver = driverOf(keysOf(name, ownClerk, driverOptions), driverOptions, () => ownClerk.pin());
   const dispose = async (): Promise<void> => {
     driver.dispose();
-    await own.close();
+    await ownClerk.close();
   };
   return { ...driver, dispose };
 }
@@ -106,7 +112,8 @@ function keysOf(name: string, source: ClerkSource, options: DriverOptions): Pref
 }
 
 /**
- * An operation of several calls runs inside one `keys.keepOpen`, so that the Clerk does not count as idle meanwhile.
+ * Builds the driver's methods on top of `keys`. An operation of several calls runs inside one `keys.keepOpen`, so that
+ * the Clerk does not count as idle meanwhile.
  */
 function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: () => T): KvraftDriver<T> {
   const defaultTtl = defaultTtlOf(options);
@@ -134,7 +141,7 @@ function driverOf<T>(keys: PrefixedKeys, options: DriverOptions, getInstance: ()
     setItem: put,
     setItemRaw: put,
     removeItem: async (key) => void (await keys.delete(key)),
-    getKeys: (base = "") => keys.keepOpen((open) => namesOf(open, base)),
+    getKeys: (base = "") => keys.keepOpen((openKeys) => namesOf(openKeys, base)),
     clear: (base) => keys.clear(base),
     watch: async (listener) => {
       const watch = new ItemWatch(keys, listener, () => watches.delete(watch));

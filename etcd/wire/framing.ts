@@ -26,6 +26,7 @@ export abstract class Deframer {
   lastFields = 0;
   protected readonly type: Type;
   protected readonly limits: MessageLimits;
+  /** The buffer. Its undecoded bytes are those from `start` up to `end`. */
   protected bytes = NO_BYTES;
   protected start = 0;
   protected end = 0;
@@ -38,11 +39,11 @@ export abstract class Deframer {
   }
 
   /**
-   * Prepares to wait for more bytes, and returns the size of the buffer. It copies a chunk, so as not to pin what is
-   * around it.
+   * Prepares to wait for more bytes, and returns the size of the buffer. A borrowed chunk is copied first, because it
+   * would keep its whole network buffer from being garbage-collected.
    */
   retain(): number {
-    if (this.#isBorrowed) this.#moveTo(this.end - this.start);
+    if (this.#isBorrowed) this.#copyToNewBuffer(this.end - this.start);
     return this.bytes.length;
   }
 
@@ -51,21 +52,23 @@ export abstract class Deframer {
   }
 
   push(chunk: Buffer): void {
-    if (this.isEmpty) return this.#use(chunk, chunk.length, true);
-    if (this.end + chunk.length > this.bytes.length) this.#moveTo(2 * (this.end - this.start) + chunk.length);
+    if (this.isEmpty) return this.#setBuffer(chunk, chunk.length, /* isBorrowed: */ true);
+
+    if (this.end + chunk.length > this.bytes.length) this.#copyToNewBuffer(2 * (this.end - this.start) + chunk.length);
     this.end += chunk.copy(this.bytes, this.end);
   }
 
   clear(): void {
-    this.#use(NO_BYTES, 0, false);
+    this.#setBuffer(NO_BYTES, 0, /* isBorrowed: */ false);
   }
 
-  #moveTo(capacity: number): void {
+  #copyToNewBuffer(capacity: number): void {
     const bytes = Buffer.allocUnsafeSlow(capacity);
-    this.#use(bytes, this.bytes.copy(bytes, 0, this.start, this.end), false);
+    // `copy` moves the undecoded bytes and returns their number, which is the new `end`.
+    this.#setBuffer(bytes, this.bytes.copy(bytes, 0, this.start, this.end), /* isBorrowed: */ false);
   }
 
-  #use(bytes: Buffer, end: number, isBorrowed: boolean): void {
+  #setBuffer(bytes: Buffer, end: number, isBorrowed: boolean): void {
     this.#isBorrowed = isBorrowed;
     this.bytes = bytes;
     this.start = 0;
@@ -92,6 +95,7 @@ export class GrpcDeframer extends Deframer {
     this.lastBytes = 0;
     const { bytes, start } = this;
     if (this.end - start < FRAME_HEADER_BYTES) return undefined;
+
     // A frame starts with a flag, which is 1 if the message is compressed and 0 if not, and a 32-bit length.
     if (bytes[start] === 1) {
       throw new EtcdError(Status.unimplemented, "kvraft: compressed messages are not supported; turn compression off");
@@ -99,9 +103,12 @@ export class GrpcDeframer extends Deframer {
     if (bytes[start] !== 0) throw new EtcdError(Status.internal, `grpc: unexpected payload format ${bytes[start]}`);
     const length = bytes.readUInt32BE(start + 1);
     if (length > this.limits.bytes) throw etcdError("requestTooLarge");
+
     const end = start + FRAME_HEADER_BYTES + length;
-    // A field takes at least two bytes.
+    // A field takes at least two bytes, so the message has at most `length / 2` fields.
     if (end > this.end || !reserve(length, Math.min(length / 2, this.limits.fields))) return undefined;
+
+    // Record the frame's size and consume the frame. The local `bytes` still holds it for decoding.
     this.consume((this.lastBytes = end - start));
     const builder = new Builder(this.limits);
     try {
@@ -129,7 +136,10 @@ const CLOSE_ARRAY = 93;
 const isWhitespace = (byte: number | undefined): boolean => byte === 32 || byte === 10 || byte === 13 || byte === 9;
 /** An integer with this many characters may not be a safe integer. */
 const LONG_INTEGER = 16;
-/** JSON nests three levels for two messages: a transaction, its array of steps, and a step. */
+/**
+ * `MAX_DEPTH` counts messages, and each nested transaction adds two: the transaction and the step that holds it. In
+ * JSON the array of steps is a level too, so the same nesting takes 3 levels for every 2.
+ */
 const MAX_JSON_DEPTH = 1.5 * MAX_DEPTH;
 
 /**
@@ -140,13 +150,15 @@ const MAX_JSON_DEPTH = 1.5 * MAX_DEPTH;
 export class JsonDeframer extends Deframer {
   /** The number of bytes of the current object that have been scanned. */
   #scanned = 0;
+  /** The number of objects and arrays that are open. */
   #depth = 0;
+  /** An estimate of the object's values: one for each comma, opening bracket and long integer. */
   #values = 0;
   #isInString = false;
   /** The number of digits and minus signs that directly precede the next byte. */
   #digits = 0;
   /** The offsets in the current object at which long integers start and end. */
-  #quotes: number[] = [];
+  #quoteOffsets: number[] = [];
 
   next(reserve = ALWAYS): Message | undefined {
     this.lastBytes = 0;
@@ -157,10 +169,13 @@ export class JsonDeframer extends Deframer {
       if (this.isEmpty) return undefined;
       if (this.bytes[this.start] !== OPEN_OBJECT) throw invalidJson("a request must be an object");
     }
+
+    // If `reserve` refused the object in an earlier call, its scan has finished already.
     const isComplete = (this.#scanned > 0 && this.#depth === 0) || this.#scan();
     if (this.#scanned > maxJsonBytes(this.limits)) throw etcdError("requestTooLarge");
     if (!isComplete || !reserve(this.#scanned, this.#values)) return undefined;
-    const text = this.#text();
+
+    const text = this.#quotedText();
     this.consume((this.lastBytes = this.#scanned));
     this.lastFields = this.#values;
     this.#scanned = this.#values = 0;
@@ -189,9 +204,13 @@ export class JsonDeframer extends Deframer {
 
   /** Scans a byte outside of strings. */
   #scanByte(byte: number, offset: number): void {
-    if ((byte >= ZERO && byte <= NINE) || byte === MINUS) return void this.#digits++;
+    const isDigitOrMinus = (byte >= ZERO && byte <= NINE) || byte === MINUS;
+    if (isDigitOrMinus) return void this.#digits++;
+
+    // Any other byte ends the run of digits.
     if (this.#digits >= LONG_INTEGER) this.#noteLongDigits(offset - this.#digits, offset, byte);
     this.#digits = 0;
+
     if (byte === QUOTE) {
       this.#isInString = true;
     } else if (byte === CLOSE_OBJECT || byte === CLOSE_ARRAY) {
@@ -206,14 +225,18 @@ export class JsonDeframer extends Deframer {
   #noteLongDigits(from: number, to: number, following: number): void {
     const neighbors = String.fromCharCode(this.bytes[this.start + from - 1] as number, following);
     if (/[.eE+]/.test(neighbors)) return;
+
+    // A long integer counts as an extra value, so the limit on values also bounds `#quoteOffsets`.
     if (++this.#values > this.limits.jsonValues) throw etcdError("tooManyOps");
-    this.#quotes.push(from, to);
+    this.#quoteOffsets.push(from, to);
   }
 
-  #text(): string {
+  /** Returns the scanned object as text, with its long integers in quotes. It empties `#quoteOffsets`. */
+  #quotedText(): string {
     let text = "";
     let from = this.start;
-    for (const offset of this.#quotes.splice(0)) {
+    for (const offset of this.#quoteOffsets.splice(0)) {
+      // Append the text up to the offset and then a quotation mark, and advance `from` to the offset.
       text += `${this.bytes.toString("utf8", from, (from = this.start + offset))}"`;
     }
     return text + this.bytes.toString("utf8", from, this.start + this.#scanned);

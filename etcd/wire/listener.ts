@@ -55,8 +55,12 @@ export interface ListenOptions extends Leadership {
   readonly version: string;
   /** Streams with `hasleader: true` end after `hasLeader` has been false for this long. Default 3000. */
   readonly leaderLossMs?: number | undefined;
-  /** The node's memory budget. Its `onFull` must have been set already, and is still called. */
+  /**
+   * The node's memory budget, which this port shares with the native transport. The transport must already have set
+   * `memory.onFull`, its handler for an exceeded budget, because this port wraps that handler (budget.ts).
+   */
   readonly memory: Memory;
+  /** Limits the number of open connections. */
   readonly connectionBudget: ConnectionBudget;
   /** Returns the bytes that the store has overwritten or deleted so far. See slow-responses.ts. */
   readonly replacedBytes?: (() => number) | undefined;
@@ -107,7 +111,8 @@ class Listener implements WireServer {
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
   readonly #logger: RateLimitedLogger;
-  readonly #host: Host;
+  /** The state that all calls of the port share. The type `Host` has nothing to do with a host name. */
+  readonly #context: Host;
   readonly #router: Router;
   readonly #tcp = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS });
   readonly #http1 = createHttp1Server({ keepAliveTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES });
@@ -116,23 +121,26 @@ class Listener implements WireServer {
   readonly #connections: Connections;
   #unfollowKeyring: (() => void) | undefined;
   #timer: TimerHandle | undefined;
+  /** When a sweep first found no leader. Undefined while there is a leader, or no connection. */
   #leaderlessSinceMs: number | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(options: ListenOptions) {
     const { services, clock, memory, onCall, keyring, names = [], replacedBytes = () => 0 } = options;
     const limits = { ...WIRE_LIMITS, ...options.limits };
-    // Evicting a call frees its buffers, but not its fixed memory (`CALL_BYTES`). So that may take only half of the
-    // node's memory budget.
+
+    // Evicting a call frees its buffers, but not its fixed memory (`CALL_BYTES`). So the number of calls is limited
+    // such that their fixed memory takes at most half of the node's memory budget.
     const calls = new Shares(Math.min(limits.maxCalls, Math.floor(memory.maxBytes / 2 / CALL_BYTES)));
     this.#options = options;
     this.#tls = keyring?.tls && this.#createTls(keyring);
     const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
+    // `budget` charges this port's buffers to `memory`, and evicts calls and connections when `memory` is full.
     const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
     const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
     const slowResponses = new SlowResponses<Exchange>(replacedBytes, memory.responses.limit);
     const requestLimits = { ...REQUEST_LIMITS, bytes: limits.maxRequestBytes };
-    this.#host = {
+    this.#context = {
       services,
       version: options.version,
       clock,
@@ -145,8 +153,10 @@ class Listener implements WireServer {
       slowResponses,
       ...slicers,
     };
-    this.#connections = new Connections(this.#host, options.connectionBudget);
-    this.#router = new Router(this.#host, this.#connections, options, [options.host, ...names], options.metrics);
+    this.#connections = new Connections(this.#context, options.connectionBudget);
+    // The router takes `options` as its `Leadership`, followed by the accepted host names.
+    this.#router = new Router(this.#context, this.#connections, options, [options.host, ...names], options.metrics);
+
     this.#http2 = createHttp2Server({
       ...CANCELLATIONS,
       // In megabytes. Beyond this limit Node refuses new streams, so the node's budget must be reached first.
@@ -170,12 +180,12 @@ class Listener implements WireServer {
 
   async listen(): Promise<void> {
     const { host, port, keyring } = this.#options;
-    if (this.#tls !== undefined) this.#unfollowKeyring = keyring?.onChange(() => this.#renew(keyring));
+    if (this.#tls !== undefined) this.#unfollowKeyring = keyring?.onChange(() => this.#reloadCertificates(keyring));
     try {
       await listenOn(this.#tcp, { host, port });
     } catch (error) {
       this.#unfollowKeyring?.();
-      this.#host.budget.close();
+      this.#context.budget.close();
       throw error;
     }
     const bound = this.#tcp.address() as AddressInfo;
@@ -189,8 +199,10 @@ class Listener implements WireServer {
       socket.destroy();
     });
     return server.on("secureConnection", (socket: TLSSocket) => {
+      // The TLS socket needs its own error handler, besides that of the TCP socket. `on` returns the socket.
       const connection = this.#connections.get(idOf(socket.on("error", ignore)));
       if (connection === undefined) return void socket.destroy();
+
       socket.disableRenegotiation();
       const chain = chainOf(socket);
       const refusal = certificateRefusal(socket, chain, keyring);
@@ -200,6 +212,7 @@ class Listener implements WireServer {
       } else if (chain.length > 0) {
         this.#logHandshake(refusal);
       }
+
       if (socket.alpnProtocol === "h2") {
         this.#serveHttp2(socket, connection);
       } else {
@@ -213,7 +226,7 @@ class Listener implements WireServer {
   }
 
   /** Switches to reloaded certificates, and drains the connections whose certificates are no longer trusted. */
-  #renew(keyring: Keyring): void {
+  #reloadCertificates(keyring: Keyring): void {
     this.#tls?.setSecureContext(serverTls(keyring.tls as TransportTls));
     for (const connection of this.#connections.values()) if (!keyring.stillTrusts(connection.chain)) connection.drain();
   }
@@ -221,18 +234,20 @@ class Listener implements WireServer {
   #accept(socket: Socket): void {
     socket.on("error", ignore);
     if (socket.remoteAddress === undefined) return void socket.destroy();
-    const connection = new Connection(socket, this.#tls !== undefined, this.#host);
+    const connection = new Connection(socket, this.#tls !== undefined, this.#context);
     this.#connections.add(connection);
-    this.#timer ??= this.#host.clock.setTimeout(this.#sweep, SWEEP_MS);
+    this.#timer ??= this.#context.clock.setTimeout(this.#sweep, SWEEP_MS);
     if (this.#tls === undefined) {
-      this.#sniff(socket, connection);
+      this.#detectProtocol(socket, connection);
     } else {
       this.#tls.emit("connection", socket);
     }
   }
 
-  #sniff(socket: Socket, connection: Connection): void {
+  /** Hands a connection without TLS to the HTTP/2 or the HTTP/1.1 server, according to its first bytes. */
+  #detectProtocol(socket: Socket, connection: Connection): void {
     readPreface(socket, {
+      // The client has acknowledged an HTTP/2 SETTINGS frame, so the handshake's timeout no longer applies.
       onAcknowledged: () => (connection.isEstablished = connection.isHttp2 = true),
       onProtocol: (isHttp2) => {
         if (isHttp2) return this.#serveHttp2(socket, connection);
@@ -248,9 +263,12 @@ class Listener implements WireServer {
       connection.session = session;
       connection.isHttp2 = true;
       session.on("stream", (stream, headers) => this.#route(new Http2Link(stream, headers), connection));
-      // A client may leave before the next sweep, and a closed session has no state.
+
+      // `reportMalformed` logs a hint only if the session's state shows that Node has refused the first request. Each
+      // sweep checks that too, but a client may leave before the next sweep, and a closed session has no state.
       for (const event of ["localSettings", "goaway"]) session.once(event, () => connection.reportMalformed());
       session.once("error", (error: Error) => connection.reportMalformed(error));
+
       session.once("remoteSettings", () => {
         connection.isEstablished = true;
         if (!session.destroyed) session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
@@ -280,16 +298,20 @@ class Listener implements WireServer {
 
   /** Runs while there are connections. */
   readonly #sweep = (): void => {
-    const { clock, budget } = this.#host;
+    const { clock, budget } = this.#context;
     const { hasLeader, leaderLossMs = 3000 } = this.#options;
     const nowMs = clock.now();
     const isIdle = this.#connections.size === 0;
     this.#timer = isIdle ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
+
+    // The leader counts as lost once every sweep for `leaderLossMs` has found none.
     this.#leaderlessSinceMs = isIdle || hasLeader() ? undefined : (this.#leaderlessSinceMs ?? nowMs);
     const isLeaderLost = nowMs - (this.#leaderlessSinceMs ?? Infinity) >= leaderLossMs;
+
     for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost);
     this.#connections.limitReplies();
-    for (const call of this.#host.slowResponses.excess()) call.evict("its client reads slowly while the keys change");
+    for (const call of this.#context.slowResponses.excess())
+      call.evict("its client reads slowly while the keys change");
     if (budget.isExceeded) budget.shed();
   };
 
@@ -297,22 +319,26 @@ class Listener implements WireServer {
     for (const call of this.#calls()) if (call.method.isStream) call.end(error);
   }
 
-  close(timeoutMs = this.#host.limits.closeGraceMs): Promise<void> {
+  close(timeoutMs = this.#context.limits.closeGraceMs): Promise<void> {
     return (this.#closing ??= this.#close(timeoutMs));
   }
 
   async #close(timeoutMs: number): Promise<void> {
-    const { clock, budget, limits } = this.#host;
+    const { clock, budget, limits } = this.#context;
     this.#router.close();
     this.#unfollowKeyring?.();
     const closed = new Promise((resolve) => this.#tcp.close(resolve));
+
     // GOAWAY sends gRPC clients to another node, and lets their open calls finish.
     for (const { session } of this.#connections.values()) session?.close();
     for (const call of this.#calls()) if (call.method.isStream) call.stop();
     await this.#waitWhile(() => [...this.#calls()].some((call) => !call.isOver), timeoutMs);
+
+    // Stop the calls that remain, and give the last responses time to be sent.
     for (const call of this.#calls()) call.stop();
     const isSending = ({ session, calls }: Connection): boolean => calls.size > 0 || session?.destroyed === false;
     await this.#waitWhile(() => [...this.#connections.values()].some(isSending), limits.closeGraceMs);
+
     for (const connection of this.#connections.values()) connection.destroy();
     await closed;
     // The server closes before its sockets emit `close`, which releases their memory.
@@ -328,6 +354,6 @@ class Listener implements WireServer {
    */
   async #waitWhile(condition: () => boolean, timeoutMs: number): Promise<void> {
     let pollsLeft = timeoutMs / CLOSE_POLL_MS;
-    await poll(this.#host.clock, { intervalMs: CLOSE_POLL_MS }, () => pollsLeft-- <= 0 || !condition());
+    await poll(this.#context.clock, { intervalMs: CLOSE_POLL_MS }, () => pollsLeft-- <= 0 || !condition());
   }
 }

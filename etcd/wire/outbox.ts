@@ -27,7 +27,10 @@ const MAX_POOLED_BUFFERS = 16;
 export interface OutboxOwner {
   /** The call's user, or else its address. Holders take turns in the encoding of large messages. */
   readonly holder: string;
-  /** Reports a change of `Outbox.bytes`. `isProgress` says that the client has read everything before it. */
+  /**
+   * Reports a change of `Outbox.bytes`. `isProgress` is true if the response is not stalled: a write or a slice has
+   * just finished, or a message was added to an empty outbox.
+   */
   onQueued(isProgress: boolean): void;
   onDrain(): void;
   fail(error: unknown): void;
@@ -35,6 +38,7 @@ export interface OutboxOwner {
 
 interface LargeMessage {
   readonly slices: Slices;
+  /** The estimated memory of the message, which is part of `Outbox.bytes` until the last slice. */
   readonly bytes: number;
 }
 
@@ -47,10 +51,11 @@ export class Outbox {
   readonly #slicer: FairSlicer;
   readonly #owner: OutboxOwner;
   #queue: (Buffer | LargeMessage)[] = [];
+  /** The part of `bytes` that belongs to the write in flight, or 0 if there is none. */
   #writingBytes = 0;
   /** The number of buffers at the end of the queue that have not been merged. */
-  #pooled = 0;
-  /** Whether a write is in flight or `#pump` is scheduled. */
+  #unmergedCount = 0;
+  /** Whether a write is in flight or `pump` or the encoding of a slice is scheduled. */
   #isBusy = false;
   /** Whether the response's headers have been sent. */
   #hasBegun = false;
@@ -77,22 +82,26 @@ export class Outbox {
     const encoded = this.#protocol.encode(this.#method, message);
     const wasEmpty = this.bytes === 0;
     if (!Buffer.isBuffer(encoded)) {
+      // A large message. The estimate allows for its elements and for one slice, of about `SLICE_WORK` bytes.
       const elements = countElements(this.#method.response, message as Message);
       const bytes = Math.min(SLICE_WORK + elements * OBJECT_BYTES, maxBytes);
       this.#queue.push({ slices: encoded, bytes });
-      this.#pooled = 0;
+      this.#unmergedCount = 0;
       this.bytes += bytes;
       this.#isBehind = true;
     } else if (this.#method.isStream) {
+      // A small message of a stream.
       this.#queue.push(encoded);
       this.bytes += encoded.length + OBJECT_BYTES;
-      if (this.#writingBytes > 0 && ++this.#pooled === MAX_POOLED_BUFFERS) this.#mergePooled();
+      if (this.#writingBytes > 0 && ++this.#unmergedCount === MAX_POOLED_BUFFERS) this.#mergePooled();
       this.#isBehind ||= this.bytes >= HIGH_WATER_BYTES;
     } else {
+      // A small message of a unary call is the whole response. It bypasses the queue, and ends the response.
       this.#state = "ended";
       this.bytes = encoded.length;
       this.#protocol.reply(this.#link, encoded);
     }
+
     if (!this.#isBusy && this.#state === "open") {
       this.#isBusy = true;
       process.nextTick(pump, this);
@@ -102,12 +111,14 @@ export class Outbox {
   }
 
   #mergePooled(): void {
-    const buffers = this.#queue.splice(-this.#pooled) as Buffer[];
+    const buffers = this.#queue.splice(-this.#unmergedCount) as Buffer[];
     const merged = Buffer.allocUnsafeSlow(buffers.reduce((sum, { length }) => sum + length, 0));
-    buffers.reduce((at, buffer) => at + buffer.copy(merged, at), 0);
+    // Copy the buffers one after another. `copy` returns the number of bytes, which advances the offset.
+    buffers.reduce((offset, buffer) => offset + buffer.copy(merged, offset), 0);
+
     this.#queue.push(merged);
     this.bytes -= (buffers.length - 1) * OBJECT_BYTES;
-    this.#pooled = 0;
+    this.#unmergedCount = 0;
   }
 
   /** Ends the response after the queued messages. */
@@ -156,10 +167,12 @@ export class Outbox {
     }
   }
 
+  /** Writes all small messages that precede the first large one, in a single write. */
   #writeSmall(): void {
-    const large = this.#queue.findIndex((entry) => !Buffer.isBuffer(entry));
-    const batch = this.#queue.splice(0, large < 0 ? Infinity : large) as Buffer[];
-    if (large < 0) this.#pooled = 0;
+    const firstLargeIndex = this.#queue.findIndex((entry) => !Buffer.isBuffer(entry));
+    const batch = this.#queue.splice(0, firstLargeIndex < 0 ? Infinity : firstLargeIndex) as Buffer[];
+    if (firstLargeIndex < 0) this.#unmergedCount = 0;
+
     const bytes = batch.length === 1 ? (batch[0] as Buffer) : Buffer.concat(batch);
     this.#write(bytes, bytes.length + batch.length * OBJECT_BYTES);
   }
@@ -176,6 +189,7 @@ export class Outbox {
   }
 
   #writeSlice(message: LargeMessage): void {
+    // Encode the next slice, and account for it.
     const { done, value } = message.slices.next();
     if (done) {
       this.#queue.shift();
@@ -185,6 +199,8 @@ export class Outbox {
       this.#slicer.spend(SLICE_WORK);
       this.bytes += value.length;
     }
+
+    // Write the slice, if there is anything to write. A slice is empty if its work only measured the message.
     if (done || value.length === 0) {
       this.pump();
     } else {

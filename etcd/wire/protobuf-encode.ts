@@ -4,6 +4,9 @@
 // large one is sent while it is being encoded, so a first pass adds up its lengths, without writing. Both passes run in
 // slices, and leave the scratch buffer empty between them. protobufjs's writer cannot work in slices, as it keeps a
 // whole message in memory.
+//
+// The size of a slice is measured in "work": one unit for each byte, plus a fixed amount for each element (slices.ts).
+// The keys of a large range come as a lazy list (`LazyKeyValues`), which is no array and makes each element on demand.
 
 import type { Int64, Value } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
@@ -19,10 +22,11 @@ const MAX_FIELD_HEAD_BYTES = 12;
 const MAX_VARINT_BYTES = 10;
 /** A loop copies a string of up to this length faster than a call into Node does. */
 const SHORT_STRING = 32;
-/** The work of computing the size of a key whose value is not read. */
+/** The work of measuring one `KeyValue` of a lazy list. It is fixed, because the value's bytes are not read. */
 const MEASURE_WORK = 16;
 const NO_BYTES = Buffer.alloc(0);
 
+/** A slice has about `SLICE_WORK` bytes. The second half is room for the element that fills the slice. */
 const SCRATCH = Buffer.allocUnsafeSlow(2 * SLICE_WORK);
 /** `SCRATCH`, or a larger buffer while a large value is being written. */
 let out = SCRATCH;
@@ -104,14 +108,17 @@ function writeField({ tag, kind, type }: Field, value: unknown): void {
   if (type !== undefined) {
     writeNested(type, value as Message);
   } else if (kind === Kind.bool) {
+    // False is the default, which is never written.
     out[at++] = 1;
   } else if (kind < Kind.key) {
+    // The kinds before `key` are varints.
     writeInteger(value as Int64);
   } else {
     writeValue(value as Value, byteLengthOf(kind, value as Value));
   }
 }
 
+/** Returns the encoded length of a value. A key is a `ByteString`, with one character per byte. Other text is UTF-8. */
 function byteLengthOf(kind: Kind, value: Value): number {
   return typeof value === "string" && kind !== Kind.key ? Buffer.byteLength(value) : value.length;
 }
@@ -137,7 +144,10 @@ function writeNested(type: Type, message: Message): void {
   at += length;
 }
 
-/** Writes a string of `length` bytes: in Latin-1 if that is its length, and otherwise in UTF-8. */
+/**
+ * Writes a string whose encoding has `length` bytes. A key or ASCII text has one byte per character, and is copied as
+ * Latin-1. Any other text is encoded as UTF-8.
+ */
 function writeString(text: string, length: number): void {
   writeVarint(length);
   reserve(length);
@@ -162,9 +172,13 @@ const INT64 = new DataView(new ArrayBuffer(8));
 
 function writeInteger(value: Int64): void {
   if (typeof value === "number" && value >= 0) return writeVarint(value);
+
+  // Split the 64-bit two's complement into 32-bit halves, on which the bit operators work.
   INT64.setBigUint64(0, BigInt(value));
   let high = INT64.getUint32(0);
   let low = INT64.getUint32(4);
+
+  // Write the lowest 7 bits and shift both halves right by 7, until the rest fits into `low`.
   for (; high !== 0; high >>>= 7) {
     out[at++] = (low & 127) | 128;
     low = ((low >>> 7) | (high << 25)) >>> 0;
@@ -202,8 +216,10 @@ function messageBytes(type: Type, message: Message): number {
 
 // ---- the keys of a large range --------------------------------------------------------------------------------------
 
-// These two functions know the fields of `KeyValue`, because going by the schema takes three times as long. Each tag
-// has one byte.
+// `keyValueBytes` and `writeKeyValue` hard-code the fields of `KeyValue`, because going by the schema takes three times
+// as long.
+
+// Each of these tags has one byte.
 const [KEY_TAG, CREATED_TAG, MODIFIED_TAG, VERSION_TAG, VALUE_TAG, LEASE_TAG] = TYPES.KeyValue.fields.map(
   ({ tag }) => tag,
 ) as [number, number, number, number, number, number];
@@ -266,6 +282,9 @@ function* sliceFrame(type: Type, message: Message): Slices {
   yield take();
 }
 
+/**
+ * Returns the values to encode for a field: none, one, or its list. A lazy list has a `length`, but cannot be indexed.
+ */
 function itemsOf(field: Field, message: Message): readonly unknown[] {
   const value = message[field.property];
   return isDefault(value) ? NO_ITEMS : field.isRepeated ? (value as unknown[]) : [value];
@@ -277,14 +296,14 @@ function lazyListOf(field: Field, message: Message): LazyKeyValues | undefined {
   return field.isRepeated && !Array.isArray(value) ? (value as LazyKeyValues | undefined) : undefined;
 }
 
-/** Adds work to the current slice. Returns true, and begins the next slice, if that has filled it. */
+/** Adds work to the current slice. If the slice is then full, this begins the next slice and returns true. */
 function fillsSlice(progress: Progress, work: number): boolean {
   if ((progress.work += work) < SLICE_WORK) return false;
   progress.work = 0;
   return true;
 }
 
-/** Returns the encoded size of a message. */
+/** The first pass. Returns the encoded size of a message, and yields an empty buffer after each slice of work. */
 function* measure(type: Type, message: Message, progress: Progress): Generator<Buffer, number, void> {
   let size = 0;
   for (const field of type.fields) {
@@ -311,19 +330,23 @@ function* measure(type: Type, message: Message, progress: Progress): Generator<B
   return size;
 }
 
+/** The second pass. Writes a message's fields, and yields the bytes of each full slice. */
 function* writeSlices(type: Type, message: Message, progress: Progress): Slices {
   for (const field of type.fields) {
     const list = lazyListOf(field, message);
+    // If the field is a lazy list, `items` serves only for its length.
     const items = itemsOf(field, message);
     for (let i = 0; i < items.length; i++) {
-      const size = field.type?.hasLists ? progress.sizes.get(items[i]) : undefined;
-      if (size !== undefined) {
+      // `measure` has recorded a size only for large nested messages, and only a type with lists can be large.
+      const largeSize = field.type?.hasLists ? progress.sizes.get(items[i]) : undefined;
+      if (largeSize !== undefined) {
         reserve(MAX_FIELD_HEAD_BYTES);
         writeVarint(field.tag);
-        writeVarint(size);
+        writeVarint(largeSize);
         yield* writeSlices(field.type as Type, items[i] as Message, progress);
         continue;
       }
+
       const start = at;
       if (list === undefined) {
         writeField(field, items[i]);
@@ -332,7 +355,7 @@ function* writeSlices(type: Type, message: Message, progress: Progress): Slices 
       }
       if (!fillsSlice(progress, at - start + ELEMENT_WORK)) continue;
       yield take();
-      // Another message may have used the scratch buffer in between, and not have taken its bytes.
+      // If the encoding of another message has thrown in the meantime, its bytes are still in the scratch buffer.
       reset();
     }
   }

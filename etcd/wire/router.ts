@@ -1,5 +1,11 @@
 // Routes each request on the etcd port by its headers: to a gRPC or JSON method, or to a page such as /health. It
 // authenticates a call, and admits or refuses it before its body is read. An admitted call becomes an `Exchange`.
+//
+// Authentication (`services.identify`) throws if it refuses the caller, and otherwise returns the caller's `Rights`. If
+// the verdict has to wait, it returns a function instead (`PendingRights`), which the router calls to await the rights.
+//
+// A "holder" is the name under which a call counts against the limits that all callers share. It is the user's name if
+// there is one, and otherwise derives from the client's address (connection.ts).
 
 import { isIP } from "node:net";
 
@@ -54,17 +60,19 @@ const withoutBearer = (token: string | undefined): string | undefined => token?.
 export class Router {
   #isClosing = false;
   readonly #unidentified: UnidentifiedCalls;
-  readonly #host: Host;
+  /** The state that all calls of the port share. The type `Host` has nothing to do with HTTP's header. */
+  readonly #context: Host;
   readonly #leadership: Leadership;
-  readonly #names: ReadonlySet<string>;
+  readonly #allowedHostNames: ReadonlySet<string>;
   /** The health check in progress. Probes need no authentication, so concurrent ones share it. */
   #health: Promise<boolean> | undefined;
   readonly #metrics: MetricsSource | undefined;
   /** The scrape in progress, which concurrent ones share. */
   #scrape: Promise<Buffer> | undefined;
   readonly #connections: Connections;
-  /** The open calls of public methods with their connections, oldest first, and their count by address. */
+  /** The open calls of public methods with their connections, oldest first. */
   readonly #logins = new Map<Exchange, Connection>();
+  /** Counts and limits the open logins of each address. */
   readonly #loginShares: Shares;
 
   constructor(
@@ -75,12 +83,12 @@ export class Router {
     metrics?: MetricsSource,
   ) {
     this.#metrics = metrics;
-    this.#host = host;
+    this.#context = host;
     this.#unidentified = new UnidentifiedCalls(host);
     this.#connections = connections;
     this.#loginShares = new Shares(host.limits.maxLogins);
     this.#leadership = leadership;
-    this.#names = new Set(["localhost", ...names.map((name) => name.toLowerCase())]);
+    this.#allowedHostNames = new Set(["localhost", ...names.map((name) => name.toLowerCase())]);
   }
 
   /** Refuses all further calls, and those that have not been admitted yet. */
@@ -91,14 +99,17 @@ export class Router {
 
   route(link: Link, connection: Connection): void {
     if (link instanceof Http2Link && link.verb === "POST" && isGrpc(link.headers["content-type"])) {
-      return this.#call({ link, connection, protocol: GRPC, method: BY_GRPC_PATH.get(link.path) });
+      return this.#routeCall({ link, connection, protocol: GRPC, method: BY_GRPC_PATH.get(link.path) });
     }
+
     const [path = ""] = link.path.split("?", 1);
     const refusal = this.#browserRefusal(link, connection);
     const isApi = /^\/v3(beta)?\//.test(path);
     if (refusal === undefined && isApi && link.verb === "POST") {
-      return this.#call({ link, connection, protocol: GATEWAY, method: BY_JSON_PATH.get(path) });
+      return this.#routeCall({ link, connection, protocol: GATEWAY, method: BY_JSON_PATH.get(path) });
     }
+
+    // The request is no call, so it gets a page or an HTTP error.
     connection.trackReply(link);
     if (refusal !== undefined) return refuse(link, 403, Status.permissionDenied, refusal);
     if (isApi) return refuseVerb(link, "POST");
@@ -108,20 +119,22 @@ export class Router {
       return refuse(link, 404, Status.notFound, `not found; the paths are ${paths}`);
     }
     if (link.verb !== "GET" && link.verb !== "HEAD") return refuseVerb(link, "GET, HEAD");
-    reply().catch((error: unknown) => GATEWAY.refuse(link, publicError(error, path, this.#host.logger), false));
+    reply().catch((error: unknown) => GATEWAY.refuse(link, publicError(error, path, this.#context.logger), false));
   }
+
+  // ---- pages --------------------------------------------------------------------------------------------------------
 
   /** Returns the function that answers a GET request, or undefined if there is no such page. */
   #pageAt(path: string, link: Link, connection: Connection): (() => Promise<void>) | undefined {
     const metrics = this.#metrics;
-    if (path === "/version") return async () => replyJson(link, 200, versionsOf(this.#host.version));
+    if (path === "/version") return async () => replyJson(link, 200, versionsOf(this.#context.version));
     const query = new URLSearchParams(link.path.slice(path.length));
     if (path === "/health") return () => this.#replyHealth(link, query);
     if (path === "/metrics") return metrics && (() => this.#replyMetrics(link, connection, metrics));
     const [, probe, only] = PROBE_PATH.exec(path) ?? [];
     if (probe !== "livez" && probe !== "readyz") return undefined;
     return async () => {
-      const { status, text } = await probePage(this.#host.services.checks[probe], only, query);
+      const { status, text } = await probePage(this.#context.services.checks[probe], only, query);
       link.reply(status, TEXT_HEADERS, Buffer.from(text));
     };
   }
@@ -130,15 +143,18 @@ export class Router {
     if (!metrics.isExposed && !connection.isLoopback) {
       // Prometheus sends a token with a scheme, and etcd's clients without one.
       const token = withoutBearer(link.headers.authorization);
-      const rights = this.#host.services.identify({
+      // Any authenticated caller may read the metrics, so it matters only that this does not throw.
+      const rights = this.#context.services.identify({
         token,
         certificate: connection.certificate,
         address: connection.address,
       });
       if (typeof rights === "function") {
+        // Until the verdict, the request counts against its address's holder for unauthenticated calls.
         await this.#unidentified.wait(link, connection.strangerHolder, Infinity, rights);
       }
     }
+
     this.#scrape ??= metrics
       .text()
       .then((text) => Buffer.from(text))
@@ -149,10 +165,13 @@ export class Router {
   }
 
   /**
-   * Keeps web pages out. Browsers send `Origin` with every POST, and other clients do not; the content type says
-   * nothing, because `curl -d` sends that of a form. DNS rebinding needs a host name that points at this machine, so on
-   * loopback only known names are accepted. Other addresses are reached by names that the node cannot know, and with
-   * TLS the browser itself checks the name.
+   * Keeps web pages out. Returns the reason for refusing a request, or undefined to accept it.
+   *
+   * Browsers send `Origin` with every POST, and other clients do not. The content type cannot tell them apart, because
+   * `curl -d` sends the same type as an HTML form.
+   *
+   * DNS rebinding needs a host name that points at this machine, so on loopback only known names are accepted. Other
+   * addresses are reached by names that the node cannot know, and with TLS the browser itself checks the name.
    */
   #browserRefusal({ headers, host }: Link, connection: Connection): string | undefined {
     if (headers.origin !== undefined) {
@@ -160,7 +179,7 @@ export class Router {
     }
     if (host === undefined || !connection.isPlainLoopback) return undefined;
     const name = host.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
-    if (isIP(name) !== 0 || this.#names.has(name.toLowerCase())) return undefined;
+    if (isIP(name) !== 0 || this.#allowedHostNames.has(name.toLowerCase())) return undefined;
     return `unknown host name ${JSON.stringify(name.slice(0, 100))}; use this node's IP address or its advertised URL`;
   }
 
@@ -171,36 +190,42 @@ export class Router {
   async #replyHealth(link: Link, query: URLSearchParams): Promise<void> {
     const isHealthy =
       query.get("serializable") === "true"
-        ? (await probePage(this.#host.services.checks.livez, undefined, query)).status === 200
+        ? (await probePage(this.#context.services.checks.livez, undefined, query)).status === 200
         : await (this.#health ??= this.#checkHealth().finally(() => (this.#health = undefined)));
     replyJson(link, isHealthy ? 200 : 503, { health: String(isHealthy) });
   }
 
   async #checkHealth(): Promise<boolean> {
     try {
-      return !this.#isClosing && (await this.#host.services.health());
+      return !this.#isClosing && (await this.#context.services.health());
     } catch (error) {
-      publicError(error, "health", this.#host.logger);
+      // This is called only to log an unexpected error.
+      publicError(error, "health", this.#context.logger);
       return false;
     }
   }
 
-  #call(arrival: Arrival): void {
+  // ---- calls --------------------------------------------------------------------------------------------------------
+
+  /** Authenticates a gRPC or JSON call, and then admits or refuses it. */
+  #routeCall(arrival: Arrival): void {
     const { link, connection, protocol, method } = arrival;
     try {
       if (method === undefined) throw unimplemented(link.path);
       if (this.#isClosing) throw etcdError("stopped");
+
       const token = withoutBearer(protocol.metadata(link.headers, "token") ?? link.headers.authorization);
       const credentials = { token, certificate: connection.certificate, address: connection.address };
       const identify = (): Rights | PendingRights =>
-        method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials);
+        method.isPublic ? NO_RIGHTS : this.#context.services.identify(credentials);
       let rights = identify();
-      const call = { link, connection, protocol, method, credentials, ...this.#termsOf(arrival) };
+
+      const call = { link, connection, protocol, method, credentials, ...this.#leaderAndTimeoutOf(arrival) };
       if (call.requiresLeader && !this.#leadership.hasLeader()) {
         if (!method.isStream) throw etcdError("noLeader");
         rights = this.#afterElection(identify);
       }
-      // A function means that the rights are not known yet, and calling it waits for them.
+
       if (typeof rights === "function") {
         this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
       } else {
@@ -213,19 +238,20 @@ export class Router {
 
   #refuse({ link, connection, protocol, method }: Arrival, thrown: unknown): void {
     const name = method?.name ?? "unknown";
-    const error = publicError(thrown, name, this.#host.logger);
-    // A call that was cancelled while it waited has no client left, and its link would never report its end again.
+    const error = publicError(thrown, name, this.#context.logger);
+    // A call that was cancelled while it waited has no client left. Its link has closed already, so `trackReply` would
+    // wait forever for the close event that releases the reply's memory.
     if (error.status === Status.cancelled || connection.socket.destroyed) {
       link.reset();
     } else {
       protocol.refuse(link, error, method?.isStream ?? false);
       connection.trackReply(link);
     }
-    this.#host.onCall?.(name, error.status, 0);
+    this.#context.onCall?.(name, error.status, 0);
   }
 
   /** Reads a call's `hasleader` and `grpc-timeout` headers. @throws EtcdError if they are malformed. */
-  #termsOf({ link: { headers }, protocol }: Arrival): Pick<Admitted, "requiresLeader" | "timeoutMs"> {
+  #leaderAndTimeoutOf({ link: { headers }, protocol }: Arrival): Pick<Admitted, "requiresLeader" | "timeoutMs"> {
     const requiresLeader = protocol.metadata(headers, "hasleader") === "true";
     const timeout = headers["grpc-timeout"] as string | undefined;
     const timeoutMs = timeout === undefined ? Infinity : timeoutMsOf(timeout);
@@ -242,10 +268,10 @@ export class Router {
   #afterElection(identify: () => Rights | PendingRights): PendingRights {
     const { hasLeader, leaderWaitMs: timeoutMs = 0 } = this.#leadership;
     return async (signal) => {
-      const isElected = await poll(this.#host.clock, { intervalMs: LEADER_POLL_MS, timeoutMs, signal }, hasLeader);
+      const isElected = await poll(this.#context.clock, { intervalMs: LEADER_POLL_MS, timeoutMs, signal }, hasLeader);
       if (!isElected) throw etcdError("noLeader");
-      // Identify the caller again, because during the wait its token may have become invalid, or the store may have
-      // been sharded.
+      // Identify the caller again, because its token may have become invalid during the wait. The store may also have
+      // been sharded, and `identify` refuses all calls to a sharded store.
       const rights = identify();
       return typeof rights === "function" ? rights(signal) : rights;
     };
@@ -253,22 +279,24 @@ export class Router {
 
   async #admitLater(call: Routed, pending: PendingRights): Promise<void> {
     const { link, connection, timeoutMs } = call;
-    const { clock } = this.#host;
+    const { clock } = this.#context;
     const deadlineMs = clock.now() + timeoutMs;
     const rights = await this.#unidentified.wait(link, connection.strangerHolder, timeoutMs, pending);
     if (connection.socket.destroyed) throw cancelledError();
     this.#admit({ ...call, timeoutMs: deadlineMs - clock.now() }, rights).start();
   }
 
-  /** @throws EtcdError */
+  /** Checks a call against the limits, and registers its `Exchange`. @throws EtcdError if it exceeds a limit. */
   #admit(routed: Routed, rights: Rights): Exchange {
     const { link, connection, protocol, method, credentials, requiresLeader, timeoutMs } = routed;
-    const host = this.#host;
+    const host = this.#context;
     const { headers } = link;
     const isLogin = method.isPublic;
-    // `holder` is the name under which the call counts against the shared limits.
+    // A login counts against its address as a "stranger". An authenticated call counts against its user, or against its
+    // address as "nameless" if it has no user name, as with the cluster's owner.
     const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
     if (!isLogin && !connection.hasAuthenticated) this.#connections.authenticate(connection, holder);
+
     if (
       protocol === GATEWAY &&
       !method.isStream &&
@@ -276,13 +304,16 @@ export class Router {
     ) {
       throw etcdError("requestTooLarge");
     }
+
     const bytes = callBytesOf(headers);
-    if (isLogin && !this.#hasRoom(holder, bytes, isLogin)) this.#endStalledLogin();
-    if (connection.calls.size >= host.limits.maxCallsPerConnection || !this.#hasRoom(holder, bytes, isLogin)) {
+    // A login that finds no room first displaces a stalled login, and then tries again.
+    if (isLogin && !this.#tryMakeRoom(holder, bytes, isLogin)) this.#endStalledLogin();
+    if (connection.calls.size >= host.limits.maxCallsPerConnection || !this.#tryMakeRoom(holder, bytes, isLogin)) {
       const details = { user: rights.user, address: connection.address };
       host.logger.warn(details, "refused an etcd call, because its caller has too many open; look for a leak");
       throw etcdError("tooManyRequests");
     }
+
     const onClose = isLogin ? this.#onLoginClosed : connection.onCallClosed;
     const call = { holder, bytes, link, protocol, method, credentials, rights, requiresLeader, timeoutMs, onClose };
     const exchange = new Exchange(host, call);
@@ -294,8 +325,9 @@ export class Router {
     return exchange;
   }
 
-  #hasRoom(holder: string, bytes: number, isLogin: boolean): boolean {
-    const { budget, calls } = this.#host;
+  /** Returns whether one more call fits the limits. If memory is short, this first evicts buffers of the port. */
+  #tryMakeRoom(holder: string, bytes: number, isLogin: boolean): boolean {
+    const { budget, calls } = this.#context;
     if (isLogin && !this.#loginShares.fits(holder, 1)) return false;
     return calls.fits(holder, 1) && budget.memory.calls.fits(holder, bytes) && budget.makeRoom(holder, bytes);
   }
@@ -307,7 +339,8 @@ export class Router {
   #endStalledLogin(): void {
     const stalled = [...this.#logins.keys()].filter(({ isStalled }) => isStalled);
     const ofAddress = heaviestGroup(stalled, ({ holder }) => holder);
-    heaviestGroup(ofAddress, (login) => this.#logins.get(login))[0]?.preempt();
+    const ofConnection = heaviestGroup(ofAddress, (login) => this.#logins.get(login));
+    ofConnection[0]?.preempt();
   }
 
   readonly #onLoginClosed = (login: Exchange): void => {

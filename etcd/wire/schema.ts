@@ -2,8 +2,8 @@
 //
 // A field is `name:type`, with etcd's spelling; a bare name is an int64. Fields are numbered from 1 unless `=n` says
 // otherwise. A trailing `*` marks a repeated field, and `?` a member of the message's oneof. The scalar types say how a
-// field appears in ../messages.ts: `key` is a `ByteString`, `value` a `Value`, `id` an int64 that keeps all its bits,
-// and `uid` such a uint64.
+// field appears in ../messages.ts: `key` is a `ByteString`, `value` a `Value`, and `id` (int64) and `uid` (uint64) are
+// integers that keep all their 64 bits.
 
 const ENUMS: Record<string, string> = {
   SortOrder: "NONE ASCEND DESCEND",
@@ -153,14 +153,19 @@ export function typesOf<Name extends string>(messages: Readonly<Record<Name, str
   return types;
 }
 
+/** Parses one field of the schema, and adds it to its message. */
 function addField(owner: Type, text: string, types: Readonly<Record<string, Type>>): void {
-  const [, name = "", typeName = "int", mark, given] = /^(\w+)(?::(\w+))?([*?])?(?:=(\d+))?$/.exec(text) ?? [];
+  // For example, "events:WatchEvent*=11" has the name "events", the type "WatchEvent", the mark "*" and the number 11.
+  const [, name = "", typeName = "int", mark, explicitNumber] = /^(\w+)(?::(\w+))?([*?])?(?:=(\d+))?$/.exec(text) ?? [];
   const type = types[typeName];
   const names = ENUMS[typeName]?.split(" ") ?? [];
   const kind = type ? Kind.message : names.length > 0 ? Kind.enum : Kind[typeName as keyof typeof Kind];
-  const number = given === undefined ? owner.fields.length + 1 : Number(given);
+  const number = explicitNumber === undefined ? owner.fields.length + 1 : Number(explicitNumber);
+
   const camelCase = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+  // Acronyms lose their capitals: "TTL" becomes "ttl", and "memberID" becomes "memberId".
   const property = camelCase.replace(/^[A-Z]+|(?<=[A-Z])[A-Z]+/g, (letters) => letters.toLowerCase());
+
   // The low three bits are the wire type: 0 for a varint, and 2 for a length-delimited field.
   const tag = number * 8 + (kind < Kind.key ? 0 : 2);
   const field = { name, property, number, tag, kind, isRepeated: mark === "*", isOneof: mark === "?", type, names };
@@ -173,6 +178,7 @@ function addField(owner: Type, text: string, types: Readonly<Record<string, Type
 function defaultOf({ isRepeated, kind }: Field): unknown {
   if (isRepeated) return NO_ITEMS;
   if (kind === Kind.message) return null;
+  // Apart from `bool`, the kinds before `key` are numbers. The others are text or bytes.
   return kind === Kind.bool ? false : kind < Kind.key ? 0 : "";
 }
 
