@@ -3,6 +3,14 @@
 // In strict mode a stub throws. With virtual globals it serves the call from the calling machine (globals/table.ts).
 // The guard also diverts unhandled errors from the process to the run. It is installed only during a batch of events,
 // in which no foreign code runs, so other simulations, the test runner and the rest of the process are unaffected.
+//
+// The scheduler calls `installGuard` and `uninstallGuard` around each batch. Three functions make permanent changes:
+// - `keepGuard` leaves the stubs in place between batches, for speed.
+// - `installStubsEarly` wraps the globals, for libraries that save a global when they load.
+// - `fenceOffRealWorld` installs the "fence": wrappers that keep simulated code from real I/O (globals/fence.ts).
+//
+// A run's `Scopes` (globals/scope.ts) track which simulated machine is calling. Only a run with virtual globals has
+// them.
 
 import { syncBuiltinESMExports } from "node:module";
 import { promisify } from "node:util";
@@ -27,7 +35,7 @@ export interface GuardedRun {
   readonly clock: Clock;
   /** Null in strict mode. */
   readonly scopes: Scopes | null;
-  /** The guard keeps the reasons of the promises that have no handler here, oldest first. */
+  /** Maps each rejected promise that still has no handler to its reason, oldest first. The guard maintains it. */
   readonly rejections: Map<unknown, unknown>;
   /** The first error that a stub has thrown. */
   refusal: SimulationGuardError | undefined;
@@ -41,8 +49,8 @@ type Callable = (...args: unknown[]) => unknown;
 let running: GuardedRun | null = null;
 
 /**
- * Marks a stub that serves virtual globals at the moment. Jest loads this module once for each test file, so it is
- * process-wide.
+ * A stub's property that is true while the stub serves virtual globals. Jest loads this module once for each test file,
+ * and `Symbol.for` gives all those copies the same symbol.
  */
 const IS_VIRTUAL = Symbol.for("kvraft.isVirtual");
 
@@ -61,10 +69,15 @@ export function callingFiles(depth: number): string[] {
   return framesBelow(callingFiles, depth).map((frame) => frame.getScriptNameOrSourceURL() ?? "");
 }
 
+/**
+ * Returns the scopes of the run that the calling code belongs to. Unlike `runningScopes`, this also finds the run if
+ * its code executes between batches or after the run's end.
+ */
 function callingRun(): Scopes | null {
   return running === null ? enteredScopes() : running.scopes;
 }
 
+/** Returns the error for simulated code that starts a node or client on the real runtime. Other code gets undefined. */
 function refuseRealStore(): Error | undefined {
   const scopes = callingRun();
   return scopes === null ? undefined : refusalOf(scopes, REAL_STORE, refuseRealStore);
@@ -76,10 +89,15 @@ function refuseRealStore(): Error | undefined {
  */
 export function fenceOffRealWorld(): void {
   installFence(callingRun);
-  // A spy from an earlier run may have put the guard's `emit` back. A wrapper around that would call it in a loop.
-  const isLeftOver = running === null && keeping !== "yes" && Reflect.get(process, "emit") === emit;
+
+  // During a run, `process.emit` is this file's function `emit`. A test's spy that is set up in a run and restored
+  // after it puts that function back for good. Undo this first, or the wrapper of `installVirtualProcess` and `emit`
+  // would call each other in a loop.
+  const isLeftOver = running === null && keepsStubs !== "yes" && Reflect.get(process, "emit") === emit;
   if (isLeftOver) Reflect.set(process, "emit", emitPatch.original);
   installVirtualProcess(callingRun);
+
+  // The production runtime calls this hook to find out whether simulated code is using it.
   simulatorFence.refusal = refuseRealStore;
 }
 
@@ -89,6 +107,10 @@ function refuse(run: GuardedRun, name: string, instead: string): never {
   throw error;
 }
 
+/**
+ * Returns the patch that replaces one global function with its stub. `instead` is the advice in strict mode's error, or
+ * null if strict mode allows the function.
+ */
 function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Patch {
   const stub = (...args: unknown[]): unknown => {
     if (running?.scopes) {
@@ -97,14 +119,18 @@ function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Pat
     } else if (running !== null && instead !== null) {
       const caller = callerOf(stub);
       if (holder === performance && P_RETRY.test(caller)) return running.clock.now();
+      // Node's own handler of uncaught exceptions calls `setImmediate`, and the process would exit if that threw.
       if (!TEST_RUNNER.test(caller) && !isCalledByErrorHandler(stub)) refuse(running, name, instead);
     }
     return Reflect.apply(real(), holder, args);
   };
+
   const patch = new Patch(holder, key, stub);
   const real = (): Callable => realFunction(patch.original as Callable);
   Object.defineProperties(stub, {
     [IS_VIRTUAL]: { get: () => runningScopes() !== null },
+    // With virtual globals, this lets `realFunction(stub)` find the real function. `standIn` tells the stub from a spy
+    // that has copied its properties.
     [REAL_FUNCTION]: { get: () => (runningScopes() === null ? undefined : { standIn: stub, real: real() }) },
     // `promisify(setTimeout)` and `process.hrtime.bigint` must still work on a stub. Both lead to functions that have
     // stubs of their own.
@@ -114,20 +140,27 @@ function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Pat
   return patch;
 }
 
-/** Returns a stand-in for `Date`. `present` returns the arguments that make a date show the present time. */
-function dateWith(present: (name: string, trap: AnyFunction) => number[]): DateConstructor {
+/**
+ * Returns a stand-in for `Date`, which calls `argumentsForNow` when a program asks for the current date. That callback
+ * returns the constructor's arguments: `[ms]` for a virtual time, or `[]` for the real time. It gets the call's name
+ * for an error message, and the proxy's trap, below which the stack shows the caller.
+ */
+function makeDateStandIn(argumentsForNow: (name: string, trap: AnyFunction) => number[]): DateConstructor {
   const construct = (target: DateConstructor, args: unknown[], newTarget: unknown): Date => {
-    const time = args.length > 0 ? args : present("new Date()", construct);
+    const time = args.length > 0 ? args : argumentsForNow("new Date()", construct);
     return Reflect.construct(target, time, newTarget === standIn ? target : (newTarget as Callable)) as Date;
   };
-  const apply = (target: DateConstructor): string => String(Reflect.construct(target, present("Date()", apply)));
+  const apply = (target: DateConstructor): string =>
+    String(Reflect.construct(target, argumentsForNow("Date()", apply)));
   const standIn = new Proxy(Date, { construct, apply });
   return standIn;
 }
 
-const VirtualDate = dateWith(() => (running?.scopes ? [running.scopes.current.timeOfDay()] : []));
+/** Shows the virtual time in a run with virtual globals, and otherwise the real time. */
+const VirtualDate = makeDateStandIn(() => (running?.scopes ? [running.scopes.current.timeOfDay()] : []));
 
-const StrictDate = dateWith((name, trap) => {
+/** Like `VirtualDate`, but throws in a strict run. */
+const StrictDate = makeDateStandIn((name, trap) => {
   if (running?.scopes) return [running.scopes.current.timeOfDay()];
   if (running !== null && !TEST_RUNNER.test(callerOf(trap))) refuse(running, name, CLOCK);
   return [];
@@ -148,15 +181,16 @@ function emit(this: unknown, event: string, ...args: unknown[]): unknown {
   return Reflect.apply(emitPatch.original as Callable, this, [event, ...args]);
 }
 
-/** Returns whether the event is the run's own. */
+/** Hands an event about an unhandled error to the run. Returns false if the process should get the event instead. */
 function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
+  // `program` is set if the calling machine runs a whole Node program, which receives its own uncaught errors.
   const program = run.scopes?.current.program;
   switch (event) {
     case "unhandledRejection": {
       const [reason, promise] = args;
       if (program !== undefined) {
         program.onUncaught(reason, promise);
-      } else if (!followsExit(run, reason)) {
+      } else if (!isCausedByExit(run, reason)) {
         run.rejections.set(promise, reason);
       }
       return true;
@@ -169,7 +203,7 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
       if (origin === "unhandledRejection") return true;
       if (program !== undefined) {
         program.onUncaught(error);
-      } else if (!followsExit(run, error)) {
+      } else if (!isCausedByExit(run, error)) {
         run.fail(error);
       }
       return true;
@@ -179,7 +213,11 @@ function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
   }
 }
 
-function followsExit({ scopes }: GuardedRun, error: unknown): boolean {
+/**
+ * A simulated `process.exit` cannot stop its caller, so it throws. That error, and any error of code that runs on after
+ * the exit, would not occur in a real process, and must not fail the run.
+ */
+function isCausedByExit({ scopes }: GuardedRun, error: unknown): boolean {
   return isUnwinding(error) || scopes?.hasExited === true;
 }
 
@@ -200,23 +238,28 @@ const VIRTUAL_PATCHES = [
   new Patch(performance, "timeOrigin", VIRTUAL_TIME_ORIGIN),
 ];
 
-let installed: Patch[] = [];
-/** Whether the stubs stay installed between batches: see `keepGuard`. */
-let keeping: "no" | "from the next run" | "yes" = "no";
+/** The patches that `uninstallGuard` removes at the end of this batch. Those that `keepGuard` keeps are not listed. */
+let batchPatches: Patch[] = [];
+/**
+ * Whether `PATCHES` stay installed between batches. `keepGuard` sets "from the next run", and the next `installGuard`
+ * then installs them for good and sets "yes".
+ */
+let keepsStubs: "no" | "from the next run" | "yes" = "no";
 
 /** Hands the globals and all unhandled errors to `run`, until `uninstallGuard` is called. */
 export function installGuard(run: GuardedRun): void {
   running = run;
-  if (keeping === "from the next run") {
+  if (keepsStubs === "from the next run") {
     install(PATCHES);
-    keeping = "yes";
+    keepsStubs = "yes";
   }
-  installed = keeping === "yes" ? [] : [...PATCHES];
+
+  batchPatches = keepsStubs === "yes" ? [] : [...PATCHES];
   if (run.scopes !== null) {
     claimFence(callingRun);
-    installed.push(...VIRTUAL_PATCHES);
+    batchPatches.push(...VIRTUAL_PATCHES);
   }
-  install(installed);
+  install(batchPatches);
 }
 
 function install(patches: readonly Patch[]): void {
@@ -227,9 +270,9 @@ function install(patches: readonly Patch[]): void {
 
 export function uninstallGuard(): void {
   running = null;
-  for (const patch of installed.toReversed()) patch.uninstall();
-  if (installed.length > 0) syncBuiltinESMExports();
-  installed = [];
+  for (const patch of batchPatches.toReversed()) patch.uninstall();
+  if (batchPatches.length > 0) syncBuiltinESMExports();
+  batchPatches = [];
 }
 
 /**
@@ -238,7 +281,7 @@ export function uninstallGuard(): void {
  * as 100 events.
  */
 export function keepGuard(): void {
-  if (keeping === "no") keeping = "from the next run";
+  if (keepsStubs === "no") keepsStubs = "from the next run";
 }
 
 /**
@@ -249,14 +292,16 @@ export function installStubsEarly(): void {
   const patches = GLOBAL_FUNCTIONS.flatMap(({ holder, key }) => {
     const original = Reflect.get(holder, key) as Callable;
     if (REAL_FUNCTION in original || isFakeTimer(original)) return [];
-    // A spy on the wrapper can lead from the stub back to it.
+
+    // With virtual globals, the wrapper forwards to the stub. If a test has put a spy on the wrapper, the stub takes
+    // that spy for the real function, so a call can go wrapper -> stub -> spy -> wrapper. This flag ends the cycle.
     let isForwarding = false;
     const wrapper = function (this: unknown, ...args: unknown[]): unknown {
-      const present = Reflect.get(holder, key) as Callable & { [IS_VIRTUAL]?: boolean };
-      if (present[IS_VIRTUAL] !== true || isForwarding) return Reflect.apply(original, this, args);
+      const currentGlobal = Reflect.get(holder, key) as Callable & { [IS_VIRTUAL]?: boolean };
+      if (currentGlobal[IS_VIRTUAL] !== true || isForwarding) return Reflect.apply(original, this, args);
       isForwarding = true;
       try {
-        return Reflect.apply(present, this, args);
+        return Reflect.apply(currentGlobal, this, args);
       } finally {
         isForwarding = false;
       }
@@ -273,14 +318,16 @@ export function installStubsEarly(): void {
   fenceOffRealWorld();
 }
 
+/** Makes `VirtualDate` the global `Date` permanently. */
 function keepVirtualDate(): void {
   const original = Date;
   if (original === VirtualDate) return;
   install(virtualDatePatches());
-  // After `setSystemTime`, vitest puts back the Date that it saved at its own start. Other runners cannot cope with a
-  // setter here.
+
+  // After `setSystemTime`, vitest restores the original Date, which it saved at its own start. So the global gets a
+  // setter that stores `VirtualDate` in place of the original. Other test runners cannot cope with a setter here.
   if (!("__vitest_worker__" in globalThis)) return;
-  let present = VirtualDate;
-  const set = (date: DateConstructor): void => void (present = date === original ? VirtualDate : date);
-  Object.defineProperty(globalThis, "Date", { get: () => present, set, configurable: true });
+  let currentDate = VirtualDate;
+  const set = (date: DateConstructor): void => void (currentDate = date === original ? VirtualDate : date);
+  Object.defineProperty(globalThis, "Date", { get: () => currentDate, set, configurable: true });
 }

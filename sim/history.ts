@@ -5,8 +5,11 @@
 import { errorOf, isCount } from "../runtime/index.js";
 
 /**
- * The kind of an operation. `read` and `putif` use versions: a key's version counts its writes. A key never reuses a
- * version, so a key that is created after any deletion may start at any version above its earlier ones.
+ * The kind of an operation. `HistoryEvent` has a table of them all.
+ *
+ * `read` is a get that also returns the key's version, and `putif` is a put that requires a certain version. A key's
+ * version counts its writes. A key never reuses a version, so a key that is created after any deletion may start at
+ * any version above its earlier ones.
  */
 export type HistoryFunction =
   | "get"
@@ -39,6 +42,8 @@ export type HistoryValue =
   | HistoryRange
   | HistoryList
   | readonly HistoryStep[];
+
+/** The indexes in the tuple `[expected, value]` of a cas. */
 export const HistoryValueAt = { expected: 0, value: 1 } as const;
 
 /** A range of the keys with a prefix. `after` and `before` are exclusive bounds, and `from` is inclusive. */
@@ -64,6 +69,8 @@ export interface HistoryList {
  * absent.
  */
 export type HistoryStep = readonly ["r" | "w", key: string, value: string | null];
+
+/** The indexes in a `HistoryStep`. */
 export const HistoryStepAt = { key: 1, value: 2 } as const;
 
 /**
@@ -83,16 +90,19 @@ export const HistoryStepAt = { key: 1, value: 2 } as const;
  * changes of the store, starting at 1. If one result includes a revision, all must. Such a history supports more
  * operations:
  *
- * | f         | key    | value of the invocation   | value of the "ok"                                      |
- * |-----------|--------|---------------------------|--------------------------------------------------------|
- * | putfor    | key    | { value, ttlMs }          | -; the key may expire until it is written again        |
- * | list      | prefix | { after?, before?, at? }  | { entries: [[key, value, version], ...], more }        |
- * | deleterange | prefix | { from?, before? }        | how many keys there were                               |
- * | txn       | ""     | steps, if known by then   | [["r", key, value read], ["w", key, new value], ...]   |
- * | others    | prefix | -                         | never: an unrecorded client writes keys of the prefix  |
+ * | f           | key    | value of the invocation         | value of the "ok"                                     |
+ * |-------------|--------|---------------------------------|-------------------------------------------------------|
+ * | putfor      | key    | { value, ttlMs }                | -; the key may expire until it is written again       |
+ * | list        | prefix | { after?, from?, before?, at? } | { entries: [[key, value, version], ...], more }       |
+ * | deleterange | prefix | { from?, before? }              | how many keys there were                              |
+ * | txn         | ""     | its steps, or nothing           | [["r", key, value read], ["w", key, new value], ...]  |
+ * | others      | prefix | -                               | never: an unrecorded client writes keys of the prefix |
  *
  * `others` is no real call. Invoke it and never complete it, to declare that clients outside the history write the keys
- * with that prefix. The "info" of a txn has the steps that it may have carried out, unless its invocation has them.
+ * with that prefix.
+ *
+ * A txn may be invoked without steps, because they are often known only once it has run. If such a txn ends in "info",
+ * that event must list the steps that it may have carried out.
  *
  * "fail" on anything but cas: it certainly did not happen. "info", or no completion: it may take effect at any later
  * time, or never; its process goes on under a new number. A key starts absent.
@@ -119,12 +129,12 @@ export class HistoryError extends errorOf("BAD_HISTORY") {
 const FUNCTIONS = "get put append cas delete read putif putfor list deleterange txn others".split(" ");
 const TYPES = ["invoke", "ok", "fail", "info"];
 
-type Field = Record<string, unknown>;
+type JsonObject = Record<string, unknown>;
 
 const isText = (value: unknown): boolean => typeof value === "string";
 const isTextOrNull = (value: unknown): boolean => typeof value === "string" || value === null;
 const isNothing = (value: unknown): boolean => value === undefined || value === null;
-const isObject = (value: unknown): value is Field => typeof value === "object" && value !== null;
+const isObject = (value: unknown): value is JsonObject => typeof value === "object" && value !== null;
 
 const isListOf = (value: unknown, isElement: (element: unknown[]) => boolean): boolean =>
   Array.isArray(value) && value.every((element) => Array.isArray(element) && isElement(element));
@@ -138,11 +148,12 @@ const isRange = (value: unknown): boolean =>
 
 interface Shape {
   readonly is: (value: unknown) => boolean;
+  /** Describes the valid values. An error message prints it after "expected". */
   readonly words: string;
 }
 
-/** The required shape of event values, by function. Functions that are not listed accept any value. */
-const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
+/** The required shape of an invocation's value, by function. Functions that are not listed accept any value. */
+const ARGUMENT_SHAPES: Partial<Record<HistoryFunction, Shape>> = {
   put: { is: isTextOrNull, words: "the string to store, or null to make the key absent" },
   append: { is: isText, words: "the string to append" },
   cas: {
@@ -162,7 +173,8 @@ const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
   txn: { is: (value) => isNothing(value) || isSteps(value), words: 'a list of ["r" or "w", key, value], or nothing' },
 };
 
-const COMPLETED: Partial<Record<HistoryFunction, Shape>> = {
+/** The required shape of the value of an "ok", by function. */
+const RESULT_SHAPES: Partial<Record<HistoryFunction, Shape>> = {
   get: { is: isTextOrNull, words: "the string read, or null if the key was absent" },
   delete: {
     is: (value) => typeof value === "boolean" || isNothing(value),
@@ -198,6 +210,7 @@ export function validateEvent(event: unknown, where: string): asserts event is H
   const wrong = (field: string, value: unknown, expected: string): HistoryError =>
     new HistoryError(`${where}: ${field} is ${show(value)}, expected ${expected}`);
   if (!isObject(event) || Array.isArray(event)) throw wrong("the event", event, "an object");
+
   const { process, type, f, key, value, time } = event;
   if (!isCount(process)) throw wrong("process", process, "a non-negative integer");
   if (!TYPES.includes(type as string)) throw wrong("type", type, `one of ${TYPES.join(", ")}`);
@@ -207,7 +220,8 @@ export function validateEvent(event: unknown, where: string): asserts event is H
     throw wrong("revision", event["revision"], type === "invoke" ? "none before the answer" : "an integer");
   }
   if (!Number.isFinite(time)) throw wrong("time", time, "a number of nanoseconds");
-  const shapes = type === "invoke" ? INVOKED : type === "ok" ? COMPLETED : undefined;
+
+  const shapes = type === "invoke" ? ARGUMENT_SHAPES : type === "ok" ? RESULT_SHAPES : undefined;
   const shape = shapes?.[f as HistoryFunction];
   if (shape && !shape.is(value)) throw wrong(`value of ${type as string} ${f as string}`, value, shape.words);
 }
@@ -218,8 +232,8 @@ export type HistoryToken = HistoryEvent & { readonly type: "invoke" };
 /** A further listener for the recorded operations, such as a RunRecorder. */
 interface OperationLog {
   /**
-   * `client` is -1 - n for client n, because a recorded run keeps the numbers from 0 up for its servers. Returns the
-   * number of the operation.
+   * Logs an invocation, and returns the number to pass to `return`. A log numbers servers from 0 up and clients from -1
+   * down, so `client` is -1 for caller 0, -2 for caller 1, and so on.
    */
   invoke(client: number, process: number, f: HistoryFunction, key: string, value?: HistoryValue): number;
   return(operation: number, type: "ok" | "fail" | "info", value?: HistoryValue): void;
@@ -235,12 +249,17 @@ interface OperationLog {
 export class HistoryRecorder {
   readonly events: HistoryEvent[] = [];
   readonly #clock: { now(): number };
-  /** The current process number of each caller that has been renamed. */
-  readonly #renamed = new Map<number, number>();
+  /**
+   * A "caller" is the number that the test passes to `invoke`. This maps each caller to its current process number in
+   * the events, which changes after each `info`.
+   */
+  readonly #processOf = new Map<number, number>();
+  /** The caller of every process number that has been assigned. */
   readonly #callerOf = new Map<number, number>();
   readonly #log: OperationLog | undefined;
-  readonly #numbers = new Map<HistoryToken, number>();
-  #fresh = 0;
+  /** The number under which `#log` knows each operation. */
+  readonly #logNumberOf = new Map<HistoryToken, number>();
+  #nextUnusedProcess = 0;
 
   /** If `log` is a RunRecorder, the operations also appear in the recorded run, with process n as client n. */
   constructor(clock: { now(): number }, log?: OperationLog) {
@@ -249,10 +268,10 @@ export class HistoryRecorder {
   }
 
   invoke(process: number, f: HistoryFunction, key: string, value?: HistoryValue): HistoryToken {
-    const number = this.#renamed.get(process) ?? this.#admit(process);
+    const number = this.#processOf.get(process) ?? this.#registerCaller(process);
     const event = { process: number, type: "invoke", f, key, value, time: this.#now() } as const;
     this.events.push(event);
-    if (this.#log) this.#numbers.set(event, this.#log.invoke(-1 - process, number, f, key, value));
+    if (this.#log) this.#logNumberOf.set(event, this.#log.invoke(-1 - process, number, f, key, value));
     return event;
   }
 
@@ -273,26 +292,27 @@ export class HistoryRecorder {
   info(token: HistoryToken, value = token.value): void {
     this.#complete(token, "info", value);
     const caller = this.#callerOf.get(token.process) as number;
-    this.#renamed.set(caller, this.#take(caller, this.#fresh));
+    this.#processOf.set(caller, this.#assignProcess(caller, this.#nextUnusedProcess));
   }
 
   #complete(token: HistoryToken, type: "ok" | "fail" | "info", value?: HistoryValue, revision?: number): void {
     const { process, f, key } = token;
     const event = { process, type, f, key, value, time: this.#now() };
     this.events.push(revision === undefined ? event : { ...event, revision });
-    this.#log?.return(this.#numbers.get(token) as number, type, value);
+    this.#log?.return(this.#logNumberOf.get(token) as number, type, value);
   }
 
-  /** Registers a new caller. It keeps its own number unless a renamed process already uses that number. */
-  #admit(process: number): number {
-    const number = this.#take(process, this.#callerOf.has(process) ? this.#fresh : process);
-    this.#renamed.set(process, number);
+  /** Registers a new caller. It keeps its own number unless that has been assigned to another caller. */
+  #registerCaller(process: number): number {
+    const number = this.#assignProcess(process, this.#callerOf.has(process) ? this.#nextUnusedProcess : process);
+    this.#processOf.set(process, number);
     return number;
   }
 
-  #take(caller: number, number: number): number {
+  /** Marks a process number as used by `caller`, and returns the number. */
+  #assignProcess(caller: number, number: number): number {
     this.#callerOf.set(number, caller);
-    this.#fresh = Math.max(this.#fresh, number + 1);
+    this.#nextUnusedProcess = Math.max(this.#nextUnusedProcess, number + 1);
     return number;
   }
 

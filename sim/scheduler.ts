@@ -49,7 +49,7 @@ export interface SchedulerOptions {
   readonly main: () => Promise<unknown>;
   /** Describes the operations that wait. */
   readonly waiting: () => string[];
-  /** Describes the last calls that a network could not serve. */
+  /** Describes the last calls that a simulated network could not serve. This is unrelated to `GuardedRun.refusal`. */
   readonly refusals?: () => string[];
   readonly checkStall: ((nowMs: number) => void) | undefined;
   readonly onEnd: (outcome: Outcome) => void;
@@ -60,7 +60,10 @@ const realSetImmediate = realFunction(
   typeof setImmediate === "function" ? setImmediate : process.getBuiltinModule("node:timers").setImmediate,
 );
 
-/** Batches start small and grow, because the callbacks that a short run leaves unused still cost time. */
+/**
+ * Batches start small and grow, because the callbacks that a short run leaves unused still cost time. After a full
+ * batch, the next is 8 times as large. After a batch that was cut short, the next has twice the steps that were used.
+ */
 const FIRST_BATCH = 256;
 const MIN_BATCH = 16;
 const MAX_BATCH = 2000;
@@ -86,10 +89,14 @@ export class Scheduler implements GuardedRun {
   readonly rejections = new Map<unknown, unknown>();
   refusal: SimulationGuardError | undefined;
   readonly #options: SchedulerOptions;
-  readonly #realWork: AsyncHook | null;
+  /** With virtual globals, this hook fails the run if simulated code starts real asynchronous work, such as I/O. */
+  readonly #realIoHook: AsyncHook | null;
+  /** Undefined until the run has passed or failed. */
   #outcome: Outcome | undefined;
   #hasStarted = false;
-  #isDrained = true;
+  /** False from a failure until the next step, because Node's tick queue may still hold callbacks of the run. */
+  #areTicksDrained = true;
+  /** Whether the run's first failure was the rejection of `main`. */
   #mainHasFailed = false;
   #isInBatch = false;
   #batchSize = 0;
@@ -97,7 +104,7 @@ export class Scheduler implements GuardedRun {
   #nextPauseMs: number;
   #nextRejectionCheck = REJECTION_CHECK_EVENTS;
   /** How many timers had been set when the last batch was queued. */
-  #timersBeforeBatch = 0;
+  #timerCountAtQueueing = 0;
   #wasWokenFromOutside = false;
   #heapWasEmpty = false;
 
@@ -106,12 +113,15 @@ export class Scheduler implements GuardedRun {
     this.clock = options.clock;
     this.scopes = options.scopes;
     this.#nextPauseMs = options.pace?.everyMs ?? Infinity;
-    this.#realWork = this.scopes && realWorkHook(this.scopes);
-    if (this.scopes !== null) this.scopes.fail = (error) => this.#onMisconduct(error);
+    this.#realIoHook = this.scopes && realWorkHook(this.scopes);
+    if (this.scopes !== null) this.scopes.fail = (error) => this.#onRealWorldAccess(error);
   }
 
-  /** A promise from outside can wake a program after its run has passed. That gets one warning. */
-  #onMisconduct(error: Error): void {
+  /**
+   * Fails the run, because simulated code has reached for the real world (globals/real-io.ts). A promise from outside
+   * can wake a program after its run has passed. It is then too late to reject, so the first such error gets a warning.
+   */
+  #onRealWorldAccess(error: Error): void {
     const isLate = this.scopes?.hasEnded === true && this.#outcome?.ok === true;
     if (isLate) emitWarning(`seed ${this.#options.seed} had already passed, but then ${error.message}`);
     this.fail(error);
@@ -123,13 +133,13 @@ export class Scheduler implements GuardedRun {
 
   /** Fails the run. The first failure counts, even if `main` has returned in the same event. */
   fail(error: unknown): void {
-    this.#isDrained = false;
+    this.#areTicksDrained = false;
     if (this.#outcome?.ok !== false) this.#outcome = { ok: false, error };
   }
 
   #queueBatch(size: number): void {
     this.#batchSize = Math.min(Math.max(size, MIN_BATCH), MAX_BATCH);
-    this.#timersBeforeBatch = this.clock.timerCount;
+    this.#timerCountAtQueueing = this.clock.timerCount;
     realSetImmediate(this.#enterBatch);
     for (let i = 0; i < this.#batchSize + SPARE_STEPS; i++) realSetImmediate(this.#step);
   }
@@ -138,20 +148,23 @@ export class Scheduler implements GuardedRun {
     const { signal } = this.#options;
     if (signal?.aborted === true) {
       this.fail(new AbortError("the simulation was aborted", false, signal.reason));
-    } else if (this.clock.timerCount !== this.#timersBeforeBatch) {
+    } else if (this.clock.timerCount !== this.#timerCountAtQueueing) {
+      // No event runs between batches, so something outside the run must have woken the code that set this timer.
       this.#onWokenFromOutside();
     }
+
     this.#isInBatch = true;
     this.#stepsTaken = 0;
+    // Warnings wait until the batch ends, because a listener that reads the clock could change the run.
     heldWarnings.queue = [];
     installGuard(this);
-    this.#realWork?.enable();
+    this.#realIoHook?.enable();
     if (!this.#hasStarted && this.#outcome === undefined) this.#startMain();
   };
 
   #leaveBatch(): void {
     this.#isInBatch = false;
-    this.#realWork?.disable();
+    this.#realIoHook?.disable();
     uninstallGuard();
     const warnings = heldWarnings.queue ?? [];
     heldWarnings.queue = null;
@@ -168,6 +181,7 @@ export class Scheduler implements GuardedRun {
       if (this.#outcome === undefined) this.#mainHasFailed = true;
       this.fail(error);
     };
+
     let result: Promise<unknown> | undefined;
     const start = (): void => void (result = this.#options.main());
     try {
@@ -182,13 +196,18 @@ export class Scheduler implements GuardedRun {
     }
   }
 
+  /** One callback of a batch. It runs the next event, unless the run or the batch must end first. */
   readonly #step = (): void => {
     if (!this.#isInBatch) return;
     const { trace, limitMs, pace, waiting } = this.#options;
+
+    // End the run if it has passed or failed.
     const isCheckDue = this.scopes !== null || trace.events === this.#nextRejectionCheck;
     if (isCheckDue && this.#outcome === undefined) this.#checkRejections();
     this.#stepsTaken++;
     if (this.#outcome !== undefined) return this.#finishOnceDrained();
+
+    // Leave the batch if real work is waiting, the batch is used up, or a pause is due.
     if (this.scopes !== null && this.scopes.realWork.length > 0) return this.#awaitRealWork(this.scopes);
     if (this.#stepsTaken > this.#batchSize) {
       this.#leaveBatch();
@@ -196,10 +215,14 @@ export class Scheduler implements GuardedRun {
     }
     this.#options.checkStall?.(this.clock.now());
     if (this.clock.heap.nextTime() >= this.#nextPauseMs) return this.#pause(pace as Pace);
+
+    // Run the next event.
     const event = this.clock.heap.pop();
-    if (event === undefined) return this.#standStill();
+    if (event === undefined) return this.#onNoTimerLeft();
     this.#heapWasEmpty = false;
     if (event.time <= limitMs) return this.#run(event);
+
+    // The event is past the time limit. An unhandled rejection takes precedence over the timeout.
     this.#checkRejections();
     this.fail(new SimulationTimeout(limitMs, waiting(), this.#options.refusals?.()));
   };
@@ -220,7 +243,8 @@ export class Scheduler implements GuardedRun {
     this.#nextRejectionCheck = this.#options.trace.events + REJECTION_CHECK_EVENTS;
     if (this.rejections.size === 0) return;
     const [error] = this.rejections.values();
-    // In strict mode the run has gone on after the rejection, which is then the likely cause of main's error.
+    // In strict mode the run has gone on after the rejection, which is then the likely cause of main's error. `fail`
+    // keeps only the first failure, so main's error is cleared to let the rejection replace it.
     if (this.#mainHasFailed && this.scopes === null) this.#outcome = undefined;
     this.fail(error);
   }
@@ -236,6 +260,10 @@ export class Scheduler implements GuardedRun {
       .then(() => this.#queueBatch(2 * this.#stepsTaken));
   }
 
+  /**
+   * Runs the jobs that the simulator must do outside the run, such as loading modules. Virtual time stands still until
+   * they have settled.
+   */
   #awaitRealWork({ realWork }: Scopes): void {
     this.#leaveBatch();
     const started = realWork.splice(0).map(async (start) => start());
@@ -243,7 +271,7 @@ export class Scheduler implements GuardedRun {
   }
 
   /** No timer is left. The program gets one turn of the real event loop before that counts as a deadlock. */
-  #standStill(): void {
+  #onNoTimerLeft(): void {
     this.#checkRejections();
     if (this.#heapWasEmpty) return this.fail(new SimulationDeadlock(this.clock.now(), this.#options.waiting()));
     this.#heapWasEmpty = true;
@@ -261,11 +289,12 @@ export class Scheduler implements GuardedRun {
 
   /**
    * An uncaught exception interrupts Node's tick queue. The remaining ticks may throw too, so they must still run under
-   * the guard.
+   * the guard. So after a failure, the first call only sets the flag, and the next call finishes the run, unless
+   * another failure has cleared the flag again. The batch's last callback finishes the run in any case.
    */
   #finishOnceDrained(): void {
-    if (this.#isDrained || this.#stepsTaken === this.#batchSize + SPARE_STEPS) this.#finish();
-    this.#isDrained = true;
+    if (this.#areTicksDrained || this.#stepsTaken === this.#batchSize + SPARE_STEPS) this.#finish();
+    this.#areTicksDrained = true;
   }
 
   #finish(): void {
@@ -273,9 +302,11 @@ export class Scheduler implements GuardedRun {
     this.#leaveBatch();
     this.clock.stop();
     if (this.scopes !== null) this.scopes.hasEnded = true;
+
     const { seed, onEnd } = this.#options;
     const outcome = this.#outcome as Outcome;
     if (this.#wasWokenFromOutside) emitWarning(`seed ${seed}: ${WOKEN_FROM_OUTSIDE}`);
+    // If a stub of the guard has thrown, but the run has not failed with that error, the program has swallowed it.
     if (this.refusal !== undefined && (outcome.ok || outcome.error !== this.refusal)) {
       const advice = 'or pass { globals: "virtual" } to simulate';
       emitWarning(

@@ -29,7 +29,12 @@ export interface SimRuntime extends Runtime {
     /** How many events have happened. */
     readonly events: number;
   };
+  /**
+   * Registers a function that describes the operations that wait for something other than a timer. The simulation calls
+   * it only if the run is stuck, to explain why. Returns a function that unregisters it.
+   */
   describeWaiting(reporter: () => string[]): () => void;
+  /** Mixes a number into the trace's hash, so that runs that note different numbers get different hashes. */
   note(value: number): void;
 }
 
@@ -79,9 +84,10 @@ export interface SimulateOptions {
  * - Rejects with SimulationDeadlock if `main` waits and no timer is left, and with SimulationTimeout at `limitMs`.
  * - Timers due at the same time run in the order in which they were set; between two events all promises settle and all
  *   `process.nextTick` callbacks run.
- * - Code takes no time. So that a loop over a network without delay cannot keep time from passing, chains of more than
- *   1,000 events without delay, each set off by the one before, go on at one event a millisecond. With virtual globals,
- *   the cost of an event rises to that slowly, so 20,000 turns of `setImmediate` take half a second.
+ * - Code takes no time, with one exception, which keeps a loop over a network without delay from stopping the clock. In
+ *   a chain of events without delay, each set off by the one before, every event after the first 1,000 takes a
+ *   millisecond. With virtual globals, that cost starts near zero and grows slowly to a millisecond, so 20,000 turns of
+ *   `setImmediate` take half a second.
  * - Several simulations may run at once in a process; they do not affect each other.
  *
  * @example
@@ -96,16 +102,21 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
       seed: argument(options?.seed, "a safe integer", Number.isSafeInteger(options?.seed)),
       main: argument(main, "a function", typeof main === "function"),
     };
+    // `withArguments` returns its callback's result. If an argument is wrong, it adds the right usage to the error. The
+    // random source is created inside the callback, because its constructor is what checks the seed.
     const random = withArguments("simulate({ seed }, async (runtime) => { ... })", args, () => {
       checkSimulateOptions(options);
       if (!args.main.isValid) throw mustBe("main", args.main.expected, main);
       return new SeededRandom(options.seed);
     });
+
     const { seed, limitMs = Infinity, pace, signal } = options;
+    // The argument is the number of events over which the cost in a long chain grows to a millisecond: 1 means at once.
     const clock = new VirtualClock(options.globals === "virtual" ? VIRTUAL_GLOBALS_RAMP : 1);
     const trace = new Trace();
-    const reporters = new Set<WaitReporter>();
-    const runtime: SimRuntime = new Simulation(clock, random, trace, reporters);
+    const waitReporters = new Set<WaitReporter>();
+    const runtime: SimRuntime = new Simulation(clock, random, trace, waitReporters);
+
     let scopes: Scopes | null = null;
     if (options.globals === "virtual") {
       fenceOffRealWorld();
@@ -115,6 +126,7 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
     }
 
     const fail = (error: unknown): void => {
+      // `nameSeed` adds the seed to the error. It returns false if the thrown value cannot carry it, as with a string.
       if (!nameSeed(error, seed)) emitWarning(`the simulation with seed ${seed} has failed`);
       reject(error);
     };
@@ -130,7 +142,7 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
         fail(outcome.error);
       }
     };
-    const waiting = (): string[] => [...reporters].flatMap((reporter) => reporter());
+    const waiting = (): string[] => [...waitReporters].flatMap((reporter) => reporter());
     new Scheduler({
       seed,
       clock,
@@ -141,8 +153,9 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
       signal,
       main: () => main(runtime),
       waiting,
-      refusals: () => refusalsOf(reporters),
-      checkStall: options.limitMs === undefined ? stallCheck(seed, reporters) : undefined,
+      // A simulated network's reporter also lists the last calls that the network could not serve.
+      refusals: () => refusalsOf(waitReporters),
+      checkStall: options.limitMs === undefined ? stallCheck(seed, waitReporters) : undefined,
       onEnd,
     }).start();
   });
@@ -167,11 +180,11 @@ class Simulation implements SimRuntime {
   readonly trace: Trace;
   readonly #reporters: Set<WaitReporter>;
 
-  constructor(clock: VirtualClock, random: Random, trace: Trace, reporters: Set<WaitReporter>) {
+  constructor(clock: VirtualClock, random: Random, trace: Trace, waitReporters: Set<WaitReporter>) {
     this.clock = clock;
     this.random = random;
     this.trace = trace;
-    this.#reporters = reporters;
+    this.#reporters = waitReporters;
   }
 
   describeWaiting(reporter: WaitReporter): () => void {

@@ -28,7 +28,10 @@ export type { Verdict } from "./search.js";
 export interface CheckOptions {
   /** Maximum real time for the check, in ms. By default there is no limit and the result is deterministic. */
   timeoutMs?: number;
-  /** Maximum configurations to search per key; a million take about a second. Default: 5,000,000. */
+  /**
+   * Maximum nodes of the search tree to visit per key. Each node is a configuration: the operations that have been put
+   * in order so far, and the key's state after them. A million take about a second. Default: 5,000,000.
+   */
   maxNodes?: number;
   /** Set this if keys outside the history were deleted too. A new key may then start at any version. */
   othersDelete?: boolean;
@@ -38,9 +41,10 @@ export interface CheckOptions {
    */
   initialValue?: string | null;
   /**
-   * Set this if a get returns "" for a missing key, as the Clerk's does. If a history without revisions also writes ""
-   * to a key, that key's empty gets may be checked against its values only, not against versions, cas or delete
-   * results.
+   * Set this if a get returns "" for a missing key, as kvraft's client (the Clerk) does.
+   *
+   * If a history without revisions also writes "" to a key, an empty get of that key is ambiguous. The checker may then
+   * compare it only with the key's values, and miss a conflict with a version or with the result of a cas or delete.
    */
   missingAsEmpty?: boolean;
   /** Formats an event's `time` in the explanation of a history without revisions. Default: as milliseconds. */
@@ -159,7 +163,8 @@ function requirePositive(name: string, value: number | undefined): void {
   }
 }
 
-const isInformative = ({ hasError }: Operation): boolean => !hasError;
+/** An operation that failed with an `error` did not happen and says nothing about the store, so checks can skip it. */
+const hasNoError = ({ hasError }: Operation): boolean => !hasError;
 
 function checkInitialValue(value: unknown, operations: readonly Operation[]): void {
   if (typeof value !== "string") {
@@ -178,8 +183,8 @@ function checkInitialValue(value: unknown, operations: readonly Operation[]): vo
  * those define the order, and operations may span several keys. Otherwise keys are independent, and the checker
  * searches for an order for each key.
  *
- * A cas that ends in "fail" saw another value. If that event has an `error` field, as in Jepsen, the cas only did not
- * happen.
+ * A cas that ends in "fail" saw another value. But if that event has an `error` field, as in Jepsen, the cas merely
+ * had no effect, and says nothing about the key's value.
  *
  * Without `timeoutMs` the checker reads no clock, and the same history always gives the same result.
  *
@@ -205,56 +210,69 @@ function checkHistory(history: readonly HistoryEvent[], options: CheckOptions): 
   const operations = pairOperations(history, (index) => `event ${index}`);
   if (initialValue !== null) checkInitialValue(initialValue, operations);
   const missingAsEmpty = options.missingAsEmpty === true;
-  if (hasRevisions(operations.filter(isInformative))) {
+
+  // A history with revisions is checked as a whole.
+  if (hasRevisions(operations.filter(hasNoError))) {
     const check = (all: readonly Operation[]): CheckResult => checkRevisions(all, maxNodes, isExpired);
     if (missingAsEmpty) return check(operations.map(allowMissing));
+
+    // If the counterexample has an empty get, check again as if `missingAsEmpty` were set. If the explanation changes,
+    // the option matters here, so suggest it.
     const strict = check(operations);
     const hasEmptyGet = strict.counterexample?.some(({ f, result }) => f === "get" && result === "");
     return hasEmptyGet && check(operations.map(allowMissing)).explanation !== strict.explanation
       ? withHint(strict)
       : strict;
   }
-  let undecided = partitionByKey(operations);
-  const hasDeletes = options.othersDelete === true || undecided.some(({ steps }) => steps.some(isDelete));
+
+  // Any other history is split into one part for each key.
+  let undecidedParts = partitionByKey(operations);
+  const hasDeletes = options.othersDelete === true || undecidedParts.some(({ steps }) => steps.some(isDelete));
   const beginning = { value: initialValue, version: 0, hasDeletes };
-  const counts = { operations: operations.length, keys: undecided.length };
+  const counts = { operations: operations.length, keys: undecidedParts.length };
   if (missingAsEmpty) {
-    undecided = undecided.flatMap(({ key, steps }) =>
+    undecidedParts = undecidedParts.flatMap(({ key, steps }) =>
       resolveEmptyGets(steps, beginning).map((part) => ({ key, ...part })),
     );
   }
+
+  // Search the parts in rounds with growing budgets. The first violation ends the check.
   let nodes = 0;
   for (const budget of [...EARLY_BUDGETS.filter((early) => early < maxNodes), maxNodes]) {
-    const left: Partition[] = [];
-    for (const partition of undecided) {
-      const start = partition.beginning ?? beginning;
-      const decision = isExpired?.() ? undefined : decide(partition.steps, start, budget, isExpired);
+    const stillUndecided: Partition[] = [];
+    for (const partition of undecidedParts) {
+      const partBeginning = partition.beginning ?? beginning;
+      const decision = isExpired?.() ? undefined : decide(partition.steps, partBeginning, budget, isExpired);
       nodes += decision?.nodes ?? 0;
       if (decision?.verdict === "not-linearizable") {
-        const shrinker = new Shrinker(start, isExpired);
+        const shrinker = new Shrinker(partBeginning, isExpired);
         const { culprit, ...details } = refute(partition, decision.stuckAt, shrinker, { initialValue, formatTime });
         const result = { verdict: decision.verdict, ...counts, nodes, ...details };
         if (missingAsEmpty || !isEmptyGet(culprit.operation)) return result;
-        // A lost write causes an empty get too, so the option is suggested only if it explains this one.
-        const isExplained = resolveEmptyGets(cut(partition.steps, culprit.ret), start).every(
+
+        // The culprit is an empty get, which a lost write can cause too. So suggest `missingAsEmpty` only if the key's
+        // history up to the culprit's return (`cut`) is linearizable with that option.
+        const isExplained = resolveEmptyGets(cut(partition.steps, culprit.ret), partBeginning).every(
           (part) => decide(part.steps, part.beginning, budget, isExpired).verdict === "linearizable",
         );
         return isExplained ? withHint(result) : result;
       }
-      if (decision?.verdict !== "linearizable") left.push(partition);
+      if (decision?.verdict !== "linearizable") stillUndecided.push(partition);
     }
-    undecided = left;
+    undecidedParts = stillUndecided;
   }
-  const [hard] = undecided;
-  if (!hard) {
+
+  // No violation was found, so the history is linearizable unless a part has exceeded the limits.
+  const [hardPart] = undecidedParts;
+  if (!hardPart) {
     const explanation = `All ${counts.operations} operations on ${counts.keys} keys can be put in order.`;
     return { verdict: "linearizable", ...counts, nodes, explanation };
   }
   const limit = isExpired?.() ? `${timeoutMs} ms` : `${maxNodes} configurations`;
   const explanation =
-    `Key ${JSON.stringify(hard.key)} with ${hard.steps.length} operations was not decided within ${limit}. ` +
+    `Key ${JSON.stringify(hardPart.key)} with ${hardPart.steps.length} operations was not decided within ${limit}. ` +
     `Raise ${isExpired?.() ? "timeoutMs" : "maxNodes"}, or make the history shorter.`;
-  return { verdict: "unknown", ...counts, nodes, key: hard.key, explanation };
+  return { verdict: "unknown", ...counts, nodes, key: hardPart.key, explanation };
 }
 
 function allowMissing(operation: Operation): Operation {
@@ -271,7 +289,7 @@ function checkRevisions(
   isExpired: (() => boolean) | undefined,
 ): CheckResult {
   const keys = new Set(operations.flatMap((operation) => keysOf(operation))).size;
-  const { operations: shown, ...judgement } = verifyRevisions(operations.filter(isInformative), maxNodes, isExpired);
+  const { operations: shown, ...judgement } = verifyRevisions(operations.filter(hasNoError), maxNodes, isExpired);
   const counts = { operations: operations.length, keys };
   if (shown === undefined) return { ...judgement, ...counts };
   const counterexample = shown.map(toChecked);

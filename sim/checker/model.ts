@@ -8,7 +8,9 @@ import { getOrMake } from "../../runtime/index.js";
 import { NEVER, type Operation } from "./operations.js";
 import { ABSENT, ValueTree } from "./values.js";
 
-// The kinds of steps: what an operation does, given its outcome. The first four never change the state.
+// The kinds of steps: what an operation does, given its outcome. Their order matters: the first four never change the
+// state, and the first three compare the key with `expected`.
+
 /** The key holds `expected`. */
 export const READ = 0;
 /** The key holds `expected` at `version`. */
@@ -42,12 +44,14 @@ const UNKNOWN = 0;
 export interface Step {
   readonly operation: Operation;
   readonly kind: number;
+  /** The position of the invocation among all events, in time order. */
   readonly call: number;
   /**
-   * The position of the return among all events in time order, as `call` is that of the invocation. NEVER means that
-   * the outcome is unknown, so the search may leave the step out.
+   * The position of the return in the same order. NEVER means that the outcome is unknown, so the search may leave the
+   * step out.
    */
   readonly ret: number;
+  /** The value that the step compares the key with. Here and in `value`, null stands for an absent key. */
   readonly expected: string | null;
   readonly value: string | null;
   readonly version: number;
@@ -64,13 +68,21 @@ function makeStep(
   return { operation, kind, call: operation.call, ret, expected, value, version, next };
 }
 
+/**
+ * Converts a putif. A result that contradicts its own call becomes an AT_VERSION step for `NO_VERSION`, which no order
+ * can satisfy.
+ */
 function putIf(operation: Operation): Step {
   const { value, version } = operation.input as { value: string; version: number };
   if (operation.outcome !== "ok") return makeStep(operation, PUT_IF, { value, version });
+
   const output = operation.output as { ok: boolean; version: number };
   if (!output.ok) {
+    // A refusal reports the stored version, which must differ from the one that the call required.
     return makeStep(operation, AT_VERSION, { version: output.version === version ? NO_VERSION : output.version });
   }
+
+  // A success must report the next version. A new key may start at any version.
   const isNext = version === 0 ? output.version > 0 : output.version === version + 1;
   return isNext
     ? makeStep(operation, PUT_IF, { value, version, next: output.version })
@@ -101,6 +113,7 @@ export function stepOf(operation: Operation): Step | undefined {
         : makeStep(operation, SWAP, { expected, value });
     }
     case "delete":
+      // `expected` and `value` default to null. So this READ finds the key absent, and this WRITE makes it absent.
       if (isKnown && output === false) return makeStep(operation, READ, {});
       return makeStep(operation, isKnown && output === true ? REMOVE : WRITE, {});
     case "putif":
@@ -117,7 +130,7 @@ export const isDelete = ({ kind, value }: Step): boolean => !isPure(kind) && val
 /** The initial state of a search. */
 export interface Beginning {
   readonly value: string | null;
-  /** For an absent key, this is a lower bound on the highest version that it ever had. */
+  /** The key's version. If the key is absent, its next version will be above this one. */
   readonly version: number;
   /**
    * Whether any key of the store may have been deleted. Versions are never reused, so a new key starts above all
@@ -152,9 +165,12 @@ class States {
         this.versioned = true;
         top = Math.max(top, step.version, step.next);
       }
+      // Only values that some step compares the key with need ids of their own. All others behave alike (values.ts).
       const observes = step.kind <= DIFFERS || step.kind === SWAP;
       if (observes && step.expected !== null) this.values.add(step.expected);
     }
+
+    // The tree gives out ids only after it has been frozen.
     this.values.freeze();
     this.#topVersion = top + 1;
   }
@@ -185,9 +201,11 @@ class States {
   settle(state: number, version: number): number {
     const value = this.#value[state] as number;
     if (value === ABSENT || version === 0) return value === ABSENT && version === 0 ? state : -1;
-    const least = this.#version[state] as number;
-    if (least === version) return this.#isOpen[state] ? this.at(value, version) : state;
-    return this.#isOpen[state] && least < version ? this.at(value, version) : -1;
+
+    // A fixed version must equal `version`. An open version may be anything from its lower bound up.
+    const lowerBound = this.#version[state] as number;
+    if (lowerBound === version) return this.#isOpen[state] ? this.at(value, version) : state;
+    return this.#isOpen[state] && lowerBound < version ? this.at(value, version) : -1;
   }
 
   /** Returns the state after a write to `state` that leaves `value` at `version`, or -1 if that is impossible. */
@@ -196,17 +214,19 @@ class States {
     return version === UNKNOWN ? next : this.settle(next, version);
   }
 
+  /** Returns the id of the state with this value and version, and assigns an id if the state is new. */
   at(value: number, version: number, isOpen = false): number {
     if (!this.versioned) return value;
     const capped = Math.min(version, this.#topVersion);
     // No step can distinguish versions above the highest mentioned one.
     const open = isOpen && capped < this.#topVersion;
     const ids = (this.#ids[value] ??= new Map<number, number>());
-    const name = open ? -capped : capped;
-    let id = ids.get(name);
+    // The sign tells an open version from the fixed version with the same number.
+    const signedVersion = open ? -capped : capped;
+    let id = ids.get(signedVersion);
     if (id === undefined) {
       id = this.#value.length;
-      ids.set(name, id);
+      ids.set(signedVersion, id);
       this.#value.push(value);
       this.#version.push(capped);
       this.#isOpen.push(open);
@@ -230,24 +250,28 @@ export function compile(steps: readonly Step[], free: readonly Step[], { value, 
     kind: new Uint8Array(total),
     call: new Int32Array(total),
     ret: new Int32Array(total),
-    /** Value ids, or -1 if the step's kind has no such value. */
+    /** The ids of the step's `expected` and of the `value` that it writes, or -1 if its kind has no such value. */
     expected: new Int32Array(total).fill(-1),
     result: new Int32Array(total).fill(-1),
     version: new Float64Array(total),
     next: new Float64Array(total),
+    /** The text that an APPEND step appends. */
     piece: new Array<string>(total),
     /** Steps of one class have the same effect and outcome. */
     classOf: new Int32Array(total),
     classes: 0,
+    /** Whether any step is an APPEND. */
     appends: false,
     states,
     initial: states.at(states.values.locate(value), version),
   };
+
   const classes = new Map<string, number>();
   for (let i = 0; i < total; i++) {
     const step = all[i] as Step;
-    const same = !states.versioned && step.kind === SWAP && step.expected === step.value && step.ret !== NEVER;
-    problem.kind[i] = same ? READ : step.kind;
+    // Without versions, a successful swap of a value for itself is just a read, which the search need not branch on.
+    const isNoOpSwap = !states.versioned && step.kind === SWAP && step.expected === step.value && step.ret !== NEVER;
+    problem.kind[i] = isNoOpSwap ? READ : step.kind;
     problem.call[i] = step.call;
     problem.ret[i] = step.ret;
     problem.version[i] = step.version;
@@ -256,6 +280,7 @@ export function compile(steps: readonly Step[], free: readonly Step[], { value, 
     problem.appends ||= step.kind === APPEND;
     if (step.kind <= DIFFERS || step.kind === SWAP) problem.expected[i] = states.values.locate(step.expected);
     if (isPure(step.kind)) continue;
+
     if (step.kind !== APPEND) problem.result[i] = states.values.locate(step.value);
     const name = `${step.kind},${problem.expected[i]},${problem.result[i]},${step.version},${step.next},${problem.piece[i]}`;
     const id = getOrMake(classes, name, () => classes.size);
@@ -287,6 +312,7 @@ export function apply(problem: Problem, i: number, state: number): number {
     case REMOVE:
       return states.valueOf(state) === ABSENT ? -1 : states.after(state, ABSENT);
     default: {
+      // The only remaining kind is PUT_IF.
       const settled = states.settle(state, problem.version[i] as number);
       return settled < 0 ? -1 : states.reach(settled, result, problem.next[i] as number);
     }

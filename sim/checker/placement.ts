@@ -1,5 +1,12 @@
 // The mutable state of the linearizability search (search.ts). A step is one operation on the key (model.ts), and
 // placing a step appends it to the order that the search is trying.
+//
+// A step is "optional" if it never returned, so that the order may leave it out. All other steps are mandatory. A
+// "position" is the index of a call or a return among all events in time order.
+//
+// A configuration "dominates" another if it can do all that the other can. That is so if both have the same state and
+// the same mandatory steps placed, and the first has placed only a subset of the other's optional steps and covers at
+// least the same writes (see `Placement.covered`). The search skips a configuration that a visited one dominates.
 
 import type { Random } from "../../runtime/index.js";
 import { ConfigSet } from "./config-set.js";
@@ -7,7 +14,9 @@ import { LinkedLists } from "./lists.js";
 import { countsVersions, isPure, READ, READ_VERSION, REMOVE, SWAP, WRITE, type Problem } from "./model.js";
 import { NEVER } from "./operations.js";
 
-/** Maximum number of optional steps that are compared as sets. Each adds a bit to every memoized configuration. */
+/**
+ * The subset test for dominance uses a bit set of this many optional steps at most. Further ones must match exactly.
+ */
 const MAX_BITS = 512;
 
 // Identifies the return-ordered lists that a step belongs to.
@@ -24,42 +33,55 @@ function mix(value: number): number {
 }
 
 /**
- * The current configuration of a search: the placed (linearized) steps, the key's state after them, and how far writes
- * are covered (see Search). It also memoizes visited configurations. Steps are placed and undone in stack order.
+ * The current configuration of a search: the placed (linearized) steps, the key's state after them, and `covered`.
+ * It also memoizes visited configurations. Steps are placed and undone in stack order.
  */
 export class Placement {
   state: number;
   /**
-   * Puts and appends called before this position are covered: a placed put may have overwritten them unseen, so they
-   * can be placed without effect.
+   * Unplaced puts and appends that were called before this position are "covered". Such a write could have happened
+   * just before a put that is already placed, which then overwrote it before anyone read it. So the search may place a
+   * covered write without changing the state.
    */
   covered = 0;
   /** The placed steps, in the order in which they were placed. */
   readonly trail: number[] = [];
 
-  // Three lists of unplaced steps in call order: pure, other mandatory, and optional steps. Each ends at its head.
+  // `calls` holds three circular lists of unplaced steps, in call order. `reads`, `writes` and `optional` are their
+  // sentinel nodes, at which a walk starts and ends.
   readonly calls: LinkedLists;
+  /** The list of pure steps, which never change the state. */
   readonly reads: number;
+  /** The list of the other mandatory steps. */
   readonly writes: number;
   readonly optional: number;
-  // Lists of the unplaced steps that must return, in return order. Each list ends at `end`. There are lists of:
-  // - all such steps;
-  // - observers, which need a certain value (with versions: a certain version);
-  // - with versions, seers, which also need a certain value;
-  // - without versions, resets, which overwrite the key unconditionally.
+
+  // Four circular lists of unplaced mandatory steps, in return order. `end` is the sentinel node of each.
+  /** All unplaced mandatory steps. */
   readonly returns: LinkedLists;
+  /**
+   * The steps that need a certain version, or a certain value if the history has no versions. The search abandons a
+   * configuration in which one of them can no longer succeed.
+   */
   readonly observers: LinkedLists;
+  /**
+   * In a history with versions, the reads, which need a certain value. The search looks ahead at them in the same way.
+   */
   readonly seers: LinkedLists;
+  /** In a history without versions, the steps that replace the whole value: writes, swaps and removals. */
   readonly resets: LinkedLists;
   readonly end: number;
 
   readonly #problem: Problem;
+  /** For each step, the flags of the return-ordered lists that it belongs to. */
   readonly #role: Uint8Array;
-  readonly #seen: ConfigSet;
-  /** The optional steps that are placed, one bit each; those beyond MAX_BITS are part of the key instead. */
-  readonly #used: Int32Array;
+  readonly #visited: ConfigSet;
+  /** The optional steps that are placed, one bit each; those beyond MAX_BITS are part of the hash instead. */
+  readonly #placedOptional: Int32Array;
+  /** Each step's bit in `#placedOptional`, or -1 if it has none. */
   readonly #bitOf: Int32Array;
-  // Zobrist hashing: a configuration's hash is the XOR of the keys of its steps and the key of its state.
+  // Zobrist hashing: each step has a random 64-bit number, in two halves. `#high` and `#low` are the XOR of the numbers
+  // of the placed steps that have no bit.
   #high = 0;
   #low = 0;
   readonly #highOf: Int32Array;
@@ -81,15 +103,17 @@ export class Placement {
     this.end = size;
     this.#role = new Uint8Array(size);
     this.#bitOf = new Int32Array(size).fill(-1);
-    let optional = 0;
+
+    let bitCount = 0;
     for (let i = 0; i < size; i++) {
       const isOptional = ret[i] === NEVER;
       this.calls.append(isPure(kind[i] as number) ? this.reads : isOptional ? this.optional : this.writes, i);
-      if (isOptional && optional < MAX_BITS) this.#bitOf[i] = optional++;
+      if (isOptional && bitCount < MAX_BITS) this.#bitOf[i] = bitCount++;
     }
     this.#listReturns();
-    this.#used = new Int32Array(Math.ceil(optional / 32));
-    this.#seen = new ConfigSet(this.#used.length);
+
+    this.#placedOptional = new Int32Array(Math.ceil(bitCount / 32));
+    this.#visited = new ConfigSet(this.#placedOptional.length);
     const bits = (): number => random.int(0, 2 ** 32 - 1) | 0;
     this.#salt = bits();
     this.#highOf = Int32Array.from({ length: size }, bits);
@@ -126,6 +150,7 @@ export class Placement {
     return first === this.end ? NEVER : (this.#problem.ret[first] as number);
   }
 
+  /** Places step i, which moves it from the lists to the trail. The caller updates `state`. */
   take(i: number): void {
     this.calls.unlink(i);
     const role = this.#role[i] as number;
@@ -156,7 +181,7 @@ export class Placement {
   #toggle(i: number): void {
     const bit = this.#bitOf[i] as number;
     if (bit >= 0) {
-      this.#used[bit >> 5] = (this.#used[bit >> 5] as number) ^ (1 << (bit & 31));
+      this.#placedOptional[bit >> 5] = (this.#placedOptional[bit >> 5] as number) ^ (1 << (bit & 31));
     } else {
       this.#high ^= this.#highOf[i] as number;
       this.#low ^= this.#lowOf[i] as number;
@@ -167,13 +192,17 @@ export class Placement {
   remember(): boolean {
     const { call } = this.#problem;
     const { next } = this.calls;
-    // Two coverage positions are equivalent if they cover the same steps.
+
+    // Two values of `covered` are equivalent if they cover the same steps. So the memo gets the index of the last
+    // covered write instead, plus 1 so that 0 can mean none.
     let lastCovered = 0;
     for (let i = next[this.writes] as number; i !== this.writes; i = next[i] as number) {
       if ((call[i] as number) >= this.covered) break;
       lastCovered = i + 1;
     }
-    const state = mix(this.state ^ this.#salt);
-    return this.#seen.add(this.#high ^ state, this.#low ^ mix(state), lastCovered, this.#used);
+
+    // Mix the state into both halves of the placed steps' hash.
+    const stateHash = mix(this.state ^ this.#salt);
+    return this.#visited.add(this.#high ^ stateHash, this.#low ^ mix(stateHash), lastCovered, this.#placedOptional);
   }
 }

@@ -8,7 +8,7 @@ import { differenceOf, StoreModel, stepsOf, type Difference, type Held } from ".
 import { ToldValues } from "./told.js";
 import type { Verdict } from "./search.js";
 
-/** An operation with its real-time constraint. */
+/** An operation with the constraint that real time puts on its revision: it cannot be below `floor`. */
 export interface Timed {
   readonly operation: Operation;
   /**
@@ -18,6 +18,7 @@ export interface Timed {
   readonly witness: Operation | undefined;
 }
 
+/** A contradiction between the history and the model. */
 export interface Unexplained {
   readonly reason: "wrong answer" | "revision made by nobody";
   readonly revision: number;
@@ -30,19 +31,26 @@ export interface Unexplained {
   readonly difference?: Difference;
 }
 
-/** A possible cause of a revision that no result claims. */
+/** A possible cause of a revision that no operation has certainly created. */
 type Maker =
+  /**
+   * An "unanswered" operation has an unknown outcome. An "answered" one reports this revision, but not whether it
+   * created the revision or only read it (see `Slot.maybe`).
+   */
   | { readonly kind: "unanswered" | "answered"; readonly timed: Timed }
   /** A key's TTL expired. */
   | { readonly kind: "expired"; readonly key: string }
   /** A client whose operations are not in the history wrote the revision. */
   | { readonly kind: "other" };
 
+/** A point of backtracking: a revision whose cause is guessed. */
 interface Choice {
   readonly revision: number;
+  /** The model's count of changes before this revision. Passing it to `undo` takes the guess back. */
   readonly changes: number;
   /** The remaining candidates. The last one is tried next. */
   readonly makers: Maker[];
+  /** The current guess. */
   made: Maker | undefined;
 }
 
@@ -69,20 +77,24 @@ export class Replay {
   readonly #model: StoreModel;
   readonly #slots = new Map<number, Slot>();
   readonly #unanswered: readonly Timed[];
+  /** The unanswered operations that are the current guess for some revision. */
   readonly #used = new Set<Timed>();
   /** The keys that ever had a TTL. */
-  readonly #mortal: readonly string[];
+  readonly #keysWithTtl: readonly string[];
+  /** The declarations that clients outside the history write under some prefix. */
   readonly #others: readonly Timed[];
-  readonly #told: ToldValues;
+  /** What the results reveal about each key at each revision. It serves to rank the guesses. */
+  readonly #laterResults: ToldValues;
   readonly #choices: Choice[] = [];
   /** The memo of dead-end configurations. */
   readonly #failed = new Set<string>();
   /**
-   * The rank of the guess that a client outside the history made a revision. It is on the scale of `ToldValues.misfit`,
-   * from 0 to 5, and lower is tried first.
+   * The misfit of the guess that a client outside the history made a revision. Guesses with a lower misfit are tried
+   * first. The others range from 0, if a later result needs the change, to 5, if one contradicts it. So -1 comes before
+   * them all, and 2.5 comes after the guesses that no later result speaks against.
    */
   readonly #othersMisfit: number;
-  #last = 0;
+  #lastRevision = 0;
 
   /**
    * With `triesOthersFirst`, the first guess for each revision is a client outside the history, so pending operations
@@ -90,19 +102,21 @@ export class Replay {
    */
   constructor(operations: readonly Timed[], triesOthersFirst = false) {
     this.#othersMisfit = triesOthersFirst ? -1 : 2.5;
+
     const answered = operations.filter(({ operation }) => operation.revision !== undefined);
     answered.sort((a, b) => (a.operation.revision as number) - (b.operation.revision as number));
-    for (const timed of answered) this.#admit(timed, timed.operation.revision as number);
-    this.#told = new ToldValues(answered.map(({ operation }) => operation));
+    for (const timed of answered) this.#addToSlot(timed, timed.operation.revision as number);
+    this.#laterResults = new ToldValues(answered.map(({ operation }) => operation));
+
     const open = operations.filter(({ operation: { outcome } }) => outcome === "info" || outcome === "missing");
     this.#unanswered = open.filter(({ operation: { f } }) => !["get", "read", "list", "others"].includes(f));
     this.#others = open.filter(({ operation: { f } }) => f === "others");
     this.#model = new StoreModel(this.#others.length > 0);
     const puts = operations.filter(({ operation: { f, outcome } }) => f === "putfor" && outcome !== "fail");
-    this.#mortal = [...new Set(puts.map(({ operation: { key } }) => key))];
+    this.#keysWithTtl = [...new Set(puts.map(({ operation: { key } }) => key))];
   }
 
-  #admit(timed: Timed, revision: number): void {
+  #addToSlot(timed: Timed, revision: number): void {
     const slot = getOrMake(this.#slots, revision, () => ({ maybe: [], readers: [] }));
     const role = roleOf(timed.operation);
     if (role === "writer") {
@@ -110,34 +124,44 @@ export class Replay {
     } else {
       (role === "maybe" ? slot.maybe : slot.readers).push(timed);
     }
-    this.#last = revision;
+    this.#lastRevision = revision;
   }
 
   /** Runs the replay, and gives up after `maxNodes` revisions have been retried. */
   run(maxNodes: number, isExpired?: () => boolean): Verdict {
-    let wrong = this.#read(0);
-    for (let revision = 0; wrong !== undefined || revision < this.#last;) {
-      if (wrong === undefined) wrong = this.#make(++revision) ?? this.#read(revision);
+    // `revision` is the one that the model has reached, and `wrong` is the contradiction found there, if any.
+    let wrong = this.#checkReaders(0);
+    for (let revision = 0; wrong !== undefined || revision < this.#lastRevision;) {
+      // Advance by one revision.
+      if (wrong === undefined) wrong = this.#createRevision(++revision) ?? this.#checkReaders(revision);
       this.nodes++;
       if (wrong === undefined) continue;
+
+      // Note the contradiction, and stop if backtracking cannot help or the budget is used up.
       if (wrong.revision >= (this.unexplained?.revision ?? 0)) this.unexplained = wrong;
       if (this.#isFinal(wrong)) return "not-linearizable";
-      if (this.nodes > this.#last + maxNodes || isExpired?.()) return "unknown";
-      const again = this.#tryNext();
-      if (again === undefined) return "not-linearizable";
-      revision = again;
-      wrong = this.#read(revision);
+      if (this.nodes > this.#lastRevision + maxNodes || isExpired?.()) return "unknown";
+
+      // Go back to the latest guess, and continue from there with another cause.
+      const retriedRevision = this.#tryNext();
+      if (retriedRevision === undefined) return "not-linearizable";
+      revision = retriedRevision;
+      wrong = this.#checkReaders(revision);
     }
     return "linearizable";
   }
 
-  #make(revision: number): Unexplained | undefined {
+  /** Applies a revision's write to the model, and guesses it if no result claims it. Returns any contradiction. */
+  #createRevision(revision: number): Unexplained | undefined {
     const writer = this.#slots.get(revision)?.writer;
-    if (writer !== undefined) return this.#answer(writer.operation, revision);
+    if (writer !== undefined) return this.#performAndCompare(writer.operation, revision);
+
     const makers = this.#makersOf(revision);
-    if (makers.length === 0 || (this.#failed.size > 0 && this.#failed.has(this.#situation(revision)))) {
+    if (makers.length === 0 || (this.#failed.size > 0 && this.#failed.has(this.#memoKey(revision)))) {
       return { reason: "revision made by nobody", revision, guesses: this.#choices.length };
     }
+
+    // The new choice is the latest one, so `#tryNext` has nothing to undo, and applies its first candidate.
     this.#choices.push({ revision, changes: this.#model.changes, makers, made: undefined });
     this.#tryNext();
     return undefined;
@@ -160,7 +184,7 @@ export class Replay {
         return revision;
       }
       this.#choices.pop();
-      this.#failed.add(this.#situation(revision));
+      this.#failed.add(this.#memoKey(revision));
     }
     return undefined;
   }
@@ -178,10 +202,14 @@ export class Replay {
       ...this.#unanswered
         .filter((timed) => !this.#used.has(timed))
         .map((timed) => ({ kind: "unanswered", timed }) as const),
-      ...this.#mortal.filter((key) => this.#model.get(key)?.expires).map((key) => ({ kind: "expired", key }) as const),
+      ...this.#keysWithTtl
+        .filter((key) => this.#model.get(key)?.expires)
+        .map((key) => ({ kind: "expired", key }) as const),
     ];
+
     const ranked: { maker: Maker; misfit: number }[] = [];
     for (const maker of possible) {
+      // An operation cannot have made a revision that was known before its call. Only operations have `timed`.
       if (maker.kind !== "expired" && maker.kind !== "other" && maker.timed.floor >= revision) continue;
       const misfit = this.#misfitOf(maker, revision);
       if (misfit !== undefined) ranked.push({ maker, misfit });
@@ -189,7 +217,9 @@ export class Replay {
     if (this.#others.some(({ floor }) => floor < revision)) {
       ranked.push({ maker: { kind: "other" }, misfit: this.#othersMisfit });
     }
-    // Ties go to the latest call: an operation that has long been pending probably took effect long ago, or never will.
+
+    // The sort is descending, so the lowest misfit comes last. Ties go to the latest call: an operation that has long
+    // been pending probably took effect long ago, or never will.
     return ranked.sort((a, b) => b.misfit - a.misfit || ageOf(b.maker) - ageOf(a.maker)).map(({ maker }) => maker);
   }
 
@@ -205,44 +235,49 @@ export class Replay {
     if (changed.length === 0) return undefined;
     if (maker.kind === "answered" && differenceOf(maker.timed.operation, answer) !== undefined) return undefined;
     return Math.max(
-      ...changed.map(([key, before], i) => this.#told.misfit(key, revision, before, after[i] as string | null)),
+      ...changed.map(([key, before], i) => this.#laterResults.misfit(key, revision, before, after[i] as string | null)),
     );
   }
 
   /** Checks the results of all operations that only read at this revision. */
-  #read(revision: number): Unexplained | undefined {
+  #checkReaders(revision: number): Unexplained | undefined {
     const slot = this.#slots.get(revision);
     if (slot === undefined) return undefined;
+
+    // Of the operations that may have created this revision, all but the guessed one must have changed nothing.
     const last = this.#choices.at(-1);
     const maker = last?.revision === revision && last.made?.kind === "answered" ? last.made.timed : undefined;
     for (const timed of slot.maybe) {
       if (timed === maker) continue;
       const { changes } = this.#model;
-      const wrong = this.#answer(timed.operation, revision);
+      const wrong = this.#performAndCompare(timed.operation, revision);
       if (wrong !== undefined) return wrong;
       if (this.#model.changes > changes) {
         this.#model.undo(changes);
-        return this.#wrong(timed.operation, revision, null, { key: undefined });
+        return this.#wrongAnswer(timed.operation, revision, /* answer: */ null, /* difference: */ { key: undefined });
       }
     }
+
     for (const { operation } of slot.readers) {
-      const wrong = this.#answer(operation, revision);
+      const wrong = this.#performAndCompare(operation, revision);
       if (wrong !== undefined) return wrong;
     }
     return undefined;
   }
 
-  #answer(operation: Operation, revision: number): Unexplained | undefined {
-    // The result describes the state before the write.
+  /** Performs an operation on the model. Returns the contradiction if the recorded result differs from the model's. */
+  #performAndCompare(operation: Operation, revision: number): Unexplained | undefined {
     const { changes } = this.#model;
     const answer = this.#model.perform(operation, revision);
     const difference = differenceOf(operation, answer);
     if (difference === undefined) return undefined;
+
+    // Undo the operation, so that the report shows what the key held before it.
     this.#model.undo(changes);
-    return this.#wrong(operation, revision, answer, difference);
+    return this.#wrongAnswer(operation, revision, answer, difference);
   }
 
-  #wrong(operation: Operation, revision: number, answer: HistoryValue, difference: Difference): Unexplained {
+  #wrongAnswer(operation: Operation, revision: number, answer: HistoryValue, difference: Difference): Unexplained {
     const held = difference.key === undefined ? undefined : this.#model.get(difference.key);
     return { reason: "wrong answer", revision, guesses: this.#choices.length, operation, answer, held, difference };
   }
@@ -255,19 +290,25 @@ export class Replay {
     const last = this.#choices.at(-1);
     if (last === undefined) return true;
     if (difference?.key === undefined) return false;
+
     const isVersion = difference.isVersion === true;
-    const settled = this.#told.settledBefore(difference.key, revision, isVersion);
-    // The version of a key that was created since depends on all deletes before.
+    const settled = this.#laterResults.settledBefore(difference.key, revision, isVersion);
+    // A result revealed the key's state at revision `settled`, so guesses up to that revision cannot alter the
+    // mismatch. The exception is the version of a key that was created later, because it depends on all earlier
+    // deletes.
     return settled >= last.revision && (!isVersion || (held !== undefined && held.created <= settled));
   }
 
   /** Returns the memo key: which pending operations are used, and the contents of the keys that they can change. */
-  #situation(revision: number): string {
+  #memoKey(revision: number): string {
     const used = this.#unanswered.flatMap((timed, i) => (this.#used.has(timed) ? [i] : []));
     return JSON.stringify([revision, used, this.#model.digest()]);
   }
 }
 
+/**
+ * Ranks causes by age. An earlier call has a lower `floor`, hence the minus. A cause without a call counts as oldest.
+ */
 const ageOf = (maker: Maker): number => ("timed" in maker ? -maker.timed.floor : 0);
 
 /** Classifies a completed operation by whether it created its revision or only read it. */

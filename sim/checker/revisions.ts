@@ -39,24 +39,29 @@ const placeOf = ({ f, process, callTime }: Operation): string =>
 /** Whether the history's results include revisions. Throws a HistoryError if only some do. */
 export function hasRevisions(operations: readonly Operation[]): boolean {
   const answered = operations.filter(({ f, outcome }) => outcome === "ok" || (outcome === "fail" && f === "cas"));
-  const named = answered.find(({ revision }) => revision !== undefined);
-  const silent = answered.find(({ revision }) => revision === undefined);
-  if (named !== undefined && silent !== undefined) {
+  const withRevision = answered.find(({ revision }) => revision !== undefined);
+  const withoutRevision = answered.find(({ revision }) => revision === undefined);
+  if (withRevision !== undefined && withoutRevision !== undefined) {
     throw new HistoryError(
-      `${placeOf(silent)} has no revision, and other answers have one; give all of them theirs, or none`,
+      `${placeOf(withoutRevision)} has no revision, and other answers have one; give all of them theirs, or none`,
     );
   }
-  const needy = operations.find(({ f }) => NEEDS_REVISIONS.includes(f));
-  if (needy !== undefined && silent !== undefined) {
-    throw new HistoryError(`${placeOf(needy)} can be checked only if the results include revisions`);
+
+  const needsRevisions = operations.find(({ f }) => NEEDS_REVISIONS.includes(f));
+  if (needsRevisions !== undefined && withoutRevision !== undefined) {
+    throw new HistoryError(`${placeOf(needsRevisions)} can be checked only if the results include revisions`);
   }
-  const vague = operations.find(({ f, outcome, input, output }) => {
+
+  // A txn with an unknown outcome must have its steps, in its completion (`output`) or its invocation (`input`).
+  const txnWithoutSteps = operations.find(({ f, outcome, input, output }) => {
     return f === "txn" && (outcome === "info" || outcome === "missing") && (output ?? input ?? null) === null;
   });
-  if (vague !== undefined) {
-    throw new HistoryError(`${placeOf(vague)} does not say what it may have done; give its steps with its "info"`);
+  if (txnWithoutSteps !== undefined) {
+    throw new HistoryError(
+      `${placeOf(txnWithoutSteps)} does not say what it may have done; give its steps with its "info"`,
+    );
   }
-  return named !== undefined || needy !== undefined;
+  return withRevision !== undefined || needsRevisions !== undefined;
 }
 
 /**
@@ -68,8 +73,8 @@ export function verifyRevisions(
   maxNodes: number,
   isExpired: (() => boolean) | undefined,
 ): Judgement {
-  const timed = inRealTime(withoutOthers(operations));
-  const wrong = outOfTime(timed) ?? madeTwice(timed);
+  const timed = withFloors(withoutOthers(operations));
+  const wrong = findRealTimeViolation(timed) ?? findRevisionMadeTwice(timed);
   if (wrong !== undefined) return wrong;
   const { replay, verdict, nodes } = search(timed, maxNodes, isExpired);
   if (verdict === "not-linearizable") return { nodes, ...explainReplay(replay.unexplained as Unexplained) };
@@ -93,16 +98,22 @@ function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
       const { entries, more } = output as HistoryList;
       return { ...operation, output: { entries: entries.filter(([one]) => !isTheirs(one)), more } };
     }
-    const isNear = f === "deleterange" && prefixes.some((prefix) => prefix.startsWith(key) || key.startsWith(prefix));
-    if (f !== "others" && f !== "list" && (isNear || keysOf(operation).some(isTheirs))) {
+
+    // Lists were filtered above, and `others` only declares a prefix. Any other operation must avoid those keys.
+    const overlapsTheirs =
+      f === "deleterange" && prefixes.some((prefix) => prefix.startsWith(key) || key.startsWith(prefix));
+    if (f !== "others" && f !== "list" && (overlapsTheirs || keysOf(operation).some(isTheirs))) {
       throw new HistoryError(`${placeOf(operation)} is about keys that others write, so its result cannot be checked`);
     }
     return operation;
   });
 }
 
-/** Annotates each operation with the highest revision that any client had seen before it was called. */
-function inRealTime(operations: readonly Operation[]): Timed[] {
+/**
+ * Annotates each operation with its floor: the highest revision that any client had seen before it was called.
+ * `operations` must be in call order, because one pass over the returns serves them all.
+ */
+function withFloors(operations: readonly Operation[]): Timed[] {
   const returned = operations.filter(({ revision, ret }) => revision !== undefined && ret !== NEVER);
   returned.sort((a, b) => a.ret - b.ret);
   let next = 0;
@@ -116,13 +127,14 @@ function inRealTime(operations: readonly Operation[]): Timed[] {
   });
 }
 
-const isOfThePast = ({ f, input }: Operation): boolean =>
+/** Whether the operation lists the store at a chosen revision, which may rightly be an old one. */
+const isHistoricalList = ({ f, input }: Operation): boolean =>
   f === "list" && (input as { at?: number } | null | undefined)?.at !== undefined;
 
-function outOfTime(timed: readonly Timed[]): Judgement | undefined {
+function findRealTimeViolation(timed: readonly Timed[]): Judgement | undefined {
   for (const { operation, floor, witness } of timed) {
     const { revision } = operation;
-    if (revision === undefined || isOfThePast(operation)) continue;
+    if (revision === undefined || isHistoricalList(operation)) continue;
     const isWriter = roleOf(operation) === "writer";
     if (isWriter ? revision > floor : revision >= floor) continue;
     const reason = isWriter ? "write into the past" : "stale answer";
@@ -137,7 +149,7 @@ function outOfTime(timed: readonly Timed[]): Judgement | undefined {
   return undefined;
 }
 
-function madeTwice(timed: readonly Timed[]): Judgement | undefined {
+function findRevisionMadeTwice(timed: readonly Timed[]): Judgement | undefined {
   const writers = new Map<number, Operation>();
   for (const { operation } of timed) {
     const { revision } = operation;
@@ -152,15 +164,19 @@ function madeTwice(timed: readonly Timed[]): Judgement | undefined {
 
 function explainReplay(wrong: Unexplained): Omit<Judgement, "nodes"> {
   const { reason, revision, guesses, operation, answer, held, difference } = wrong;
-  const silent = guesses === 1 ? "One revision was" : `${guesses} revisions were`;
-  const tried =
+  // If earlier revisions had to be guessed, the explanation ends by saying that no guess fits.
+  const guessedSubject = guesses === 1 ? "One revision was" : `${guesses} revisions were`;
+  const guessesNote =
     guesses === 0
       ? ""
-      : ` ${silent} made without an answer before; whoever made ${guesses === 1 ? "it" : "them"}, it does not fit.`;
+      : ` ${guessedSubject} made without an answer before; whoever made ${guesses === 1 ? "it" : "them"}, it does not fit.`;
+
   if (operation === undefined) {
-    const text = `Revision ${revision}: no answer claims it, and no unanswered operation or expired key can have made it.${tried}`;
+    const text = `Revision ${revision}: no answer claims it, and no unanswered operation or expired key can have made it.${guessesNote}`;
     return { verdict: "not-linearizable", reason, explanation: text };
   }
+
+  // The claim reads, for example: At revision 9 key "a" is <value and version> since revision 7.
   const { key } = difference ?? {};
   const [found, since] =
     held === undefined
@@ -170,7 +186,7 @@ function explainReplay(wrong: Unexplained): Omit<Judgement, "nodes"> {
     key === undefined
       ? `At revision ${revision} the right answer is ${describeValue(answer, 40)}.`
       : `At revision ${revision} key ${JSON.stringify(key)} ${found}${since}.`;
-  return refuted(reason, operation, held === undefined ? [] : [held.by], claim + tried, key);
+  return refuted(reason, operation, held === undefined ? [] : [held.by], claim + guessesNote, key);
 }
 
 function refuted(
@@ -197,6 +213,11 @@ const SECOND_ATTEMPT_NODES = 1_000_000;
 /**
  * Backtracking with restarts. A wrong early guess can cost billions of steps, so a search that is stuck starts over
  * with another order of guesses. Each order is a complete search, so any verdict holds.
+ *
+ * Only a history with `others` has a second order, and it gets up to three attempts:
+ * 1. the normal order, with a small budget;
+ * 2. clients outside the history first, with a larger budget;
+ * 3. the normal order again, with all that is left of `maxNodes`.
  */
 function search(
   timed: readonly Timed[],
@@ -206,7 +227,7 @@ function search(
   const hasOthers = timed.some(({ operation }) => operation.f === "others");
   const budgets = hasOthers ? [FIRST_ATTEMPT_NODES, SECOND_ATTEMPT_NODES] : [];
   for (let attempt = 0, nodes = 0; ; attempt++) {
-    const replay = new Replay(timed, attempt === 1);
+    const replay = new Replay(timed, /* triesOthersFirst: */ attempt === 1);
     const verdict = replay.run(Math.min(budgets[attempt] ?? Infinity, maxNodes - nodes), isExpired);
     nodes += replay.nodes;
     const isLast = attempt === budgets.length || nodes >= maxNodes || isExpired?.() === true;
