@@ -310,8 +310,9 @@ class Listener implements WireServer {
 
     for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost);
     this.#connections.limitReplies();
-    for (const call of this.#context.slowResponses.excess())
+    for (const call of this.#context.slowResponses.excess()) {
       call.evict("its client reads slowly while the keys change");
+    }
     if (budget.isExceeded) budget.shed();
   };
 
