@@ -68,19 +68,24 @@ export class Shrinker {
     const end = this.#firstImpossibleReturn(steps, stuckAt);
     const prefix = cut(steps, end);
     const culprit = prefix.find((step) => step.ret === end) as Step;
+
+    // The culprit may be wrong by itself, as a read of a value that no step writes is.
     const writes = prefix.filter((step) => step !== culprit && !isPure(step.kind));
     if (this.#isImpossible([culprit], writes, this.#beginning, NODES_ALONE)) {
       return { steps: [culprit], culprit, anchor: undefined, freed: writes.length, omitted: 0 };
     }
+
     const anchor = this.#latestAnchor(prefix, culprit);
     const { kept, freed } = anchor
-      ? this.#reduce(since(prefix, anchor.step), culprit, anchor.initial)
+      ? this.#reduce(stepsAfter(prefix, anchor.step), culprit, anchor.initial)
       : this.#reduce(prefix, culprit, this.#beginning);
-    const ends = anchor ? [anchor.step, culprit] : [culprit];
+
+    // The anchor and the culprit are always shown. The latest of the other steps fill the remaining places.
+    const essential = anchor ? [anchor.step, culprit] : [culprit];
     const others = kept.filter((step) => step !== culprit);
-    const shown = [...ends, ...others.slice(Math.max(0, others.length - (MOST_SHOWN - ends.length)))];
+    const shown = [...essential, ...others.slice(Math.max(0, others.length - (MOST_SHOWN - essential.length)))];
     shown.sort((a, b) => a.call - b.call);
-    const omitted = ends.length + others.length - shown.length;
+    const omitted = essential.length + others.length - shown.length;
     return { steps: shown, culprit, anchor: anchor?.step, freed, omitted };
   }
 
@@ -92,6 +97,9 @@ export class Shrinker {
     return this.#nodesLeft <= 0 || this.#isExpired?.() === true;
   }
 
+  /**
+   * Runs one trial. Returns true only if it proves `steps` not linearizable, even with the help of the `free` writes.
+   */
   #isImpossible(
     steps: readonly Step[],
     free: readonly Step[],
@@ -102,16 +110,20 @@ export class Shrinker {
     const budget = Math.min(nodes, this.#nodesLeft);
     const search = new Search(compile(steps, free, { ...this.#beginning, ...initial }), new SeededRandom(1));
     const verdict = search.run(budget, this.#isExpired);
-    // Setting up a search costs as much as some nodes.
+    // Setting up a search is charged as one node for every eight steps.
     this.#nodesLeft -= search.nodes + (steps.length >> 3);
     return verdict === "not-linearizable";
   }
 
-  /** The search may have looked ahead, so this gallops backwards from where it was stuck, and then bisects. */
+  /**
+   * Returns the position of the first return at which the history stops being linearizable. The search looks ahead, so
+   * `stuckAt` may be later than that. This gallops backwards from `stuckAt`, and then bisects.
+   */
   #firstImpossibleReturn(steps: readonly Step[], stuckAt: number): number {
     const returns = steps.flatMap((step) => (step.ret <= stuckAt ? [step.ret] : [])).sort((a, b) => a - b);
     const isImpossible = (i: number): boolean =>
       this.#isImpossible(cut(steps, returns[i] as number), [], this.#beginning);
+
     let bad = returns.length - 1;
     let good = -1;
     for (let stride = 1; good < bad - 1; stride *= 2) {
@@ -133,10 +145,12 @@ export class Shrinker {
       return initial ? [{ step, initial }] : [];
     });
     anchors.sort((a, b) => b.step.ret - a.step.ret);
-    // Try the last 32 anchors one by one, then at growing distances, because longer windows make trials more expensive.
+
+    // Try the latest 32 anchors one by one. After those, `i` grows by a quarter each time, because an earlier anchor
+    // leaves more steps, which makes its trial more expensive.
     for (let i = 0; i < anchors.length && !this.#isSpent(); i += i < 32 ? 1 : i >> 2) {
       const anchor = anchors[i] as Anchor;
-      if (this.#isImpossible(since(prefix, anchor.step), [], anchor.initial)) return anchor;
+      if (this.#isImpossible(stepsAfter(prefix, anchor.step), [], anchor.initial)) return anchor;
     }
     return undefined;
   }
@@ -149,12 +163,13 @@ export class Shrinker {
   ): { readonly kept: readonly Step[]; readonly freed: number } {
     let kept = [...steps];
     let free: Step[] = [];
-    for (let piece = kept.length >> 1; ; piece >>= 1) {
-      piece = Math.max(1, piece);
+    for (let chunkSize = kept.length >> 1; ; chunkSize >>= 1) {
+      chunkSize = Math.max(1, chunkSize);
       const before = kept.length;
       for (let start = 0; start < kept.length;) {
         if (this.#isSpent()) return { kept, freed: free.length };
-        const isKept = (step: Step, i: number): boolean => i < start || i >= start + piece || step === culprit;
+
+        const isKept = (step: Step, i: number): boolean => i < start || i >= start + chunkSize || step === culprit;
         const rest = kept.filter(isKept);
         const removed = kept.filter((step, i) => !isKept(step, i));
         const nowFree = [...free, ...removed.filter((step) => !isPure(step.kind))];
@@ -162,11 +177,11 @@ export class Shrinker {
           kept = rest;
           free = nowFree;
         } else {
-          start += piece;
+          start += chunkSize;
         }
       }
       // A removal may make an earlier step redundant, so repeat until nothing changes.
-      if (piece === 1 && kept.length === before) return { kept, freed: free.length };
+      if (chunkSize === 1 && kept.length === before) return { kept, freed: free.length };
     }
   }
 }
@@ -180,8 +195,11 @@ export function cut(steps: readonly Step[], end: number): Step[] {
   });
 }
 
-/** Returns the steps that may be ordered after the anchor. */
-function since(steps: readonly Step[], anchor: Step): Step[] {
+/**
+ * Returns the steps that may be ordered after the anchor. A step that overlaps the anchor may also have come before it.
+ * So an overlapping read is dropped, and an overlapping write loses its return, which lets the search leave it out.
+ */
+function stepsAfter(steps: readonly Step[], anchor: Step): Step[] {
   return steps.flatMap((step) => {
     if (step === anchor || step.ret < anchor.call) return [];
     if (step.call > anchor.ret) return [step];
@@ -190,13 +208,17 @@ function since(steps: readonly Step[], anchor: Step): Step[] {
 }
 
 /**
- * Returns the key's state right after a step, if the step determines it. With versions, it must determine the version
- * too. An absent key is exempt, because knowing its earlier version would only exclude more orders.
+ * Returns the key's state right after a step, or undefined if the step does not determine it.
+ *
+ * If the history reports versions, the step must determine the version too, unless it leaves the key absent. An absent
+ * key gets version 0, which allows any version when the key is created again. That only relaxes the history.
  */
 function valueAfter(step: Step, versioned: boolean): InitialValue | undefined {
   if (step.ret === NEVER) return undefined;
   if (step.kind === READ_VERSION) return { value: step.expected, version: step.version };
+  // `next` is the version that the conditional put gave to the key.
   if (step.kind === PUT_IF) return { value: step.value, version: step.next };
+
   let value: string | null;
   if (step.kind === READ) {
     value = step.expected;

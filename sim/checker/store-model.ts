@@ -8,7 +8,10 @@ import type { Operation } from "./operations.js";
 export interface Held {
   readonly value: string;
   readonly version: number;
-  /** Whether the version is only a lower bound, because clients outside the history may have deleted keys before. */
+  /**
+   * True if the real version is at least `version`, and false if it is exactly `version`. A new key starts above all
+   * deleted versions, so its version is uncertain if clients outside the history may have deleted keys.
+   */
   readonly isLeast: boolean;
   /** Whether the key has a TTL, and so may expire. */
   readonly expires: boolean;
@@ -19,23 +22,22 @@ export interface Held {
   readonly by: Operation;
 }
 
-/**
- * A mismatch between a recorded result and the model's. The values are undefined if it does not concern a single key.
- */
+/** A mismatch between a recorded result and the model's. */
 export interface Difference {
+  /** The key that differs, or undefined if the mismatch concerns no single key, as with a wrong count. */
   readonly key: string | undefined;
   /** Only the versions differ. */
   readonly isVersion?: boolean;
 }
 
-type Past = readonly [key: string, before: Held | undefined, deletedVersion: number];
+type UndoRecord = readonly [key: string, before: Held | undefined, deletedVersion: number];
 
 /** A minimal model of the store, with an undo log for backtracking. */
 export class StoreModel {
   readonly #held = new Map<string, Held>();
-  /** A new key begins above all versions that were deleted. */
+  /** The highest version that a deleted key had. A new key begins above it. */
   #deletedVersion = 0;
-  readonly #past: Past[] = [];
+  readonly #undoLog: UndoRecord[] = [];
   readonly #othersDelete: boolean;
 
   /** If `othersDelete` is true, keys outside the history are deleted, so a new key may begin at any higher version. */
@@ -45,7 +47,7 @@ export class StoreModel {
 
   /** The number of changes so far. Pass it to `undo` to return to this state. */
   get changes(): number {
-    return this.#past.length;
+    return this.#undoLog.length;
   }
 
   get(key: string): Held | undefined {
@@ -55,21 +57,24 @@ export class StoreModel {
   /** Returns the keys that were changed after the first `changes` changes, with their previous values. */
   changedSince(changes: number): (readonly [key: string, before: string | null])[] {
     const changed = new Map<string, string | null>();
-    for (const [key, before] of this.#past.slice(changes)) {
+    for (const [key, before] of this.#undoLog.slice(changes)) {
       if (!changed.has(key)) changed.set(key, before?.value ?? null);
     }
     return [...changed];
   }
 
-  /** Returns all state that can affect later results. */
+  /**
+   * Returns all state that can affect later results, for the replay's memo. A key's revisions and its writer cannot, so
+   * they are set to 0.
+   */
   digest(): unknown {
     const keys = [...this.#held.keys()].toSorted();
     return [this.#deletedVersion, keys.map((key) => [key, { ...this.#held.get(key), created: 0, revision: 0, by: 0 }])];
   }
 
   undo(changes: number): void {
-    while (this.#past.length > changes) {
-      const [key, before, deletedVersion] = this.#past.pop() as Past;
+    while (this.#undoLog.length > changes) {
+      const [key, before, deletedVersion] = this.#undoLog.pop() as UndoRecord;
       if (before === undefined) {
         this.#held.delete(key);
       } else {
@@ -82,34 +87,39 @@ export class StoreModel {
   remove(key: string): boolean {
     const before = this.#held.get(key);
     if (before === undefined) return false;
-    this.#past.push([key, before, this.#deletedVersion]);
+    this.#undoLog.push([key, before, this.#deletedVersion]);
     this.#held.delete(key);
     this.#deletedVersion = Math.max(this.#deletedVersion, before.version);
     return true;
   }
 
+  /** Sets a key and returns its new version. A null value deletes the key, and returns 1 if it existed and 0 if not. */
   #write(key: string, value: string | null, revision: number, by: Operation, expires = false): number {
     if (value === null) return this.remove(key) ? 1 : 0;
     const before = this.#held.get(key);
     const version = (before?.version ?? this.#deletedVersion) + 1;
     const isLeast = before?.isLeast ?? this.#othersDelete;
-    this.#past.push([key, before, this.#deletedVersion]);
+    this.#undoLog.push([key, before, this.#deletedVersion]);
     this.#held.set(key, { value, version, isLeast, expires, created: before?.created ?? revision, revision, by });
     return version;
   }
 
-  /** Records a key's version as reported by a result. */
-  #learn(key: string, version: number): void {
+  /** If only a lower bound of the key's version is known, replaces it with the exact version that a result reports. */
+  #learnVersion(key: string, version: number): void {
     const held = this.#held.get(key);
     if (held === undefined || !held.isLeast || version < held.version) return;
-    this.#past.push([key, held, this.#deletedVersion]);
+    this.#undoLog.push([key, held, this.#deletedVersion]);
     this.#held.set(key, { ...held, version, isLeast: false });
   }
 
   /** Applies an operation, and returns the model's result. */
   perform(by: Operation, revision: number): HistoryValue {
+    // `by` is the operation by which the store changes, and `f` is the name of its function.
     const { f, key, input, output } = by;
-    if (this.#othersDelete) for (const [one, version] of versionsFound(by)) this.#learn(one, version);
+    if (this.#othersDelete) {
+      for (const [foundKey, version] of versionsFound(by)) this.#learnVersion(foundKey, version);
+    }
+
     const held = this.#held.get(key);
     const write = (value: string | null, expires?: boolean): number => this.#write(key, value, revision, by, expires);
     switch (f) {
@@ -134,7 +144,7 @@ export class StoreModel {
         const stored = held?.version ?? 0;
         if (stored !== version) return { ok: false, version: stored };
         write(value);
-        if (output !== undefined) this.#learn(key, (output as { version: number }).version);
+        if (output !== undefined) this.#learnVersion(key, (output as { version: number }).version);
         return { ok: true, version: (this.#held.get(key) as Held).version };
       }
       case "putfor":
@@ -143,16 +153,17 @@ export class StoreModel {
         return this.#list(by);
       case "deleterange": {
         const keys = this.#keysIn(key, input as HistoryRange | undefined);
-        for (const one of keys) this.remove(one);
+        for (const keyInRange of keys) this.remove(keyInRange);
         return keys.length;
       }
       case "txn":
-        return stepsOf(by).map(([kind, one, value]): HistoryStep => {
-          if (kind === "r") return ["r", one, this.#held.get(one)?.value ?? null];
-          this.#write(one, value, revision, by);
-          return ["w", one, value];
+        return stepsOf(by).map(([kind, stepKey, value]): HistoryStep => {
+          if (kind === "r") return ["r", stepKey, this.#held.get(stepKey)?.value ?? null];
+          this.#write(stepKey, value, revision, by);
+          return ["w", stepKey, value];
         });
       case "others":
+        // This is no real call. It only declares that clients outside the history write the keys of a prefix.
         return null;
     }
   }
@@ -164,10 +175,10 @@ export class StoreModel {
   /** If the recorded result says that more keys follow, the model lists only as many keys as that result has. */
   #list({ key: prefix, input, output }: Operation): HistoryList {
     const keys = this.#keysIn(prefix, input as HistoryRange | undefined).toSorted();
-    const told = output as HistoryList;
-    const more = told.more && keys.length > told.entries.length;
-    const keysOnly = told.entries.some(([, value]) => value === null);
-    const entries = keys.slice(0, more ? told.entries.length : undefined).map((key) => {
+    const recorded = output as HistoryList;
+    const more = recorded.more && keys.length > recorded.entries.length;
+    const keysOnly = recorded.entries.some(([, value]) => value === null);
+    const entries = keys.slice(0, more ? recorded.entries.length : undefined).map((key) => {
       const { value, version } = this.#held.get(key) as Held;
       return [key, keysOnly ? null : value, version] as const;
     });
@@ -178,14 +189,15 @@ export class StoreModel {
 /** Returns the versions that keys had before the operation, as far as the operation reveals them. */
 function versionsFound({ f, key, input, output }: Operation): readonly (readonly [key: string, version: number])[] {
   if (f === "list") {
-    return ((output as HistoryList | undefined)?.entries ?? []).map(([one, , version]) => [one, version]);
+    return ((output as HistoryList | undefined)?.entries ?? []).map(([listedKey, , version]) => [listedKey, version]);
   }
   if (f === "read") return [[key, (output as { version: number } | null | undefined)?.version ?? 0]];
   if (f !== "putif") return [];
-  const told = output as { ok: boolean; version: number } | undefined;
-  return [[key, told?.ok === false ? told.version : (input as { version: number }).version]];
+  const recorded = output as { ok: boolean; version: number } | undefined;
+  return [[key, recorded?.ok === false ? recorded.version : (input as { version: number }).version]];
 }
 
+/** Whether `key` has the prefix and lies within the range. An empty `before` means that there is no upper bound. */
 export function isIn(key: string, prefix: string, range: HistoryRange | null | undefined): boolean {
   const { after, from, before } = range ?? {};
   if (!key.startsWith(prefix) || (after !== undefined && key <= after)) return false;
@@ -199,8 +211,8 @@ export const stepsOf = ({ output, input }: Operation): readonly HistoryStep[] =>
 /** The keys that an operation names. */
 export function keysOf(operation: Operation): readonly string[] {
   const { f, key, output } = operation;
-  if (f === "txn") return stepsOf(operation).map(([, one]) => one);
-  if (f === "list") return ((output as HistoryList | undefined)?.entries ?? []).map(([one]) => one);
+  if (f === "txn") return stepsOf(operation).map(([, stepKey]) => stepKey);
+  if (f === "list") return ((output as HistoryList | undefined)?.entries ?? []).map(([listedKey]) => listedKey);
   return f === "deleterange" || f === "others" ? [] : [key];
 }
 
@@ -209,6 +221,7 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
   const { f, key, output, outcome } = operation;
   switch (f) {
     case "get":
+      // Some clients return "" for a missing key. `mayBeMissing` marks a get whose "" may have that meaning.
       return output === answer || (answer === null && operation.mayBeMissing) ? undefined : { key };
     case "cas":
       return (outcome === "ok") === answer ? undefined : { key };
@@ -217,41 +230,45 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
     case "deleterange":
       return output === answer ? undefined : { key: undefined };
     case "read": {
-      const told = output as { value: string; version: number } | null;
-      const held = answer as typeof told;
-      if (told?.value !== held?.value) return { key };
-      return told?.version === held?.version ? undefined : { key, isVersion: true };
+      const recorded = output as { value: string; version: number } | null;
+      const expected = answer as typeof recorded;
+      if (recorded?.value !== expected?.value) return { key };
+      return recorded?.version === expected?.version ? undefined : { key, isVersion: true };
     }
     case "putif": {
-      const told = output as { ok: boolean; version: number } | undefined;
-      const held = answer as typeof told;
-      return told?.ok === held?.ok && told?.version === held?.version ? undefined : { key, isVersion: true };
+      const recorded = output as { ok: boolean; version: number } | undefined;
+      const expected = answer as typeof recorded;
+      return recorded?.ok === expected?.ok && recorded?.version === expected?.version
+        ? undefined
+        : { key, isVersion: true };
     }
     case "list":
       return differenceOfLists(output as HistoryList, answer as HistoryList);
     case "txn": {
-      const told = output as readonly HistoryStep[];
+      const recorded = output as readonly HistoryStep[];
       const at = (answer as readonly HistoryStep[]).findIndex(
-        ([, , value], i) => told[i]?.[HistoryStepAt.value] !== value,
+        ([, , value], i) => recorded[i]?.[HistoryStepAt.value] !== value,
       );
-      return at < 0 ? undefined : { key: told[at]?.[HistoryStepAt.key] };
+      return at < 0 ? undefined : { key: recorded[at]?.[HistoryStepAt.key] };
     }
     default:
       return undefined;
   }
 }
 
-/** `told` is the recorded result, and `held` is the model's. */
-function differenceOfLists(told: HistoryList, held: HistoryList): Difference | undefined {
-  for (let i = 0; i < Math.max(told.entries.length, held.entries.length); i++) {
-    const one = told.entries[i];
-    const other = held.entries[i];
-    if (one === undefined || other === undefined) return { key: (one ?? other)?.[0] };
-    const [key, value, version] = one;
-    const [otherKey, otherValue, otherVersion] = other;
-    if (key !== otherKey) return { key: key < otherKey ? key : otherKey };
-    if (value !== otherValue) return { key };
-    if (version !== otherVersion) return { key, isVersion: true };
+/** Returns the first difference between a recorded list and the model's. */
+function differenceOfLists(recorded: HistoryList, expected: HistoryList): Difference | undefined {
+  for (let i = 0; i < Math.max(recorded.entries.length, expected.entries.length); i++) {
+    const recordedEntry = recorded.entries[i];
+    const expectedEntry = expected.entries[i];
+    if (recordedEntry === undefined || expectedEntry === undefined)
+      return { key: (recordedEntry ?? expectedEntry)?.[0] };
+
+    const [key, value, version] = recordedEntry;
+    const [expectedKey, expectedValue, expectedVersion] = expectedEntry;
+    if (key !== expectedKey) return { key: key < expectedKey ? key : expectedKey };
+    if (value !== expectedValue) return { key };
+    if (version !== expectedVersion) return { key, isVersion: true };
   }
-  return told.more === held.more ? undefined : { key: undefined };
+  return recorded.more === expected.more ? undefined : { key: undefined };
 }

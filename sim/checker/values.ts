@@ -4,9 +4,11 @@
 export const ABSENT = 0;
 /** The id shared by all values that no operation of the history can distinguish. */
 const DEAD = 1;
+/** The ids from this one on stand for positions in the tree. */
+const FIRST_TREE_ID = 2;
 
+/** The number of the tree's root node. Nodes are numbered separately from the ids of values. */
 const ROOT = 0;
-const FIRST_POSITION = 2;
 
 /** How many leading characters `a` and `b` share. Compares in blocks, as the texts of an append workload are long. */
 function commonLength(a: string, b: string): number {
@@ -26,31 +28,46 @@ function commonLength(a: string, b: string): number {
  * the tree, "can become" means "is an ancestor of", and every value outside the tree is DEAD until it is overwritten.
  * No strings are ever concatenated, and equal values have equal ids, however they were built.
  *
+ * For example, the observed strings "abc" and "abd" give this tree. The value "a" lies in the middle of the first edge,
+ * and "ax" is DEAD.
+ *
+ *     root --"ab"--+--"c"
+ *                  +--"d"
+ *
  * Add every observed string first, then freeze the tree, then locate values.
  */
 export class ValueTree {
-  /** Node n is the edge that leads to it: characters [#end[#parent[n]], #end[n]) of #text[n]. */
+  // These three arrays are indexed by node. The path from the root to a node spells the first `#end` characters of its
+  // `#text`. The edge into the node has those characters that come after its parent's `#end`.
   readonly #text: string[] = [""];
   readonly #end: number[] = [0];
   readonly #parent: number[] = [ROOT];
   /** From a node and the next character to the child: key node * 65536 + character. */
   readonly #child = new Map<number, number>();
-  /** Subtree of node n = the nodes m with #enter[n] <= #enter[m] < #leave[n]. Known once frozen. */
+
+  // The depth-first numbers of each node, set by `freeze`. The subtree of a node consists of the nodes whose `#enter`
+  // is at least its own `#enter`, and less than its `#leave`.
   #enter: Int32Array = new Int32Array(0);
   #leave: Int32Array = new Int32Array(0);
+
   /** Where the last walk from the root ended; the next text often shares most of it. */
   #lastText = "";
   #lastNode = ROOT;
-  /** Position of an id: `depth` characters down, on the edge of (or at) `node`. */
+
+  // These two arrays are indexed by value id. The value lies `#depth` characters below the root, at `#node` or on the
+  // edge into it. The first two entries are placeholders for ABSENT and DEAD.
   readonly #node: number[] = [ROOT, ROOT];
   readonly #depth: number[] = [0, 0];
+  /** From a position to its value id: key node * #depthLimit + depth. */
   readonly #ids = new Map<number, number>();
+  /** One more than the length of the longest observed string. */
   #depthLimit = 1;
 
   /** Adds a string that an operation observed. */
   add(text: string): void {
     const matched = this.#descend(text);
     if (matched === text.length) return;
+
     let node = this.#lastNode;
     if (matched < (this.#end[node] as number)) node = this.#split(node, matched);
     const leaf = this.#text.length;
@@ -65,26 +82,29 @@ export class ValueTree {
 
   /** Finishes the tree: numbers the nodes in depth-first order so that `canBecome` takes two comparisons. */
   freeze(): void {
+    // Link each node's children into a list. `nextChild` is its first unvisited child, or 0 if none is left.
     const count = this.#text.length;
-    const firstChild = new Int32Array(count);
+    const nextChild = new Int32Array(count);
     const sibling = new Int32Array(count);
     for (let node = 1; node < count; node++) {
       const parent = this.#parent[node] as number;
-      sibling[node] = firstChild[parent] as number;
-      firstChild[parent] = node;
+      sibling[node] = nextChild[parent] as number;
+      nextChild[parent] = node;
     }
+
+    // Walk the tree. Going down to a child removes it from its parent's list, so the walk needs no stack.
     this.#enter = new Int32Array(count);
     this.#leave = new Int32Array(count);
-    let clock = 1;
+    let counter = 1;
     let node = ROOT;
     for (;;) {
-      const child = firstChild[node] as number;
+      const child = nextChild[node] as number;
       if (child !== 0) {
-        firstChild[node] = sibling[child] as number;
+        nextChild[node] = sibling[child] as number;
         node = child;
-        this.#enter[node] = clock++;
+        this.#enter[node] = counter++;
       } else {
-        this.#leave[node] = clock;
+        this.#leave[node] = counter;
         if (node === ROOT) return;
         node = this.#parent[node] as number;
       }
@@ -123,7 +143,7 @@ export class ValueTree {
   /** Whether appending to `from` can give `to`: it is a prefix of it, or equal. Nothing but itself becomes ABSENT. */
   canBecome(from: number, to: number): boolean {
     if (from === to) return true;
-    if (from === DEAD || to < FIRST_POSITION) return false;
+    if (from === DEAD || to < FIRST_TREE_ID) return false;
     if (from === ABSENT) return true;
     const above = this.#node[from] as number;
     const enter = this.#enter[this.#node[to] as number] as number;
@@ -136,11 +156,14 @@ export class ValueTree {
 
   /** Walks down as far as `text` goes; returns how many characters matched and leaves the node in #lastNode. */
   #descend(text: string): number {
+    // Skip the prefix that `text` shares with the last walk: climb from that walk's end to the edge where they part.
     let depth = commonLength(this.#lastText, text);
     let node = depth === 0 ? ROOT : this.#lastNode;
     while (node !== ROOT && (this.#end[this.#parent[node] as number] as number) >= depth) {
       node = this.#parent[node] as number;
     }
+
+    // Match the rest of the current edge, then go on to the child for the next character.
     for (;;) {
       const end = this.#end[node] as number;
       if (depth < end) {
@@ -152,6 +175,7 @@ export class ValueTree {
       if (child === undefined) break;
       node = child;
     }
+
     this.#lastNode = node;
     this.#lastText = text.substring(0, depth);
     return depth;

@@ -3,6 +3,7 @@ import { emitWarning, Internal, sleepOn, type Clock, type TimerHandle } from "..
 interface Timer {
   /** The time at which the timer is due, on this machine's clock. */
   readonly at: number;
+  /** The callback, or null once the timer has fired or been cancelled. */
   fn: (() => void) | null;
   /** The underlying timer on the simulation's clock, or null if the timer is never due or the machine is suspended. */
   handle: TimerHandle | null;
@@ -11,17 +12,19 @@ interface Timer {
 /**
  * The clock of one machine. It may drift and jump relative to virtual time, but a process sees it as monotonic: after a
  * backward jump it stands still until it has caught up. Each boot (one run of the machine's process) gets its own view,
- * whose timers are cancelled when that boot ends.
+ * whose timers are cancelled when that boot ends. Method names call a boot a "life".
  */
 export class MachineClock {
   readonly #simClock: Clock;
   readonly #gate: (act: () => void) => void;
   readonly #processor: { readonly busyMs: number } | null;
+  // The raw time includes drift and jumps, and may go backward. It was `#baseMs` at the virtual time `#baseSimMs`, and
+  // has since advanced by `#rate` ms for each virtual ms.
   #rate = 1;
   #baseSimMs = 0;
-  #base = 0;
+  #baseMs = 0;
   /** The latest time returned during this boot, which keeps the clock monotonic. */
-  #floor = 0;
+  #floorMs = 0;
   #boot = 0;
   /** The virtual time at which the present suspend began, and the total duration of the earlier ones. */
   #suspendedAt: number | null = null;
@@ -39,17 +42,18 @@ export class MachineClock {
   }
 
   now(): number {
-    const now = this.#linear() + (this.#processor === null ? 0 : this.#processor.busyMs * this.#rate);
-    if (now > this.#floor) this.#floor = now;
-    return this.#floor;
+    const now = this.#rawNow() + (this.#processor === null ? 0 : this.#processor.busyMs * this.#rate);
+    if (now > this.#floorMs) this.#floorMs = now;
+    return this.#floorMs;
   }
 
   /** @internal Returns the time as a wall clock shows it, which does follow a backward jump, and includes suspends. */
   wallMs(): number {
     const now = this.now();
-    const linear = this.#linear();
-    // A smaller difference is a rounding error.
-    return (now - linear < 1 ? now : linear) + this.#totalSuspendedMs();
+    const rawNow = this.#rawNow();
+    // `now` is ahead of the raw time after a backward jump, or while the CPU is busy. The wall clock then shows the raw
+    // time. A lead of less than 1 ms is taken for a rounding error.
+    return (now - rawNow < 1 ? now : rawNow) + this.#totalSuspendedMs();
   }
 
   /** @internal Returns the total time for which the machine has been suspended. */
@@ -64,10 +68,10 @@ export class MachineClock {
   /** @internal Stops or restarts this clock and its timers. */
   setSuspended(isSuspended: boolean): void {
     if (isSuspended === (this.#suspendedAt !== null)) return;
-    const base = this.#linear();
+    const baseMs = this.#rawNow();
     this.#suspendedMs = this.#totalSuspendedMs();
     this.#suspendedAt = isSuspended ? this.#simClock.now() : null;
-    this.#continueFrom(base, this.#rate);
+    this.#continueFrom(baseMs, this.#rate);
   }
 
   get rate(): number {
@@ -79,11 +83,12 @@ export class MachineClock {
     if (!(rate >= 0) || !Number.isFinite(jumpMs)) {
       emitWarning(`clock.change needs a rate of 0 or more and a jump in ms, not ${rate} and ${jumpMs}`);
     }
-    this.#continueFrom(this.#linear() + jumpMs, rate);
+    this.#continueFrom(this.#rawNow() + jumpMs, rate);
   }
 
-  #continueFrom(base: number, rate: number): void {
-    this.#base = base;
+  /** Sets the raw time and its rate, and reschedules all timers to match. */
+  #continueFrom(baseMs: number, rate: number): void {
+    this.#baseMs = baseMs;
     this.#baseSimMs = this.#simClock.now();
     this.#rate = rate;
     for (const timer of this.#timers) {
@@ -92,17 +97,17 @@ export class MachineClock {
     }
   }
 
-  /** Returns the clock for a new boot. */
+  /** Ends the current boot, and returns the clock for a new one. */
   beginLife(): Clock {
     this.endLife();
-    this.#floor = 0;
+    this.#floorMs = 0;
     const boot = this.#boot;
     const clock: Clock = {
       now: () => this.now(),
-      setTimeout: (fn, ms) => this.#set(boot, fn, ms),
-      clearTimeout: (handle) => this.#clear(handle as Timer),
+      setTimeout: (fn, ms) => this.#setTimer(boot, fn, ms),
+      clearTimeout: (handle) => this.#clearTimer(handle as Timer),
       sleep: (ms, signal) => sleepOn(clock, ms, signal),
-      [Internal.afterMicrotasks]: (fn) => void this.#set(boot, fn, 0),
+      [Internal.afterMicrotasks]: (fn) => void this.#setTimer(boot, fn, 0),
     };
     return clock;
   }
@@ -118,12 +123,12 @@ export class MachineClock {
   }
 
   /** Returns the time with its drift and jumps. Unlike `now`, it may go backward. */
-  #linear(): number {
-    if (this.#suspendedAt !== null) return this.#base;
-    return this.#base + (this.#simClock.now() - this.#baseSimMs) * this.#rate;
+  #rawNow(): number {
+    if (this.#suspendedAt !== null) return this.#baseMs;
+    return this.#baseMs + (this.#simClock.now() - this.#baseSimMs) * this.#rate;
   }
 
-  #set(boot: number, fn: () => void, ms: number): TimerHandle {
+  #setTimer(boot: number, fn: () => void, ms: number): TimerHandle {
     const timer: Timer = { at: this.now() + (ms > 0 ? ms : 0), fn, handle: null };
     if (boot !== this.#boot || timer.at === Infinity) return timer;
     this.#timers.add(timer);
@@ -134,7 +139,10 @@ export class MachineClock {
   #schedule(timer: Timer): void {
     timer.handle = null;
     if (this.#suspendedAt !== null) return;
-    const delayMs = (timer.at - this.#linear()) / this.#rate;
+
+    // The delay is measured from the raw time, not from `now`. After a backward jump `now` stands still, and reaches
+    // `timer.at` only when the raw time does.
+    const delayMs = (timer.at - this.#rawNow()) / this.#rate;
     timer.handle = this.#simClock.setTimeout(() => this.#gate(() => this.#fire(timer)), delayMs);
   }
 
@@ -144,11 +152,11 @@ export class MachineClock {
     timer.fn = null;
     this.#timers.delete(timer);
     // Despite rounding, a timer's callback must not read a time before its due time.
-    if (timer.at > this.#floor) this.#floor = timer.at;
+    if (timer.at > this.#floorMs) this.#floorMs = timer.at;
     fn();
   }
 
-  #clear(timer: Timer): void {
+  #clearTimer(timer: Timer): void {
     if (timer.fn === null) return;
     timer.fn = null;
     this.#timers.delete(timer);

@@ -8,7 +8,7 @@ import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserve
 import { CutRecorder, MessageRecorder, replicaRecording, type RunRecorder } from "../record/index.js";
 import { clientName, Machine, serverName, type Process, type MachineContext } from "./machine.js";
 
-/** A directed link between two servers. */
+/** Names a directed link by the numbers of its two servers. The `ways` of `cut` and `heal` are lists of these pairs. */
 type Direction = readonly [from: number, to: number];
 
 const MAX_SHOWN_LENGTH = 60;
@@ -37,21 +37,27 @@ export class Cluster<M extends Machine = Machine> {
   /** Cuts the given directed links. A link drops all messages until each of its cuts has been healed. */
   cut(ways: readonly Direction[]): void {
     const all = [...ways];
-    for (const link of this.#linksAlong("cut", all)) link.cut();
+    for (const link of this.#linksFor("cut", all)) link.cut();
+
+    // A recorded cut lasts until its links carry messages again. Each link reports that itself, because a test may
+    // also heal it directly, without calling this cluster's `heal`.
     const cutRecorder = this[Internal.cutRecorder];
     if (cutRecorder === undefined) return;
-    const known = all.filter((way) => this.#isDirection(way));
+    const known = all.filter((direction) => this.#isDirection(direction));
     cutRecorder.cut(known);
-    for (const way of known) this.link(...way)[Internal.onHealed] = () => cutRecorder.heal(way);
+    for (const direction of known) this.link(...direction)[Internal.onHealed] = () => cutRecorder.heal(direction);
   }
 
   heal(ways: readonly Direction[]): void {
-    for (const link of this.#linksAlong("heal", [...ways])) link.heal();
+    for (const link of this.#linksFor("heal", [...ways])) link.heal();
   }
 
-  /** An invalid pair of servers causes only a warning, because earlier releases accepted it. */
-  #linksAlong(call: string, ways: readonly Direction[]): Link[] {
-    const wrong = ways.find((way) => !this.#isDirection(way));
+  /**
+   * Looks up the links for the method named `call`. An invalid pair of servers causes only a warning, because earlier
+   * releases accepted it.
+   */
+  #linksFor(call: string, ways: readonly Direction[]): Link[] {
+    const wrong = ways.find((direction) => !this.#isDirection(direction));
     if (wrong !== undefined) {
       const expected = `directed links [from, to] between the servers 0 to ${this.machines.length - 1}`;
       emitWarning(
@@ -61,8 +67,12 @@ export class Cluster<M extends Machine = Machine> {
     return ways.map(([from, to]) => this.network.link(serverName(from), serverName(to)));
   }
 
-  #isDirection(way: Direction): boolean {
-    return Array.isArray(way) && way.length === 2 && way.every((server) => this.machines[server] !== undefined);
+  #isDirection(direction: Direction): boolean {
+    return (
+      Array.isArray(direction) &&
+      direction.length === 2 &&
+      direction.every((server) => this.machines[server] !== undefined)
+    );
   }
 
   #warnOfUnknown(call: string, servers: readonly unknown[]): void {
@@ -141,6 +151,9 @@ export function startCluster(runtime: Runtime, options: ClusterOptions): Cluster
   return cluster;
 }
 
+/**
+ * A machine that runs the program given to `startCluster`, and reports its starts, crashes and pauses to the recorder.
+ */
 class ProgramMachine extends Machine {
   readonly #program: ClusterOptions["run"];
   readonly #recorder: RunRecorder | undefined;
@@ -160,14 +173,15 @@ class ProgramMachine extends Machine {
     if (this.#recorder) {
       this.#recorder.start(this.number);
       const isAlive = (): boolean => this.boot === process.boot;
+      // This adds the hook through which a Raft or Paxos server on this process reports its role and log.
       Object.assign(process, replicaRecording(this.#recorder, this.number, isAlive));
     }
     this.#program(process);
   }
 
-  override crash(power: boolean): void {
-    if (this.isOn) this.#recorder?.crash(this.number, power ? "power lost" : "killed");
-    super.crash(power);
+  override crash(losesPower: boolean): void {
+    if (this.isOn) this.#recorder?.crash(this.number, losesPower ? "power lost" : "killed");
+    super.crash(losesPower);
   }
 
   override pause(): void {

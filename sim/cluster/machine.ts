@@ -1,5 +1,14 @@
 // One machine of a simulated cluster, which a test can crash, pause and restart. A boot is one run of the machine's
 // program, from a start to the next crash. Each boot gets a new `Process`, and only the disk's data carries over.
+//
+// Every event for the program (a timer, a message or a disk completion) passes through a gate: a function that gets the
+// event's callback and decides when to run it.
+//
+//   event --> paused? --no--> wait for the CPU, if it is modelled --> run in the boot's scope
+//                +-----yes--> hold until `resume`
+//
+// A simulation may have virtual globals: Node's `setTimeout`, `Date.now` and the like then act on the machine whose
+// code calls them. A scope (globals/scope.ts) tells them which machine and boot that is.
 
 import { Server, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import {
@@ -38,8 +47,11 @@ export interface Process extends Runtime {
   /** RPC endpoints of all servers, including this one, indexed by server number. */
   readonly servers: readonly ClientEnd[];
   /**
-   * Starts serving requests with these services. A call without any withdraws them all. Earlier services of other names
-   * stay, with a warning: pass them again to keep them, or call `serve()` first to withdraw them.
+   * Starts serving requests with these services. Each replaces an earlier service of the same name. `serve()` without
+   * arguments withdraws all services.
+   *
+   * After `serve(a)`, a call of `serve(b)` keeps serving `a` too, but warns. To avoid the warning, write `serve(a, b)`
+   * to serve both, or call `serve()` first to withdraw `a`.
    */
   serve(...services: Service[]): void;
 }
@@ -63,6 +75,7 @@ export interface MachineContext {
   readonly processor?: ProcessorSpeed | undefined;
 }
 
+/** The options of a machine's disk other than its latency: block size, bandwidth and support for `writeSynced`. */
 type DiskShape = Pick<SimDiskOptions, "blockBytes" | "bytesPerMs" | "writesSynced">;
 
 const DISK_OPTIONS = [...Object.keys(instantDisk), "blockBytes", "bytesPerMs", "writesSynced"];
@@ -95,12 +108,15 @@ export abstract class Machine {
   protected readonly processor: Processor | null;
   readonly #servers: number;
   readonly #random: Random;
-  /** The callbacks that are deferred while the program is paused: due timers, and all others. */
-  #due: (() => void)[] = [];
-  #waiting: (() => void)[] = [];
-  readonly #hold = (act: () => void): void => void this.#waiting.push(act);
-  /** While the machine is not paused, this passes its incoming events through the CPU queue and into its scope. */
-  readonly #gate: ((act: () => void) => void) | null;
+  /** The callbacks of the timers that have come due during a pause. */
+  #heldTimers: (() => void)[] = [];
+  /** The callbacks of all other events during a pause. */
+  #heldEvents: (() => void)[] = [];
+  /** The gate of a paused machine. */
+  readonly #hold = (act: () => void): void => void this.#heldEvents.push(act);
+  /** The gate of a machine that is not paused. It is null if there is no CPU model or scope, so events run directly. */
+  readonly #runningGate: ((act: () => void) => void) | null;
+  /** The number of calls of `pause` that no `resume` has matched yet. */
   #pauses = 0;
   /** Null unless the simulation has virtual globals. */
   readonly #scopes = runningScopes();
@@ -116,19 +132,24 @@ export abstract class Machine {
     this.#servers = servers;
     this.#random = forkRandom(runtime.random, `server ${number}`);
     this.processor = processor === undefined ? null : new Processor(runtime.clock, processor);
-    this.#gate = this.#makeGate();
-    const admit = this.#gate ?? ((act: () => void): void => act());
-    const due = (act: () => void): void => {
+
+    // The clock, the network host and the disk each pass their events through a gate.
+    this.#runningGate = this.#makeRunningGate();
+    const runEvent = this.#runningGate ?? ((act: () => void): void => act());
+    const timerGate = (act: () => void): void => {
       if (this.isPaused) {
-        this.#due.push(act);
+        this.#heldTimers.push(act);
       } else {
-        admit(act);
+        runEvent(act);
       }
     };
-    this.clock = new MachineClock(runtime.clock, due, this.processor);
+    this.clock = new MachineClock(runtime.clock, timerGate, this.processor);
+
     this.host = network.host(name ?? serverName(number));
+    // The host charges the CPU for encoding and decoding messages.
     this.host.computer = this.processor;
-    this.host.gate = this.#gate;
+    this.host.gate = this.#runningGate;
+
     const random = forkRandom(runtime.random, `disk ${number}`);
     const { writeMs, syncMs, slowRate, slowMs, blockBytes, bytesPerMs, writesSynced } = { ...instantDisk, ...disk };
     this.timing = new DiskTiming({ writeMs, syncMs, slowRate, slowMs }, runtime.clock, forkRandom(random, "timing"));
@@ -138,24 +159,28 @@ export abstract class Machine {
       {
         ...shape,
         latency: (operation) => this.timing.next(operation),
-        gate: (complete) => (this.isPaused ? this.#hold(complete) : admit(complete)),
+        gate: (complete) => (this.isPaused ? this.#hold(complete) : runEvent(complete)),
       },
     );
+
+    // If the run gets stuck, its error lists what this machine waits for. The reporter's `waitedMs` property tells the
+    // stall detector how long the oldest of those calls has waited.
     const describe: WaitReporter = () =>
       [...this.#reporters].flatMap((reporter) => reporter()).map((line) => `${this.host.name}: ${line}`);
     describe[Internal.waitedMs] = () => longestWaitMs(this.#reporters);
     runtime.describeWaiting?.(describe);
   }
 
-  #makeGate(): ((act: () => void) => void) | null {
+  #makeRunningGate(): ((act: () => void) => void) | null {
     const { processor } = this;
-    if (processor === null) return this.#scopes && ((act) => this.#enter(act));
+    // Without a CPU model, a gate only has to enter the scope. If `#scopes` is null too, the result is null.
+    if (processor === null) return this.#scopes && ((act) => this.#runInScope(act));
     // The machine may have been paused by the time its CPU is free.
-    return (act) => processor.run(() => (this.isPaused ? this.#hold(act) : this.#enter(act)));
+    return (act) => processor.run(() => (this.isPaused ? this.#hold(act) : this.#runInScope(act)));
   }
 
-  /** Runs `act` as code of this machine, which decides what virtual globals do. */
-  #enter(act: () => void): void {
+  /** Runs `act` in the current boot's scope, so that virtual globals act on this machine. */
+  #runInScope(act: () => void): void {
     if (this.#scopes === null || this.#scope === null) {
       act();
     } else {
@@ -188,7 +213,9 @@ export abstract class Machine {
     this.isOn = true;
     const boot = ++this.boot;
     const { host } = this;
+    // Power the host on, in case the last crash was a power loss.
     host.isDark = false;
+
     const clock = this.clock.beginLife();
     const suspendedAtBootMs = this.clock.suspendedMs();
     const reporters = this.#reporters;
@@ -209,7 +236,8 @@ export abstract class Machine {
         if (this.boot !== boot) return;
         const kept = served.filter((earlier) => !services.some(({ name }) => name === earlier.name));
         served = services.length === 0 ? [] : [...kept, ...services];
-        if (served.length > services.length) warnOfSecondServe();
+        const keepsEarlierService = served.length > services.length;
+        if (keepsEarlierService) warnOfSecondServe();
         host.serve(new Server(...served));
       },
       describeWaiting: (reporter) => {
@@ -217,6 +245,7 @@ export abstract class Machine {
         return () => void reporters.delete(reporter);
       },
     };
+
     if (this.#scopes !== null) {
       const timeOfDay = (): number => Math.floor(VIRTUAL_EPOCH_MS + this.clock.wallMs());
       process.timeOfDay = timeOfDay;
@@ -229,7 +258,8 @@ export abstract class Machine {
         exit: (code) => this[Internal.exit](code),
       };
     }
-    this.#enter(() => this.run(process));
+
+    this.#runInScope(() => this.run(process));
   }
 
   /**
@@ -244,7 +274,7 @@ export abstract class Machine {
     this.processor?.clear();
     this.#reporters = new Set();
     this.#pauses = 0;
-    this.#wake();
+    this.#clearPause();
     if (power) {
       this.disk.losePower();
     } else {
@@ -275,23 +305,28 @@ export abstract class Machine {
   resume(): void {
     if (this.#pauses > 0) this.#pauses--;
     if (this.#pauses > 0 || !this.isPaused) return;
+
     // Node runs timers before I/O, but the process may have been paused in either phase, so the order is random.
-    const order = this.#random.next() < 0.5 ? [...this.#due, ...this.#waiting] : [...this.#waiting, ...this.#due];
-    this.#wake();
+    const order =
+      this.#random.next() < 0.5
+        ? [...this.#heldTimers, ...this.#heldEvents]
+        : [...this.#heldEvents, ...this.#heldTimers];
+    this.#clearPause();
+
     const { boot } = this;
     for (const act of order) {
       this.runtime.clock.setTimeout(() => {
-        if (this.boot === boot) this.#enter(act);
+        if (this.boot === boot) this.#runInScope(act);
       }, 0);
     }
   }
 
   /** Clears the paused state and the deferred callbacks. */
-  #wake(): void {
+  #clearPause(): void {
     this.clock.setSuspended(false);
     this.isPaused = false;
-    this.host.gate = this.#gate;
-    this.#due = [];
-    this.#waiting = [];
+    this.host.gate = this.#runningGate;
+    this.#heldTimers = [];
+    this.#heldEvents = [];
   }
 }

@@ -18,6 +18,7 @@ import { loseContent } from "./power-loss.js";
 
 export type { DiskOperation, SimDiskFaults, SimDiskOptions };
 
+/** The entries of a directory: its files by name. */
 type Names = Map<string, Inode>;
 type NameChange = (names: Names) => void;
 
@@ -29,7 +30,7 @@ interface SimDirectory {
 }
 
 /** The number of zeros that `writeSynced` may leave after the end of its data. */
-const AHEAD_BYTES = 64;
+const PADDING_BYTES = 64;
 
 /**
  * The disk of one simulated machine. A write is visible immediately and durable after a sync. A directory entry is
@@ -46,6 +47,7 @@ export class SimDisk {
   readonly #latency: (operation: DiskOperation) => number;
   readonly #gate: (complete: () => void) => void;
   readonly #blockBytes: number;
+  /** Shares the disk's bandwidth among the reads and writes in flight. */
   readonly #pipe: Pipe;
   readonly #writesSynced: boolean;
   readonly #directories = new Map<string, SimDirectory>();
@@ -57,21 +59,23 @@ export class SimDisk {
    */
   #boot = 0;
   #operations = 0;
-  #endAt = Infinity;
-  #end: () => void = () => {};
+  /** The value of `#operations` at which `#crash` runs, as planned by `endLifeAfter`. Infinity means never. */
+  #crashAtOperation = Infinity;
+  #crash: () => void = () => {};
 
   constructor(runtime: Runtime, options: SimDiskOptions = {}) {
     checkOptions("SimDisk", options, ["latencyMs", "latency", "blockBytes", "bytesPerMs", "writesSynced", "gate"]);
     const { latencyMs = [0, 0], blockBytes = 4096 } = options;
-    const [minMs, maxMs] = latencyMs;
-    if (!(minMs >= 0 && maxMs >= minMs)) {
+    const [first, second] = latencyMs;
+    if (!(first >= 0 && second >= first)) {
       throw new InvalidArgumentError(`latencyMs must be a pair of milliseconds in order, not ${latencyMs.join(", ")}`);
     }
     if (!(blockBytes >= 1)) throw new InvalidArgumentError(`blockBytes must be at least 1, not ${blockBytes}`);
+
     this.#runtime = runtime;
     this.#random = forkRandom(runtime.random, "disk");
-    const [min, max] = latencyMs;
-    this.#latency = options.latency ?? (() => (max > 0 ? min + this.#random.next() * (max - min) : 0));
+    const [minMs, maxMs] = latencyMs;
+    this.#latency = options.latency ?? (() => (maxMs > 0 ? minMs + this.#random.next() * (maxMs - minMs) : 0));
     this.#gate = options.gate ?? ((complete) => complete());
     this.#blockBytes = blockBytes;
     this.#pipe = new Pipe(runtime.clock, options.bytesPerMs);
@@ -85,12 +89,12 @@ export class SimDisk {
 
   /** Cuts the power or kills the process during the `count`-th operation from now, and calls `then` afterwards. */
   endLifeAfter(count: number, how: "losePower" | "killProcess", then: () => void): void {
-    const end = (): void => {
+    const crash = (): void => {
       this[how]();
       then();
     };
-    this.#endAt = this.#operations + count;
-    this.#end = end;
+    this.#crashAtOperation = this.#operations + count;
+    this.#crash = crash;
   }
 
   /** Simulates a power loss, and decides which unsynced changes the next process will find. */
@@ -98,7 +102,7 @@ export class SimDisk {
     this.killProcess();
     const inodes = new Set<Inode>();
     for (const directory of this.#directories.values()) {
-      this.#loseNames(directory);
+      this.#loseUnsyncedNames(directory);
       for (const inode of directory.durable.values()) inodes.add(inode);
     }
     for (const inode of inodes) loseContent(inode, this.#blockBytes, this.#random);
@@ -107,22 +111,23 @@ export class SimDisk {
   /** Simulates a process crash without a power loss. All writes stay visible, whether or not they were synced. */
   killProcess(): void {
     this.#boot++;
-    this.#endAt = Infinity;
+    this.#crashAtOperation = Infinity;
     this.#locked.clear();
     this.#pipe.clear();
   }
 
   /** Returns the names in a directory, or an empty array if the directory does not exist. */
   names(directory: string): string[] {
-    return [...(this.#directories.get(slashed(directory))?.seen.keys() ?? [])];
+    return [...(this.#directories.get(withSlashes(directory))?.seen.keys() ?? [])];
   }
 
-  /** Durably removes a file or a directory tree, as an operator might do by accident. */
+  /** Durably removes the file or the directory tree at the path `given`, as an operator might do by accident. */
   lose(given: string): void {
-    const path = slashed(given);
+    const path = withSlashes(given);
     for (const name of [...this.#directories.keys()]) {
       if (name === path || name.startsWith(`${path}/`)) this.#directories.delete(name);
     }
+
     const slash = path.lastIndexOf("/");
     const parent = this.#directories.get(path.slice(0, slash));
     if (parent === undefined) return;
@@ -180,18 +185,22 @@ export class SimDisk {
   /** Returns the disk for a process that is starting. The handle stops working after a power loss or a kill. */
   mount(): Disk {
     const boot = this.#boot;
-    const act = <T>(begin: () => T): Promise<T> => this.#operation(boot, "names", begin);
+    // "names" is the kind of every metadata operation, including a file's `size` and `close`.
+    const onMetadata = <T>(begin: () => T): Promise<T> => this.#operation(boot, "names", begin);
     const disk: Disk = {
-      makeDirectory: (path) => act(() => this.#makeDirectory(slashed(path))),
-      list: (directory) => act(() => this.#list(slashed(directory))),
-      read: (path) => this.#operation(boot, "read", () => read(this.#inode(path)), undefined, sizeOfContent),
-      open: (path, mode) => act(() => this.#open(path, mode, boot)),
-      rename: (from, to) => act(() => this.#rename(from, to)),
-      remove: (path) => act(() => this.#remove(path)),
+      makeDirectory: (path) => onMetadata(() => this.#makeDirectory(withSlashes(path))),
+      list: (directory) => onMetadata(() => this.#list(withSlashes(directory))),
+      read: (path) =>
+        this.#operation(boot, "read", () => read(this.#inode(path)), /* onComplete */ undefined, bytesRead),
+      open: (path, mode) => onMetadata(() => this.#open(path, mode, boot)),
+      rename: (from, to) => onMetadata(() => this.#rename(from, to)),
+      remove: (path) => onMetadata(() => this.#remove(path)),
       syncDirectory: (path) => this.#syncDirectory(path, boot),
       freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this[Internal.usedBytes])),
-      lock: (directory) => act(() => this.#lock(slashed(directory), boot)),
+      lock: (directory) => onMetadata(() => this.#lock(withSlashes(directory), boot)),
     };
+
+    // The probe lets storage check that a path still names (leads to) a file that it has open.
     const probe: FileProbe = { disk, names: async (path, file) => this.#inode(path) === this.#inodes.get(file) };
     return Object.defineProperty(disk, Internal.probe, { value: probe });
   }
@@ -233,6 +242,7 @@ export class SimDisk {
   }
 
   #remove(path: string): void {
+    // The lookup throws ENOENT if the file does not exist.
     this.#inode(path);
     const [directory, name] = this.#split(path);
     changeNames(directory, (names) => names.delete(name));
@@ -265,13 +275,13 @@ export class SimDisk {
   }
 
   #directory(path: string): SimDirectory {
-    const directory = this.#directories.get(slashed(path));
+    const directory = this.#directories.get(withSlashes(path));
     if (directory === undefined) throw fault("ENOENT", `no such directory, ${path}`);
     return directory;
   }
 
   #split(path: string): [directory: SimDirectory, name: string] {
-    const slash = slashed(path).lastIndexOf("/");
+    const slash = withSlashes(path).lastIndexOf("/");
     return [this.#directory(path.slice(0, slash)), path.slice(slash + 1)];
   }
 
@@ -289,10 +299,16 @@ export class SimDisk {
       size: () => this.#operation(boot, "names", () => inode.seen.size),
       read: (position, length) => {
         const begin = (): Uint8Array => read(inode, position, position + length);
-        return this.#operation(boot, "read", begin, undefined, sizeOfContent);
+        return this.#operation(boot, "read", begin, /* onComplete */ undefined, bytesRead);
       },
       write: (bytes, position) =>
-        this.#operation(boot, "write", () => this.#write(inode, bytes, position), undefined, asIs),
+        this.#operation(
+          boot,
+          "write",
+          () => this.#write(inode, bytes, position),
+          /* onComplete */ undefined,
+          bytesWritten,
+        ),
       ...(this.#writesSynced && {
         writeSynced: (bytes: Uint8Array, position: number) => this.#writeAndSync(inode, bytes, position, boot),
       }),
@@ -305,6 +321,7 @@ export class SimDisk {
   #write(inode: Inode, bytes: Uint8Array, position: number): number {
     const { capacityBytes, shortWriteRate, writeErrorRate } = this.faults;
     if (writeErrorRate > 0 && this.#random.next() < writeErrorRate) throw fault("EIO", "i/o error, write");
+
     let count = bytes.length;
     if (capacityBytes < Infinity) {
       const freeBytes = capacityBytes - this[Internal.usedBytes] + Math.max(0, inode.seen.size - position);
@@ -312,6 +329,7 @@ export class SimDisk {
       count = Math.min(count, freeBytes);
     }
     if (shortWriteRate > 0 && this.#random.next() < shortWriteRate) count = this.#random.int(1, count);
+
     inode.change({ kind: "write", position, bytes: bytes.slice(0, count) });
     return count;
   }
@@ -325,18 +343,21 @@ export class SimDisk {
       () => {
         const written = this.#write(inode, bytes, position);
         settle = this.#prepareSync(inode);
-        this.#writeAhead(inode, position + written);
+        this.#padWithZeros(inode, position + written);
         return written;
       },
       () => settle(),
-      asIs,
+      bytesWritten,
     );
   }
 
-  /** As on a real disk, the file may have zeros after the written data. */
-  #writeAhead(inode: Inode, end: number): void {
-    const isLast = end === inode.seen.size && this.faults.capacityBytes === Infinity;
-    if (isLast) inode.change({ kind: "truncate", size: end + AHEAD_BYTES });
+  /**
+   * Adds zeros after a synced write that ends the file, as a real disk may. A disk of limited capacity adds none, so
+   * padding never uses up its space.
+   */
+  #padWithZeros(inode: Inode, end: number): void {
+    const mayPad = end === inode.seen.size && this.faults.capacityBytes === Infinity;
+    if (mayPad) inode.change({ kind: "truncate", size: end + PADDING_BYTES });
   }
 
   /** @internal The size of all files. */
@@ -359,7 +380,7 @@ export class SimDisk {
     );
   }
 
-  /** Decides now what a sync will do when it ends. */
+  /** Decides now which changes a sync covers and whether it fails. Returns the function that completes the sync. */
   #prepareSync(inode: Inode): () => void {
     const count = inode.pending.length;
     const fails = this.faults.syncErrorRate > 0 && this.#random.next() < this.faults.syncErrorRate;
@@ -374,14 +395,15 @@ export class SimDisk {
   // ---- time and power -----------------------------------------------------------------------------------------------
 
   /**
-   * Runs a disk operation. `begin` takes effect immediately, and `end` after the operation's latency, unless power was
-   * lost. `bytesOf` returns the size of its result; these bytes share the bandwidth with those of other operations.
+   * Runs a disk operation. `begin` takes effect immediately, and `onComplete` after the operation's latency, unless
+   * power was lost. `bytesOf` returns the size of its result; these bytes share the bandwidth with those of other
+   * operations.
    */
   #operation<T>(
     boot: number,
     operation: DiskOperation,
     begin: () => T,
-    end?: () => void,
+    onComplete?: () => void,
     bytesOf?: (result: T) => number,
   ): Promise<T> {
     if (boot !== this.#boot) return never();
@@ -392,13 +414,15 @@ export class SimDisk {
     } catch (error) {
       return Promise.reject(error);
     }
-    if (this.#operations >= this.#endAt) this.#end();
+    if (this.#operations >= this.#crashAtOperation) this.#crash();
+
+    // The operation's bytes pass through the pipe first, and then its latency elapses.
     const ms = this.#latency(operation);
     return new Promise((resolve, reject) => {
       const complete = (): void => {
         if (boot !== this.#boot) return;
         try {
-          end?.();
+          onComplete?.();
         } catch (error) {
           return this.#gate(() => reject(error));
         }
@@ -419,7 +443,8 @@ export class SimDisk {
     });
   }
 
-  #loseNames(directory: SimDirectory): void {
+  /** Keeps none, all, or a random prefix of a directory's unsynced changes, each with a chance of one third. */
+  #loseUnsyncedNames(directory: SimDirectory): void {
     const { pending, durable } = directory;
     const roll = this.#random.next();
     const count = roll < 1 / 3 ? 0 : roll < 2 / 3 ? pending.length : this.#random.int(0, pending.length);
@@ -430,9 +455,9 @@ export class SimDisk {
 }
 
 /** A backslash separates names too, so that a program may join its paths as its host does. */
-const slashed = (path: string): string => path.replaceAll("\\", "/");
-const asIs = (bytes: number): number => bytes;
-const sizeOfContent = (content: Uint8Array): number => content.length;
+const withSlashes = (path: string): string => path.replaceAll("\\", "/");
+const bytesWritten = (bytes: number): number => bytes;
+const bytesRead = (content: Uint8Array): number => content.length;
 
 function read({ lostSector, seen }: Inode, from = 0, to = seen.size): Uint8Array {
   if (lostSector >= from && lostSector < to) throw fault("EIO", "i/o error, read");

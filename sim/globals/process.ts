@@ -1,5 +1,9 @@
 // Wraps `process.exit`, `process.kill` and the listeners of signals. In a simulation with virtual globals, they act on
 // the simulated machine whose code calls them, not on the test's process.
+//
+// Each wrapper hands its calls to an `Answer` (wrap.ts): a handler that either serves the call itself, or calls
+// `proceed` to reach the function that was wrapped. Wrappers can stack up: if a library wraps one of these wrappers,
+// the next run wraps the library's function in turn.
 
 import { EventEmitter } from "node:events";
 import { syncBuiltinESMExports } from "node:module";
@@ -9,10 +13,13 @@ import { isUnwinding, type Scope, type Scopes, type WrappedCall } from "./scope.
 import { SIGNALS } from "./signals.js";
 import { ifSimulated, wrap, type Answer, type CallingRun } from "./wrap.js";
 
-const ADDING = ["on", "once", "addListener", "prependListener", "prependOnceListener", "removeAllListeners"] as const;
-const REMOVING = ["off", "removeListener"] as const;
+// The listener methods of `process`. For a signal, they act on an emitter of the calling machine's own.
+/** These change only the machine's own listeners. */
+const OWN_ONLY = ["on", "once", "addListener", "prependListener", "prependOnceListener", "removeAllListeners"] as const;
+/** These remove a listener from the real process too, because it may have been added there before the run. */
+const OWN_AND_REAL = ["off", "removeListener"] as const;
 const READING = ["listeners", "rawListeners", "listenerCount"] as const;
-type ListenerMethod = (typeof ADDING | typeof REMOVING | typeof READING)[number];
+type ListenerMethod = (typeof OWN_ONLY | typeof OWN_AND_REAL | typeof READING)[number];
 
 /** These do not end a Node process that has no listener for them. */
 export const HARMLESS_SIGNALS = new Set(["SIGCHLD", "SIGCONT", "SIGPIPE", "SIGURG", "SIGUSR1", "SIGWINCH"]);
@@ -21,12 +28,13 @@ const SIGNAL_EXIT_BASE = 128;
 /** Matches the source of Node's `exit` and `kill`, and of the `exit` that vitest and Jest put in its place. */
 const STANDARD_SOURCE = /process\.reallyExit|process\._kill|process\.exit unexpectedly called with|ErrorWithStack/;
 
+/** The wrappers that this copy of the module has installed. */
 const wrappers = new WeakSet<object>();
 /**
- * The call that is on its way to Node's function, such as "emit SIGTERM". An older wrapper that the call passes through
- * must not handle it again.
+ * Names the call that a wrapper is passing on right now, such as "emit SIGTERM" or "exit", or is "" if there is none. A
+ * wrapper further down the stack sees from this that the call has been handled already.
  */
-let forwarded = "";
+let callInProgress = "";
 
 const listenersByRun = new WeakMap<Scopes, Map<Scope, EventEmitter>>();
 
@@ -46,6 +54,7 @@ const isSignal = (event: unknown): event is NodeJS.Signals =>
 export function installVirtualProcess(callingRun: CallingRun): void {
   let hasChanged = false;
   for (const [name, answer] of answersFor(callingRun)) {
+    // Unless the function is a wrapper already, `wrap` replaces it. `wrap` returns false if it leaves a mock in place.
     if (wrappers.has(Reflect.get(process, name)) || !wrap(process, name, answer)) continue;
     wrappers.add(Reflect.get(process, name));
     hasChanged = true;
@@ -53,31 +62,38 @@ export function installVirtualProcess(callingRun: CallingRun): void {
   if (hasChanged) syncBuiltinESMExports();
 }
 
+/** Yields the name of each function of `process` to wrap, with its handler. */
 function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: Answer]> {
-  const forSignals = (name: string, answer: (call: WrappedCall, scopes: Scopes) => unknown): Answer => {
+  // Limits `answer` to the calls that simulated code makes for a signal, and that no outer wrapper has handled.
+  const onlyForSignals = (name: string, answer: (call: WrappedCall, scopes: Scopes) => unknown): Answer => {
     const simulated = ifSimulated(callingRun, answer);
     return (call) => {
       const [signal] = call.args;
-      if (!isSignal(signal) || forwarded === `${name} ${signal}`) return call.proceed();
+      if (!isSignal(signal) || callInProgress === `${name} ${signal}`) return call.proceed();
       return simulated({ ...call, proceed: () => forward(`${name} ${signal}`, call) });
     };
   };
-  // A test's stub gets its calls. If it passes one on to Node's function, that is stopped at the event "exit", or at
-  // `_kill`.
+
+  // If a test has stubbed `exit` or `kill`, the stub must get its calls, but it may pass them on to Node's function. So
+  // the call is caught further in: Node's `exit` first emits the event "exit", and Node's `kill` calls `process._kill`.
   yield ["exit", ifSimulated(callingRun, isStub("exit") ? (call) => forward("exit", call) : exit)];
   if (isStub("kill")) {
     yield ["_kill", ifSimulated(callingRun, rawKill)];
   } else {
     yield ["kill", ifSimulated(callingRun, kill)];
   }
-  for (const name of [...ADDING, ...READING]) {
-    yield [name, forSignals(name, (call, scopes) => onOwn(name, call, scopes))];
+
+  for (const name of [...OWN_ONLY, ...READING]) {
+    yield [name, onlyForSignals(name, (call, scopes) => callOnOwnListeners(name, call, scopes))];
   }
-  for (const name of REMOVING) {
-    // The listener may have been added before the run.
-    yield [name, forSignals(name, (call, scopes) => onOwn(name, call, scopes) && call.proceed())];
+  for (const name of OWN_AND_REAL) {
+    // The first call returns `process`, which is truthy, so the real method always runs too.
+    yield [name, onlyForSignals(name, (call, scopes) => callOnOwnListeners(name, call, scopes) && call.proceed())];
   }
-  const emit = forSignals("emit", emitEverywhere);
+
+  // `emit` has three special cases. It swallows the report of an error that the simulator threw only to stop code. It
+  // turns the start of a real exit into a simulated one. And it sends a signal to every machine.
+  const emit = onlyForSignals("emit", emitEverywhere);
   const emitExit = ifSimulated(callingRun, cancelRealExit);
   yield ["emit", (call) => reportsUnwinding(call) || (beginsRealExit(call) ? emitExit(call) : emit(call))];
 }
@@ -89,16 +105,24 @@ function* answersFor(callingRun: CallingRun): Generator<[name: string, answer: A
 function isStub(name: "exit" | "kill"): boolean {
   const present: unknown = Reflect.get(process, name);
   if (typeof present !== "function" || wrappers.has(present)) return false;
+
   const source = Function.prototype.toString.call(present);
   if (!source.includes("[native code]")) return !STANDARD_SOURCE.test(source);
-  // Bound functions show no source, and neither do the wrappers of another copy of this module.
+
+  // The function shows no source, so only its name is left to judge by. A wrapper from another copy of this module is
+  // no stub, and neither is a bound standard function, such as "bound exit". Any other bound function is a stub.
   return present.name.startsWith("bound ") && !present.name.endsWith(name);
 }
 
+/**
+ * Whether this `emit` comes from Node's real `exit`, which a test's stub has called. Node sets `process._exiting` and
+ * emits "exit" just before it ends the process.
+ */
 function beginsRealExit({ args: [event] }: WrappedCall): boolean {
-  return forwarded === "exit" && event === "exit" && Reflect.get(process, "_exiting") === true;
+  return callInProgress === "exit" && event === "exit" && Reflect.get(process, "_exiting") === true;
 }
 
+/** Resets Node's flag and exits the simulated machine instead. That throws, so Node's `exit` never continues. */
 function cancelRealExit(call: WrappedCall, scopes: Scopes): never {
   Reflect.set(process, "_exiting", false);
   return exit({ ...call, args: call.args.slice(1) }, scopes);
@@ -110,24 +134,27 @@ function rawKill(call: WrappedCall, scopes: Scopes): unknown {
   return result === true ? 0 : result;
 }
 
+/** Passes a call on to the wrapped function, and marks it as in progress meanwhile. */
 function forward(what: string, { proceed }: WrappedCall): unknown {
-  const outer = forwarded;
-  forwarded = what;
+  const outer = callInProgress;
+  callInProgress = what;
   try {
     return proceed();
   } finally {
-    forwarded = outer;
+    callInProgress = outer;
   }
 }
 
 function exit({ args: [passed] }: WrappedCall, scopes: Scopes): never {
-  // The real exit code is the test runner's, so only a change of it is the program's.
-  const chosen = process.exitCode === scopes.realExitCode ? 0 : process.exitCode;
+  // The program shares `process.exitCode` with the test runner. If it has changed since the run began, the program has
+  // set it. Take that value, and restore the runner's.
+  const programExitCode = process.exitCode === scopes.realExitCode ? 0 : process.exitCode;
   process.exitCode = scopes.realExitCode;
-  return scopes.exit(Number(passed ?? chosen ?? 0));
+  return scopes.exit(Number(passed ?? programExitCode ?? 0));
 }
 
-function onOwn(name: ListenerMethod, { args }: WrappedCall, scopes: Scopes): unknown {
+/** Calls a listener method on the calling machine's emitter. A chainable method returns `process`, as in Node. */
+function callOnOwnListeners(name: ListenerMethod, { args }: WrappedCall, scopes: Scopes): unknown {
   const listeners = ownListeners(scopes);
   const result: unknown = Reflect.apply(Reflect.get(listeners, name), listeners, args);
   return result === listeners ? process : result;
@@ -150,16 +177,19 @@ function emitEverywhere({ args: [signal, ...rest], proceed }: WrappedCall, scope
 }
 
 /**
- * A signal to the own process goes to the caller's machine. A listener from before the run counts as that machine's
- * too.
+ * Serves `process.kill`. A signal to `process.pid` goes to the calling machine's listeners, or else to listeners that
+ * the real process has from before the run. If there are none, the machine exits, unless the signal is harmless.
  */
 function kill({ args: [pid, passed = "SIGTERM"], proceed }: WrappedCall, scopes: Scopes): unknown {
+  // The caller may pass the signal's name or its number, and each entry is a pair of both.
   const found = Object.entries(SIGNALS).find((signal) => (signal as unknown[]).includes(passed));
   if (pid !== process.pid || found === undefined) return proceed();
+
   const [name, number] = found;
   const { emit, listenerCount } = EventEmitter.prototype;
   const target = [ownListeners(scopes), process].find((each) => listenerCount.call(each, name) > 0);
   if (target !== undefined) {
+    // The event is named after the signal. As in Node, its listeners get the signal's name and number as arguments.
     scopes.current.clock.setTimeout(() => emit.call(target, name, name, number), 0);
   } else if (!HARMLESS_SIGNALS.has(name)) {
     scopes.exit(SIGNAL_EXIT_BASE + number);
