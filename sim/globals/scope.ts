@@ -1,6 +1,6 @@
 // With virtual globals, functions such as `setTimeout` and `Date.now` act on the simulated machine whose code calls
 // them. A scope holds the clock, random source and `exit` of one boot of a machine. An AsyncLocalStorage carries the
-// scope along with the calling code.
+// scope along with the calling code. A run is one simulation, and is represented here by its `Scopes` object.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -31,31 +31,36 @@ export interface ScopeProgram {
   onUncaught(error: unknown, promise?: unknown): void;
 }
 
-/** One call of a wrapped function. */
+/** One call of a function of Node that the simulator has wrapped (wrap.ts). */
 export interface WrappedCall<This = unknown> {
   readonly self: This;
   readonly args: unknown[];
-  /** The frame below which the caller's stack begins. */
+  /** The wrapper itself. Given to `Error.captureStackTrace`, it yields a stack that starts at the caller. */
   readonly callee: (...args: never[]) => unknown;
   /** Makes the real call. */
   readonly proceed: () => unknown;
 }
 
-/** The functions of Node that a run serves itself, by the object that holds them and their name. */
+/**
+ * A run's simulated replacements for functions of Node. The map's key is the object that holds the real functions, such
+ * as `globalThis`. Its value has the replacements by function name, such as "fetch".
+ */
 export type StandIns = ReadonlyMap<object, Readonly<Record<string, (call: WrappedCall<never>) => unknown>>>;
 
 /**
- * All runs share one storage, because Node 20 keeps a property name for each. The first run creates it, because a
- * browser has no AsyncLocalStorage.
+ * All runs share one storage. In Node 20, each AsyncLocalStorage stores its value under a property of its own on async
+ * resources, so a storage for each run would pile up property names. The first run creates the storage, because a
+ * browser can load this module but has no AsyncLocalStorage.
  */
 let storage: AsyncLocalStorage<{ readonly owner: Scopes; readonly scope: Scope }> | undefined;
+/** The number of runs that have not been garbage-collected. */
 let reachableRuns = 0;
 
 /**
- * Before Node 24, an enabled storage slows down every promise. It is needed as long as some code of a run could still
- * wake up.
+ * Disables the storage once the last run has been garbage-collected, because before Node 24 an enabled storage slows
+ * down every promise. The end of a run would be too early: its code can still wake up as long as the run is reachable.
  */
-const forgottenRuns = new FinalizationRegistry(() => {
+const collectedRuns = new FinalizationRegistry(() => {
   if (--reachableRuns === 0) storage?.disable();
 });
 
@@ -72,10 +77,16 @@ export function asUnwinding(error: Error): Error {
 
 export const isUnwinding = (error: unknown): boolean => unwinding.has(error as object);
 
-/** Returns the run that has started the calling code, even between its batches of events and after its end. */
+/**
+ * Returns the `Scopes` of the run that has started the calling code, or null if no run has. This also works between the
+ * run's batches of events, and after its end.
+ */
 export function enteredScopes(): Scopes | null {
   const entered = storage?.getStore();
   if (entered === undefined) return null;
+
+  // If the run's `main` has registered a hook of node:test, the hook runs later in `main`'s scope. After the end of the
+  // run, such code counts as the test's own and not as simulated.
   const { owner, scope } = entered;
   return owner.hasEnded && owner.hasTestHooks && scope === owner.main ? null : owner;
 }
@@ -98,14 +109,15 @@ export class Scopes {
   readonly realExitCode: number | string | undefined = process.exitCode;
   /** The timers whose number the program has asked for, by that number. */
   readonly numberedTimers = new Map<number, object>();
+  /** The number of virtual timers so far, from which each new timer takes its number. */
   timerCount = 0;
   hasEnded = false;
   /** Whether the run has registered a hook of node:test, which will run in its context. */
   hasTestHooks = false;
   standIns: StandIns | undefined;
   /**
-   * The scheduler starts these before the next event, outside the run, and virtual time stands still until they have
-   * settled.
+   * The queue of jobs that need real time, such as importing a module or compressing data. The scheduler starts them
+   * before the next event, outside the run, and virtual time stands still until they have settled.
    */
   readonly realWork: (() => Promise<unknown>)[] = [];
   /** Fails the run. Its scheduler sets this. */
@@ -116,7 +128,7 @@ export class Scopes {
   constructor(main: Omit<Scope, "isAlive" | "exit">) {
     this.main = { ...main, isAlive: () => true, exit: (code) => this.fail(exitError("the test", code)) };
     reachableRuns++;
-    forgottenRuns.register(this, undefined);
+    collectedRuns.register(this, undefined);
   }
 
   get current(): Scope {
@@ -125,8 +137,8 @@ export class Scopes {
   }
 
   /**
-   * Whether the calling code runs on after its `process.exit`, because that can only throw. Its errors then mean
-   * nothing.
+   * Whether the calling code belongs to a boot that has called `process.exit`. The simulated `exit` stops code only by
+   * throwing, so code that catches the error runs on. The errors of such code are to be ignored.
    */
   get hasExited(): boolean {
     return this.#exited.has(this.current);

@@ -31,13 +31,15 @@ export class VirtualTimer {
   #handle: TimerHandle;
   #hasRef = true;
   #isClosed = false;
-  #hasFired = false;
+  /** Whether the timer has fired and has not been restarted since. */
+  #isExpired = false;
 
   constructor(scopes: Scopes, kind: TimerKind, callback: unknown, delay: unknown, args: readonly unknown[] = []) {
     if (typeof callback !== "function") {
       const error = new TypeError(`set${kind} needs a function to call, not a value of type ${typeof callback}`);
       throw Object.assign(error, { code: "ERR_INVALID_ARG_TYPE" });
     }
+
     this.#scopes = scopes;
     this.#scope = scopes.current;
     this.#clock = this.#scope.clock;
@@ -47,55 +49,57 @@ export class VirtualTimer {
     this.#delayMs = kind === "Immediate" ? 0 : delayOf(delay);
     this.#number = ++scopes.timerCount;
     this.#handle = this.#clock.setTimeout(this.#fire, this.#delayMs);
-    this.#report();
+    this.#updateKeepAlive();
   }
 
   /** Tells the program whether this timer keeps its event loop alive. */
-  #report(): this {
-    this.#scope.program?.keepAlive(this, this.#hasRef && !this.#isClosed && !this.#hasFired);
+  #updateKeepAlive(): this {
+    this.#scope.program?.keepAlive(this, this.#hasRef && !this.#isClosed && !this.#isExpired);
     return this;
   }
 
   readonly #fire = (): void => {
-    this.#hasFired = true;
+    this.#isExpired = true;
     if (this.#kind === "Interval") {
+      // An interval restarts at once, which clears `#isExpired` again.
       this.refresh();
     } else {
       this.#scopes.numberedTimers.delete(this.#number);
     }
-    this.#report();
+    this.#updateKeepAlive();
     this.#context.runInAsyncScope(this.#callback, this, ...this.#args);
   };
 
   refresh(): this {
     if (this.#isClosed) return this;
-    this.#hasFired = false;
+    this.#isExpired = false;
     this.#clock.clearTimeout(this.#handle);
     this.#handle = this.#clock.setTimeout(this.#fire, this.#delayMs);
-    return this.#report();
+    return this.#updateKeepAlive();
   }
 
   close(): this {
     this.#isClosed = true;
     this.#clock.clearTimeout(this.#handle);
     this.#scopes.numberedTimers.delete(this.#number);
-    return this.#report();
+    return this.#updateKeepAlive();
   }
 
   ref(): this {
     this.#hasRef = true;
-    return this.#report();
+    return this.#updateKeepAlive();
   }
 
   unref(): this {
     this.#hasRef = false;
-    return this.#report();
+    return this.#updateKeepAlive();
   }
 
   hasRef(): boolean {
     return this.#hasRef;
   }
 
+  /** Returns the timer's number. The program may pass it to `clearTimeout`, so the timer is registered under it. */
   [Symbol.toPrimitive](): number {
     this.#scopes.numberedTimers.set(this.#number, this);
     return this.#number;
@@ -107,7 +111,7 @@ export class VirtualTimer {
 
   /** After the run, this keeps the real `clearImmediate` from counting the timer as one of its own. */
   get _destroyed(): boolean {
-    return this.#isClosed || this.#hasFired || this.#scopes.hasEnded;
+    return this.#isClosed || this.#isExpired || this.#scopes.hasEnded;
   }
 
   static isImmediate(timer: VirtualTimer): boolean {
@@ -153,8 +157,8 @@ async function sleep({ clock, program }: Scope, ms: number, options: WaitOptions
 const realSleep = realFunction(timersPromises.setTimeout);
 
 /**
- * Versions of Node differ in whether a delay must be a number. With an aborted signal, the real function only checks
- * that.
+ * Rejects if this version of Node would reject `delay`, because only some versions require a number. It calls the real
+ * function with an aborted signal, so that Node validates the arguments but starts no timer.
  */
 async function checkDelay(delay: unknown): Promise<void> {
   await realSleep(delay as number, null, { signal: AbortSignal.abort() }).catch((error: Error) => {
@@ -190,6 +194,7 @@ export async function* intervalIterator<T>(
     ticks++;
     wake?.();
   };
+
   const timer = new VirtualTimer(scopes, "Interval", onTick, delay);
   if (!ref) timer.unref();
   signal?.addEventListener("abort", onAbort);

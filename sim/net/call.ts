@@ -7,6 +7,16 @@ import type { Fabric, Handled, Host, Link } from "./host.js";
 /**
  * One RPC on the simulated network, from its request to the single reply that its caller receives. `LinkNetwork`
  * creates one for each call. Both messages pass through `travel`, which applies the link's cuts, loss and delay.
+ *
+ *     caller                    target
+ *     send ------request------> arriveThere, handle
+ *     arriveBack, take <-reply- answer
+ *
+ * If either message is lost, or the target is down, the call resolves to null after a delay. That delay stands for the
+ * time that a real caller needs to notice the failure, and comes from `noticeMs` in the link's conditions.
+ *
+ * A boot is one run of a host's program, up to its next crash. A host's `gate`, if it has one, delays callbacks while
+ * the host is paused or its CPU is busy.
  */
 export class LinkCall implements Handled {
   readonly from: Host;
@@ -20,7 +30,8 @@ export class LinkCall implements Handled {
   private readonly resolve: (reply: unknown) => void;
   private readonly reject: (error: Error) => void;
   /**
-   * If it returns false when the request arrives, the target is not the node that the caller meant, and counts as down.
+   * Tells whether the target host runs the node that the caller meant to reach. It is asked when the request arrives.
+   * If it returns false, the target counts as down.
    */
   private readonly isMeant: (() => boolean) | undefined;
   private request: NetMessage | null = null;
@@ -48,13 +59,15 @@ export class LinkCall implements Handled {
   }
 
   send(): void {
-    const request = this.message(null, this.from, this.to, this.bytes, null);
+    const request = this.message(/* request */ null, this.from, this.to, this.bytes, /* error */ null);
     this.request = request;
     this.travel(request, this.link);
   }
 
   /** Marks the reply as lost. The caller's call fails after a delay. */
   lose(link: Link): void {
+    // `draw` samples the fate of a message on the link. Its `noticeMs` is set only if that message would be lost.
+    // Otherwise it is 0, and the minimum of the network's range applies.
     this.giveUp(this.network.draw(link).noticeMs || this.network.conditions.noticeMs[0]);
   }
 
@@ -62,6 +75,7 @@ export class LinkCall implements Handled {
     return `${this.from.name} calls ${this.method} of ${this.to.name}, whose handler has not returned`;
   }
 
+  /** Builds a message. `request` is the message that it replies to, or null if it is the request itself. */
   private message(
     request: NetMessage | null,
     from: Host,
@@ -71,7 +85,9 @@ export class LinkCall implements Handled {
   ): NetMessage {
     const { network } = this;
     const id = network.nextId();
+    // The size of every message goes into the run's hash.
     network.note(bytes.length);
+
     let body: unknown;
     return {
       id,
@@ -91,13 +107,16 @@ export class LinkCall implements Handled {
     const { network } = this;
     const { observer, clock } = network;
     const delivery = network.draw(link);
+    // The observer may intervene, and drop, delay or duplicate the message.
     const diversion = observer.sent?.(message);
     if (diversion?.drop) return this.drop(message, "intervention", delivery);
     if (link.isCut) return this.drop(message, "cut", delivery);
     if (delivery.isLost) return this.drop(message, "loss", delivery);
+
     const heldMs = message.leg === "request" ? link.to.heldMs(this.method) : 0;
     const delayMs = delivery.delayMs + link.distanceMs + (diversion?.delayMs ?? 0) + heldMs;
     this.carry(message, link, () => clock.setTimeout(() => this.arrive(message), delayMs));
+
     const duplicateMs = diversion?.duplicateMs ?? delivery.duplicateMs;
     // A caller accepts only one reply, so only requests are duplicated.
     if (duplicateMs > 0 && message.leg === "request") {
@@ -111,6 +130,8 @@ export class LinkCall implements Handled {
     const { pipe, from } = link;
     const { bytesPerMs = Infinity } = link.conditions ?? this.network.conditions;
     pipe.bytesPerMs = Math.min(bytesPerMs, link.mostBytesPerMs);
+
+    // Charge the sender's CPU for encoding the message.
     from.computer?.code(message.bytes.length);
     const busyMs = from.computer?.busyMs ?? 0;
     const send = (): void => link.carry(message.leg + this.method, HEADER_BYTES + message.bytes.length, inFlight);
@@ -131,9 +152,11 @@ export class LinkCall implements Handled {
 
   private drop(message: NetMessage, why: NetLoss, delivery: Delivery): void {
     this.network.observer.dropped?.(message, why);
+    // Only a randomly lost message has a sampled `noticeMs`. For any other, use the minimum plus the link's latency.
     this.giveUp(delivery.isLost ? delivery.noticeMs : this.network.conditions.noticeMs[0] + delivery.delayMs);
   }
 
+  /** Resolves the call to null, which means "no reply", unless a reply arrives within `afterMs`. */
   private giveUp(afterMs: number): void {
     if (this.isSettled) return;
     this.network.clock.setTimeout(() => {
@@ -141,7 +164,10 @@ export class LinkCall implements Handled {
     }, afterMs);
   }
 
-  /** Runs `act` at the caller unless it has crashed. If the caller is paused, `act` runs when it resumes. */
+  /**
+   * Reaches back to the calling host, and runs `act` there unless that host has crashed. If the caller is paused, `act`
+   * runs when it resumes.
+   */
   private reach(act: () => void): void {
     const { from, boot } = this;
     if (from.boot !== boot) return;
@@ -161,9 +187,13 @@ export class LinkCall implements Handled {
 
   private arriveThere(message: NetMessage): void {
     const { to } = this;
+    // `Host.recall` drops the requests in flight of all boots up to the one numbered `recalledLife`.
     if (this.boot <= this.from.recalledLife) return this.network.observer.dropped?.(message, "loss");
     if (to.server === null || this.isMeant?.() === false) return this.nobodyThere(message);
     if (to.gate === null) return this.handle(message, to.server);
+
+    // A crash of the target fails all calls in `handling`. So the call is listed there while it waits at the gate, and
+    // `handle` lists it anew while its handler runs.
     const { boot, server } = to;
     to.handling.add(this);
     to.gate(() => {
@@ -184,13 +214,17 @@ export class LinkCall implements Handled {
     const { observer } = this.network;
     to.handling.add(this);
     observer.delivered?.(message);
+    // Charge the target's CPU for decoding the request.
     to.computer?.code(message.bytes.length);
+
     serve(server, this.method, decode(message.bytes), to.name, (reply) => {
       // A handler may crash its own host, in which case its reply is not sent.
       if (to.boot !== boot) return;
       to.handling.delete(this);
       if (reply instanceof RemoteError && reply.code === "HANDLER_FAILED") observer.failed?.(message, reply);
-      // A host without any service has stopped serving on purpose.
+
+      // If the service or method is unknown, the error's `candidates` list the known names. Such a refusal is kept, to
+      // explain a run that gets stuck. A host without any service has no candidates: it has stopped serving on purpose.
       if (reply instanceof RemoteError && reply.candidates.length > 0) {
         this.network[Internal.refusals]?.addError(`${this.from.name} to ${to.name}`, this.method, to.name, reply);
       }
@@ -218,6 +252,7 @@ export class LinkCall implements Handled {
     }
   }
 
+  /** Completes the call with a reply that has reached the caller. */
   private take(message: NetMessage): void {
     if (this.isSettled) return;
     this.network.observer.delivered?.(message);

@@ -1,4 +1,5 @@
-// The hosts of the simulated network (network.ts), and the directed links between them.
+// The hosts of the simulated network (network.ts), and the directed links between them. A boot is one run of a host's
+// program, up to its next crash. Some names call a boot a "life".
 
 import { forkRandom, Internal, type Clock, type Random } from "../../runtime/index.js";
 import type { ClientEnd, Refusals, Server } from "../../labrpc/internal.js";
@@ -15,6 +16,11 @@ export interface Fabric {
   readonly observer: NetObserver;
   readonly conditions: LinkConditions;
   host(name: string): Host;
+  /**
+   * Sends an RPC over `link`, and resolves to its reply, or to null if none comes. `boot` is the caller's boot, and
+   * `hint` a `CallHint` such as "urgent". If `isMeant` returns false when the request arrives, the target is not the
+   * node that the caller meant, and counts as down.
+   */
   call(
     link: Link,
     boot: number,
@@ -40,11 +46,11 @@ export interface Handled {
 
 /** The TCP stack of one boot of a host: see sockets.ts. */
 export interface Stack {
-  /** Ends the boot. If `power` is true, the machine lost power, so its peers are not notified. */
+  /** Ends the boot. `power` means "power loss": if it is true, the peers are not notified. */
   end(power: boolean): void;
 }
 
-/** The CPU of a host. */
+/** The model of a host's CPU. It accounts only for the time spent on encoding and decoding messages. */
 export interface Computer {
   /** Charges the CPU time for encoding or decoding `bytes` bytes. */
   code(bytes: number): void;
@@ -65,13 +71,17 @@ export class Link {
   mostBytesPerMs = Infinity;
   /** Extra latency in ms that is added to every message, to model distance. */
   distanceMs = 0;
-  /** Whether the user has cut the link manually. This is independent of `cut` and `heal`. */
+  /** A switch that also makes the link drop all messages. `heal` does not reset it, but `healAll` does. */
   isBlocked = false;
   /** @internal Called when the last cut of the link has been healed. */
   [Internal.onHealed]: (() => void) | null = null;
+  /** The number of calls of `cut` that no `heal` has matched yet. */
   #cuts = 0;
-  /** For each ordering key, the FIFO queue of callbacks that wait for their predecessors. */
-  readonly #lines = new Map<string, (() => void)[]>();
+  /**
+   * For each `line` of `carry` that is transmitting a message, the sends that wait behind that message. An idle line
+   * has no entry, so an empty queue still means that the line is busy.
+   */
+  readonly #queues = new Map<string, (() => void)[]>();
 
   constructor(from: Host, to: Host, random: Random) {
     this.from = from;
@@ -85,24 +95,26 @@ export class Link {
   }
 
   /**
-   * Calls `inFlight` once the link has transmitted `bytes`. Messages with the same `line` keep their order, as on a
-   * connection.
+   * Calls `inFlight` once the link has transmitted `bytes`. `line` is an ordering key: messages with the same key are
+   * transmitted one after another, as on a connection.
    */
   carry(line: string, bytes: number, inFlight: () => void): void {
     if (this.pipe.bytesPerMs === Infinity) return inFlight();
+
     const send = (): void =>
       this.pipe.send(bytes, () => {
         inFlight();
-        const next = this.#lines.get(line)?.shift();
+        const next = this.#queues.get(line)?.shift();
         if (next === undefined) {
-          this.#lines.delete(line);
+          this.#queues.delete(line);
         } else {
           next();
         }
       });
-    const waiting = this.#lines.get(line);
+
+    const waiting = this.#queues.get(line);
     if (waiting !== undefined) return void waiting.push(send);
-    this.#lines.set(line, []);
+    this.#queues.set(line, []);
     send();
   }
 
@@ -172,7 +184,7 @@ export class Host {
 
   /**
    * Returns how long `hold` delays a message to this host. `message` is the method of a request, or the bytes of a TCP
-   * segment.
+   * segment. A request over TCP carries its method's name as text, so the pattern is matched against the bytes.
    */
   heldMs(message: string | Uint8Array): number {
     if (this.hold === null) return 0;
@@ -189,7 +201,7 @@ export class Host {
 
   /**
    * Ends the current boot. The host stops serving, the calls that it was handling fail after a delay, and its own calls
-   * never complete. If `power` is true, the host is also powered off.
+   * never complete. `power` means "power loss": if it is true, the host is also powered off.
    */
   crash(power = false): void {
     this.boot++;
@@ -197,6 +209,7 @@ export class Host {
     this.isDark = power;
     this.stack?.end(power);
     this.stack = null;
+
     const lost = [...this.handling];
     this.handling.clear();
     for (const call of lost) call.lose(this.linkTo(call.from));
@@ -208,8 +221,9 @@ export class Host {
   }
 
   /**
-   * Returns an RPC endpoint for the host `to`. It works until the current boot ends. If `isMeant` returns false when a
-   * request arrives, the host counts as down, as it does after a handshake with the wrong node.
+   * Returns a `ClientEnd`, that is, an RPC endpoint, for the host `to`. It works until the current boot ends. If
+   * `isMeant` returns false when a request arrives, the host counts as down, as it does after a handshake with the
+   * wrong node.
    */
   end(to: string, isMeant?: () => boolean): ClientEnd {
     const { network, boot } = this;

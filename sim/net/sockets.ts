@@ -1,5 +1,12 @@
 // Simulated TCP, on which kvraft's real transport and users' services run in a simulation. It models flow control,
 // resets, and reads that split or join writes. Each boot of a host has its own `TcpStack`.
+//
+// Data takes this path from one socket to its peer:
+//
+//   write -> #queue -> #pump -> #transmit ~~ link ~~> #receive -> #arrived -> #read -> "data" event
+//
+// The program is the code that uses the sockets. Its events and callbacks all run through `TcpStack.tell`, which delays
+// them while the program is paused.
 
 import { EventEmitter } from "node:events";
 
@@ -56,24 +63,27 @@ class TcpStack implements Sockets, Stack {
   readonly sockets = new Set<TcpSocket>();
   readonly listeners = new Map<number, TcpListener>();
   #lastPort = FIRST_FREE_PORT;
-  #isOver = false;
+  #hasCrashed = false;
   #resolver: Resolver | undefined;
 
   constructor(host: Host) {
     this.host = host;
   }
 
+  /** The DNS resolver, which is created on first use. It is undefined if the network has no name server. */
   get [Internal.resolver](): Resolver | undefined {
     const server = nameServerOf(this.host.network);
     return server && (this.#resolver ??= new SimResolver(this.host, server, (act) => this.tell(act)));
   }
 
+  /** Connects to `host`, or to the host that has one of `addresses`, if the caller has resolved the name already. */
   connect({ host, port }: { readonly host: string; readonly port: number }, addresses?: readonly string[]): Socket {
     const { network } = this.host;
-    const owner = addresses === undefined ? host : nameServerOf(network)?.ownerOf(addresses);
-    const socket = new TcpSocket(this, network.host(owner ?? host), port);
-    // An address that no host has never answers.
-    if (this.#isOver || owner === undefined) return socket;
+    const targetName = addresses === undefined ? host : nameServerOf(network)?.ownerOf(addresses);
+    const socket = new TcpSocket(this, network.host(targetName ?? host), port);
+    // If no host has any of the addresses, the socket never connects. Nor does it after this boot has crashed.
+    if (this.#hasCrashed || targetName === undefined) return socket;
+
     const resolver = this[Internal.resolver];
     if (resolver !== undefined && addresses === undefined) {
       socket.callAfter(resolver.lookup(host));
@@ -91,19 +101,19 @@ class TcpStack implements Sockets, Stack {
     return ++this.#lastPort;
   }
 
-  end(power: boolean): void {
-    this.#isOver = true;
-    proxyOf(this.host)?.onCrash(power);
-    for (const socket of this.sockets) socket.die(power);
+  end(losesPower: boolean): void {
+    this.#hasCrashed = true;
+    proxyOf(this.host)?.onCrash(losesPower);
+    for (const socket of this.sockets) socket.die(losesPower);
     nameServerOf(this.host.network)?.onCrash(this.host.name);
   }
 
   /** Runs a callback of the program. It is deferred while the program is paused, and dropped after this boot ends. */
   tell(act: () => void): void {
-    if (this.#isOver) return;
+    if (this.#hasCrashed) return;
     if (this.host.gate === null) return act();
     this.host.gate(() => {
-      if (!this.#isOver) act();
+      if (!this.#hasCrashed) act();
     });
   }
 
@@ -116,7 +126,7 @@ class TcpStack implements Sockets, Stack {
 class TcpListener extends EventEmitter implements Listener {
   maxConnections = Infinity;
   readonly #stack: TcpStack;
-  #at: { readonly address: string; readonly port: number } | null = null;
+  #boundTo: { readonly address: string; readonly port: number } | null = null;
   #connections = 0;
   #onClosed: (() => void) | null = null;
 
@@ -131,15 +141,16 @@ class TcpListener extends EventEmitter implements Listener {
       return this.#stack.tellLater(() => this.emit("error", failure("listen", "EADDRINUSE", host, port)));
     }
     const address = nameServerOf(this.#stack.host.network)?.addressOf(host) ?? host;
-    this.#at = { address, port: port === 0 ? this.#stack.freePort() : port };
-    listeners.set(this.#at.port, this);
+    this.#boundTo = { address, port: port === 0 ? this.#stack.freePort() : port };
+    listeners.set(this.#boundTo.port, this);
     this.#stack.tellLater(onListening);
   }
 
   address(): { readonly address: string; readonly port: number } | null {
-    return this.#at;
+    return this.#boundTo;
   }
 
+  /** Accepts an incoming connection, or drops it if there are too many. */
   take(socket: TcpSocket): void {
     this.#stack.tell(() => {
       if (this.#connections >= this.maxConnections) {
@@ -157,7 +168,7 @@ class TcpListener extends EventEmitter implements Listener {
   }
 
   close(onClosed: () => void): void {
-    if (this.#at !== null) this.#stack.listeners.delete(this.#at.port);
+    if (this.#boundTo !== null) this.#stack.listeners.delete(this.#boundTo.port);
     this.#onClosed = onClosed;
     this.#closeIfDone();
   }
@@ -171,7 +182,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   readonly remoteAddress: string;
   readonly remotePort: number;
   writableNeedDrain = false;
-  /** Whether the socket stays writable after the other side has ended. */
+  /** Whether the socket stays writable after the peer has ended its side. */
   allowHalfOpen = false;
   /**
    * If present, it splits and joins the data that this socket receives. Otherwise a short write arrives as one read.
@@ -179,19 +190,23 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   chunking: Random | undefined;
   observer: WriteObserver | undefined;
   readonly #stack: TcpStack;
-  /** The direction from this socket to its peer. */
-  readonly #way: DirectedLink;
-  #other: TcpSocket | null = null;
+  /** The direction from this socket to its peer. It delivers in order, and retransmits while the link is cut. */
+  readonly #outbound: DirectedLink;
+  /** The socket at the other end, or null until the connection is established. */
+  #peer: TcpSocket | null = null;
   /** A closed socket receives nothing and emits no more events. */
   #isClosed = false;
-  /** Whether the socket's process or machine has crashed. */
+  /**
+   * Whether the socket has crashed, failed or been reset. Unlike a socket that is only closed, it sends no more data.
+   */
   #isDead = false;
+  /** The data that has been written but not sent. Its first SEND_BUFFER_BYTES count as being in the kernel. */
   #queue: Uint8Array[] = [];
   #queuedBytes = 0;
   /** The bytes sent that the peer's program has not read yet, as far as this side knows. */
   #unreadBytes = 0;
   /** The number of segments that are on their way to this socket, and certain to arrive. */
-  #incoming = 0;
+  #incomingSegments = 0;
   #isSending = false;
   #corks = 0;
   #isEnding = false;
@@ -201,45 +216,51 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   readonly #arrived: Buffer[] = [];
   #isPaused = false;
   /** Whether a read is already scheduled for the program. */
-  #isReadable = false;
+  #isReadScheduled = false;
 
   constructor(stack: TcpStack, to: Host, port: number) {
     super();
     this.#stack = stack;
     this.remoteAddress = to.name;
     this.remotePort = port;
-    this.#way = new DirectedLink(stack.host.linkTo(to), () => this.#fail("read", "ETIMEDOUT"));
+    this.#outbound = new DirectedLink(stack.host.linkTo(to), () => this.#fail("read", "ETIMEDOUT"));
     stack.sockets.add(this);
   }
 
+  /** The number of queued bytes that do not fit into the kernel's buffer. */
   get writableLength(): number {
     return Math.max(0, this.#queuedBytes - SEND_BUFFER_BYTES);
   }
 
   /**
-   * Connects to the port. The attempt is refused if nothing listens, and hangs if the host is unreachable. A proxy
-   * listens even while the program does not.
+   * Dials the remote port, which is the TCP handshake. The attempt is refused if nothing listens, and hangs if the host
+   * is unreachable.
    */
   call(): void {
-    const { to } = this.#way.link;
-    this.#way.carry(() => {
+    const { to } = this.#outbound.link;
+    this.#outbound.carry(() => {
+      // This runs when the SYN arrives at the remote host. A dark host is powered off, and does not answer.
       if (to.isDark) return;
       const stack = stackOf(to);
-      const called = new TcpSocket(stack, this.#stack.host, this.#stack.freePort());
-      called.#other = this;
+      const accepted = new TcpSocket(stack, this.#stack.host, this.#stack.freePort());
+      accepted.#peer = this;
+
+      // If the host has a proxy in front of its ports, the proxy decides whether the port is open, not the program.
       const listener = stack.listeners.get(this.remotePort);
       const proxy = proxyOf(to);
       const isListening = proxy?.isListening ?? listener !== undefined;
       if (!isListening) {
-        called.#isClosed = true;
-        stack.sockets.delete(called);
-        called.#way.carry(() => this.#fail("connect", "ECONNREFUSED"));
+        accepted.#isClosed = true;
+        stack.sockets.delete(accepted);
+        accepted.#outbound.carry(() => this.#fail("connect", "ECONNREFUSED"));
         return;
       }
-      called.#way.carry(() => this.#onConnected(called));
-      if (listener === undefined) return proxy?.close(called);
-      proxy?.relay(called);
-      listener.take(called);
+
+      accepted.#outbound.carry(() => this.#onConnected(accepted));
+      // Without a listener, it was the proxy that accepted. It finds the program down, and closes the connection.
+      if (listener === undefined) return proxy?.close(accepted);
+      proxy?.relay(accepted);
+      listener.take(accepted);
     });
   }
 
@@ -253,10 +274,11 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     );
   }
 
-  #onConnected(called: TcpSocket): void {
-    if (this.#isDead) return this.#refuse(called);
-    this.#other = called;
+  #onConnected(accepted: TcpSocket): void {
+    if (this.#isDead) return this.#sendReset(accepted);
+    this.#peer = accepted;
     if (this.#isClosed) {
+      // The program closed the socket during the handshake. The peer still gets the queued data and the FIN.
       this.#pump();
     } else {
       this.#stack.tell(() => this.emit("connect"));
@@ -289,28 +311,39 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     this.#pump();
   }
 
+  /** Sends the next segment if the peer's window has room, or the FIN once the queue of an ending socket is empty. */
   #pump(): void {
-    if (this.#isSending || this.#corks > 0 || this.#other === null || this.#isDead) return;
+    if (this.#isSending || this.#corks > 0 || this.#peer === null || this.#isDead) return;
     if (this.#queuedBytes === 0) return this.#sendEnd();
     const freeBytes = WINDOW_BYTES - this.#unreadBytes;
     if (freeBytes <= 0) return;
-    const segment = this.#take(this.#other.#split(Math.min(freeBytes, SEGMENT_BYTES, this.#queuedBytes)));
-    const { link } = this.#way;
+
+    // The peer may choose a smaller size than would fit, so that its program sees the write split over several reads.
+    const segment = this.#dequeue(this.#peer.#chooseSegmentSize(Math.min(freeBytes, SEGMENT_BYTES, this.#queuedBytes)));
+    const { link } = this.#outbound;
+    // The size of every segment goes into the run's hash.
     link.from.network.note(segment.length);
+
     this.#unreadBytes += segment.length;
     this.#isSending = true;
-    this.#way.load(segment.length, () => this.#launch(segment));
+    // `load` waits for this host's CPU and for the link's bandwidth.
+    this.#outbound.load(segment.length, () => this.#transmit(segment));
   }
 
-  #launch(segment: Buffer): void {
+  /** Puts a segment on its way to the peer, and then goes on with the next. */
+  #transmit(segment: Buffer): void {
     if (this.#isDead) return;
-    const other = this.#other as TcpSocket;
-    const heldMs = this.#way.link.to.heldMs(segment);
-    if (heldMs > 0) this.#way.stall(heldMs);
-    this.#way.carry(
-      () => other.#receive(segment),
+    const peer = this.#peer as TcpSocket;
+    // A test may hold back certain requests to the peer's host, which stalls the whole connection.
+    const heldMs = this.#outbound.link.to.heldMs(segment);
+    if (heldMs > 0) this.#outbound.stall(heldMs);
+
+    // The first callback runs on arrival. The second runs as soon as arrival is certain: at once, unless the segment
+    // has to be retransmitted.
+    this.#outbound.carry(
+      () => peer.#receive(segment),
       () => {
-        other.#incoming++;
+        peer.#incomingSegments++;
         this.#isSending = false;
         if (this.writableLength === 0) this.#drain();
         this.#pump();
@@ -321,8 +354,8 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   #sendEnd(): void {
     if (!this.#isEnding || this.#hasSentEnd) return;
     this.#hasSentEnd = true;
-    const other = this.#other as TcpSocket;
-    this.#way.carry(() => other.#receive(END));
+    const peer = this.#peer as TcpSocket;
+    this.#outbound.carry(() => peer.#receive(END));
     if (this.#isClosed) {
       this.#stack.sockets.delete(this);
     } else if (this.#hasReadEnd) {
@@ -337,7 +370,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     void SETTLED.then(() => this.#stack.tell(() => this.emit("drain")));
   }
 
-  #take(bytes: number): Buffer {
+  #dequeue(bytes: number): Buffer {
     const parts: Uint8Array[] = [];
     let taken = 0;
     while (taken < bytes && this.#queue.length > 0) {
@@ -352,6 +385,7 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
       taken += part.length;
     }
     this.#queuedBytes -= taken;
+
     const [only] = parts as [Uint8Array];
     return parts.length === 1 ? Buffer.from(only.buffer, only.byteOffset, only.length) : Buffer.concat(parts, taken);
   }
@@ -364,22 +398,22 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
 
   resume(): void {
     this.#isPaused = false;
-    void SETTLED.then(() => this.#announce());
+    void SETTLED.then(() => this.#scheduleRead());
   }
 
   /** Returns how many of the bytes that the peer can send go into its next segment. */
-  #split(bytes: number): number {
+  #chooseSegmentSize(bytes: number): number {
     const chance = bytes > MSS_BYTES ? SPLIT_CHANCE.long : SPLIT_CHANCE.short;
     return this.chunking !== undefined && this.chunking.next() < chance ? this.chunking.int(1, bytes) : bytes;
   }
 
   #receive(segment: Buffer): void {
-    if (segment !== END) this.#incoming--;
+    if (segment !== END) this.#incomingSegments--;
     if (this.#isClosed) {
-      if (segment !== END) this.#refuse(this.#other as TcpSocket);
+      if (segment !== END) this.#sendReset(this.#peer as TcpSocket);
     } else if (this.chunking === undefined || segment === END) {
       this.#arrived.push(segment);
-      this.#announce();
+      this.#scheduleRead();
     } else {
       this.#join(segment, this.chunking);
     }
@@ -393,21 +427,21 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
     } else {
       this.#arrived.splice(-1, 1, Buffer.concat([unread, segment]));
     }
-    if (this.#incoming === 0 || random.next() >= JOIN_CHANCE) this.#announce();
+    if (this.#incomingSegments === 0 || random.next() >= JOIN_CHANCE) this.#scheduleRead();
   }
 
   /**
    * Schedules one read, however much data arrives meanwhile, so that a busy program serves its sockets and timers
    * fairly.
    */
-  #announce(): void {
-    if (this.#isReadable) return;
-    this.#isReadable = true;
+  #scheduleRead(): void {
+    if (this.#isReadScheduled) return;
+    this.#isReadScheduled = true;
     this.#stack.tell(this.#read);
   }
 
   readonly #read = (): void => {
-    this.#isReadable = false;
+    this.#isReadScheduled = false;
     while (this.#arrived.length > 0 && !this.#isPaused && !this.#isClosed) {
       const segment = this.#arrived.shift() as Buffer;
       if (segment === END) {
@@ -416,26 +450,27 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
         if (!this.allowHalfOpen) this.end();
         if (this.#hasSentEnd) this.destroy();
       } else {
+        // Charge the CPU for decoding the data.
         this.#stack.host.computer?.code(segment.length);
-        this.#confirm(this.#other as TcpSocket, segment.length);
-        this.#other?.observer?.read(segment.length);
+        this.#reopenWindow(this.#peer as TcpSocket, segment.length);
+        this.#peer?.observer?.read(segment.length);
         this.emit("data", segment);
       }
     }
   };
 
   /** Reopens the sender's window by the number of bytes read. */
-  #confirm(sender: TcpSocket, bytes: number): void {
+  #reopenWindow(sender: TcpSocket, bytes: number): void {
     const confirmed = (): void => {
       sender.#unreadBytes -= bytes;
       sender.#pump();
     };
     // If the sender is not blocked, the update's timing is unobservable. Applying it now saves an event for most
     // messages.
-    if (sender.#queuedBytes === 0 && !this.#way.link.isCut) {
+    if (sender.#queuedBytes === 0 && !this.#outbound.link.isCut) {
       confirmed();
     } else {
-      this.#way.carry(confirmed);
+      this.#outbound.carry(confirmed);
     }
   }
 
@@ -445,17 +480,21 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   destroy(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#other?.observer?.lost();
+    this.#peer?.observer?.lost();
+
+    // Discard the data beyond the kernel's buffer, from the end. `writableLength` is that excess, and shrinks with
+    // `#queuedBytes`.
     while (this.writableLength > 0) {
       const last = this.#queue.pop() as Uint8Array;
       const left = Math.max(0, last.length - this.writableLength);
       this.#queuedBytes -= last.length - left;
       if (left > 0) this.#queue.push(last.subarray(0, left));
     }
+
     this.#corks = 0;
     this.#isEnding = true;
-    if (this.#other === null) this.#way.forget();
-    if (this.#other === null || this.#hasSentEnd) this.#stack.sockets.delete(this);
+    if (this.#peer === null) this.#outbound.forget();
+    if (this.#peer === null || this.#hasSentEnd) this.#stack.sockets.delete(this);
     this.#pump();
     this.#stack.tellLater(() => this.emit("close"));
   }
@@ -463,35 +502,36 @@ class TcpSocket extends EventEmitter implements SimulatedSocket {
   /** Closes the socket with a reset, and discards the data that it has not sent. */
   reset(): void {
     if (this.#isClosed) return;
-    this.die(false);
+    // To the peer, a reset looks the same as a crash of this process.
+    this.die(/* losesPower */ false);
     this.#stack.sockets.delete(this);
     this.#stack.tellLater(() => this.emit("close"));
   }
 
-  /** Called when the socket's process crashes. If `power` is true, its machine lost power too. */
-  die(power: boolean): void {
+  /** Stops the socket as a crash of its process does. The peer gets a reset, unless the machine loses power too. */
+  die(losesPower: boolean): void {
     // The system still sends what a socket held when its program closed it.
-    if (this.#isClosed && !power) return;
+    if (this.#isClosed && !losesPower) return;
     this.#isClosed = true;
     this.#isDead = true;
-    this.#way.forget();
-    if (!power && this.#other !== null) this.#refuse(this.#other);
+    this.#outbound.forget();
+    if (!losesPower && this.#peer !== null) this.#sendReset(this.#peer);
   }
 
   /** Resets the peer, because this host does not know the connection. */
-  #refuse(other: TcpSocket): void {
-    other.observer?.lost();
-    if (!this.#stack.host.isDark) this.#way.carry(() => other.#fail("read", "ECONNRESET"));
+  #sendReset(peer: TcpSocket): void {
+    peer.observer?.lost();
+    if (!this.#stack.host.isDark) this.#outbound.carry(() => peer.#fail("read", "ECONNRESET"));
   }
 
   #fail(what: string, code: string): void {
     const wasClosed = this.#isClosed;
     this.#isClosed = true;
     this.#isDead = true;
-    this.#way.forget();
+    this.#outbound.forget();
     this.#stack.sockets.delete(this);
     this.observer?.lost();
-    this.#other?.observer?.lost();
+    this.#peer?.observer?.lost();
     if (wasClosed) return;
     this.#stack.tell(() => {
       this.emit("error", failure(what, code, this.remoteAddress, this.remotePort));

@@ -81,27 +81,35 @@ export function describeEntry(entry: KvEntry): string {
     case EntryKind.plain:
       return describeSlot(entry[PlainEntryAt.command]);
     case EntryKind.pass:
+      // This is a no-op entry. In the read mode "log", queries wait until it is applied.
       return "reads wait for this";
     case EntryKind.compare:
       return "replicas compare their states";
     case EntryKind.rules:
+      // The short form, [kind, rules], sets only the state machine's version. The long form sets the cluster version
+      // too.
       return entry.length === 2
         ? `rules ${entry[RulesEntryAt.rules]} begin`
         : `cluster version ${entry[TaggedRulesEntryAt.clusterVersion]} begins`;
     case EntryKind.settings:
+      // The limits are the fields after the kind and the time.
       return `time ${entry[SettingsEntryAt.timeMs]} ms, limits ${describeLimits(entry.slice(2))}`;
     default:
       return "a command that this version does not know";
   }
 }
 
-/** Lists the limits of a settings entry. It omits their basis, the object that holds each member's memory. */
+/**
+ * Lists the limits of a settings entry. It omits the one field that is no number: an object with the members' memory
+ * sizes.
+ */
 function describeLimits(limits: readonly unknown[]): string {
   return limits.filter((limit) => typeof limit === "number").join("/");
 }
 
 export function describeRequest(session: number, firstSeq: number, slots: readonly Slot<WriteOp>[]): string {
-  // A pipelined request's entry begins with an empty slot for each earlier command in flight.
+  // A slot holds a command or null. The entry of a pipelined request begins with a null for each earlier command that
+  // is still in flight, and these are not shown. A later null is a command that its caller has cancelled ("given up").
   const first = slots.findIndex((slot) => slot !== null);
   const skipped = Math.max(first, 0);
   return `${slots.slice(skipped).map(describeSlot).join("; ")} · session ${session} no. ${firstSeq + skipped}`;
@@ -112,7 +120,7 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   if (isShardCall(slot)) return describeShardCall(slot, describeSlot);
   switch (slot[0]) {
     case OpKind.put:
-      return `put ${slot[PutAt.key]} ${quote(textOf(slot[PutAt.value]), LONGEST_VALUE)}${lasting(slot[PutAt.ttlMs])}`;
+      return `put ${slot[PutAt.key]} ${quote(textOf(slot[PutAt.value]), LONGEST_VALUE)}${forTtl(slot[PutAt.ttlMs])}`;
     case OpKind.append:
       return `append ${slot[AppendAt.key]} ${quote(textOf(slot[AppendAt.text]), LONGEST_VALUE)}`;
     case OpKind.delete:
@@ -128,6 +136,7 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
     case OpKind.deleteRange:
       return `delete all of ${slot[DeleteRangeAt.prefix]}*`;
     case OpKind.transaction:
+      // `touchedByWrite` returns the keys as { read, write }. Each key is listed once.
       return `transaction on ${[...new Set(Object.values(touchedByWrite(slot)).flat())].join(", ")}`;
     case OpKind.grant:
       return `lease ${slot[GrantAt.lease]} for ${slot[GrantAt.ttlMs]} ms`;
@@ -144,6 +153,7 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
     case OpKind.expire:
       return `expire ${slot[ExpireAt.leases].map((lease) => `lease ${lease}`).join(", ")}`;
     case OpKind.checkpoint:
+      // For example, "lease clock 500 ms, renew lease 3, renew lease 4".
       return `lease clock ${slot[CheckpointAt.clockMs]} ms${slot[CheckpointAt.renewed].map((lease) => `, renew lease ${lease}`).join("")}`;
   }
 }
@@ -158,7 +168,7 @@ function describeTxn([compares, success, failure]: Branches): string {
 function describeStep(step: EtcdStep): string {
   switch (step[0]) {
     case StepKind.range:
-      return `read ${describeRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd])}${at(step[RangeStepAt.revision])}`;
+      return `read ${describeRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd])}${atRevision(step[RangeStepAt.revision])}`;
     case StepKind.put:
       return `put ${fromByteString(step[PutStepAt.key])} ${quote(textOf(step[PutStepAt.value]), LONGEST_VALUE)}`;
     case StepKind.delete:
@@ -168,6 +178,7 @@ function describeStep(step: EtcdStep): string {
   }
 }
 
+/** As in etcd, an empty `rangeEnd` means a single key, and "\0" means that the range has no end. */
 function describeRange(key: string, rangeEnd: string): string {
   if (rangeEnd === "\0") return key === "\0" ? "all keys" : `${fromByteString(key)} onwards`;
   return rangeEnd === "" ? fromByteString(key) : `${fromByteString(key)} up to ${fromByteString(rangeEnd)}`;
@@ -182,10 +193,11 @@ function describeQuery(query: Query | StreamQuery): string {
   if (isShardCall(query)) return describeShardCall(query, describeQuery);
   switch (query[0]) {
     case QueryKind.entry:
-      return `read ${query[EntryQueryAt.key]}${at(query[EntryQueryAt.at])}`;
+      return `read ${query[EntryQueryAt.key]}${atRevision(query[EntryQueryAt.at])}`;
     case QueryKind.list:
-      return `list ${query[ListQueryAt.prefix]}*${at(query[ListQueryAt.at])}`;
+      return `list ${query[ListQueryAt.prefix]}*${atRevision(query[ListQueryAt.at])}`;
     case QueryKind.changes:
+      // For example, "changes to a* from revision 7 on". Revision 0 gives "changes to a* from now on".
       return `changes to ${query[ChangesQueryAt.prefix]}* from ${query[ChangesQueryAt.from] === 0 ? "now" : `revision ${query[ChangesQueryAt.from]}`} on`;
     case QueryKind.sizes:
       return `sizes of ${query[ListQueryAt.prefix]}*`;
@@ -208,8 +220,9 @@ function describeQuery(query: Query | StreamQuery): string {
   }
 }
 
-const lasting = (ttlMs: number | undefined): string => (ttlMs === undefined ? "" : ` for ${ttlMs} ms`);
-const at = (revision: number): string => (revision === 0 ? "" : ` at revision ${revision}`);
+const forTtl = (ttlMs: number | undefined): string => (ttlMs === undefined ? "" : ` for ${ttlMs} ms`);
+/** Revision 0 stands for the latest revision, and is not shown. */
+const atRevision = (revision: number): string => (revision === 0 ? "" : ` at revision ${revision}`);
 
 export function describeAnswers(answers: readonly Result[]): string {
   return answers.map(describeAnswer).join("; ");
@@ -218,8 +231,8 @@ export function describeAnswers(answers: readonly Result[]): string {
 function describeAnswer(answer: Result): string {
   if (typeof answer === "number") return answer < 0 ? "absent" : `revision ${answer}`;
   const found = (answer instanceof Uint8Array ? decode(answer) : answer) as readonly unknown[] | null;
-  const ofShards = describeShardResult(found);
-  if (ofShards !== null) return ofShards;
+  const shardResult = describeShardResult(found);
+  if (shardResult !== null) return shardResult;
   if (isFailed(found) || isRefusal(found)) return "refused";
   return found === null ? "absent" : describeFound(found);
 }
@@ -227,15 +240,24 @@ function describeAnswer(answer: Result): string {
 /** Describes a result that is an array. The array does not name its kind, so the types of its fields decide. */
 function describeFound(found: readonly unknown[]): string {
   const [first, second, third] = found;
+  // A transaction: [succeeded, revision, ...].
   if (typeof first === "boolean") return `${first ? "done" : "not done"}, revision ${String(second)}`;
+  // An etcd transaction: [revision, succeeded, ...].
   if (typeof second === "boolean") return `${second ? "done" : "not done"}, revision ${String(first)}`;
+  // A read of one key: [value, version].
   if (typeof first !== "number") return `${quote(textOf(first as Value), LONGEST_VALUE)} version ${String(second)}`;
   // A lone number says that the requested revision has been compacted.
   if (found.length === 1) return `the oldest revision is ${first}`;
+
+  // The other results begin with a revision. A missing key: [revision, null].
   if (second === null) return `absent, revision ${first}`;
+  // A single value, such as the number of deleted keys: [revision, value].
   if (!Array.isArray(second)) return `${String(second)}, revision ${first}`;
+  // A page of a list: [revision, rows, hasMore].
   if (typeof third === "boolean") return `a list of ${second.length}${third ? " and more" : ""}, revision ${first}`;
+  // One key's entry: [revision, [key, value, version, ...]].
   if (typeof second[0] === "string") return `${describeFound(second.slice(1))}, revision ${first}`;
+  // A page of changes: [next revision, changes].
   return `changes: ${second.length}, next revision ${first}`;
 }
 

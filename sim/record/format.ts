@@ -41,12 +41,16 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
  * The field names of each kind of message, in wire order. The index of a kind is its number in a record, and
- * each reply follows its request. Most fields are stored as they were sent, with these exceptions. "entries" lists log
- * entries by their index among the record's entries. "votes" has three numbers for each Paxos vote: instance, ballot
- * and entry. "operations", "results", "content" and "method" are indexes into `texts`. "bytes" is only the length of
- * the data. "memberList" and "leaderMember" are descriptions in words.
+ * each reply follows its request. Most fields are stored as they were sent, with these exceptions:
+ *
+ * - "entries" lists log entries by their index in `RunRecord.entries`.
+ * - "votes" has three numbers for each Paxos vote: instance, ballot and entry.
+ * - "operations", "results", "content" and "method" are indexes into `texts`.
+ * - "bytes" is only the length of the data.
+ * - "memberList" and "leaderMember" are descriptions in words.
  */
 export const MESSAGE_FIELDS = {
+  // Raft.
   RequestVote: ["term", "candidate", "seq", "lastLogIndex", "lastLogTerm", "preVote", "transfer"],
   "RequestVote reply": ["term", "requestTerm", "preVote", "granted"],
   AppendEntries: ["term", "leader", "seq", "prevLogIndex", "prevLogTerm", "leaderCommit", "readContext", "entries"],
@@ -67,15 +71,20 @@ export const MESSAGE_FIELDS = {
   "InstallSnapshot reply": ["term", "seq", "lastIncludedIndex", "offset", "done"],
   TimeoutNow: ["term", "leader", "seq"],
   "TimeoutNow reply": ["term"],
+
+  // Clients' commands and sessions.
   Request: ["session", "token", "firstSeq", "operations", "oldestSeq"],
   "Request reply": ["status", "server", "results"],
   Register: ["token"],
   "Register reply": ["status", "server", "results"],
   EndSession: ["session", "token"],
   "EndSession reply": ["status", "server", "results"],
+
   // Any other RPC. `purpose`, if present, is "vote" or "replication".
   other: ["content", "method", "purpose"],
   "other reply": ["content", "method"],
+
+  // Paxos.
   Prepare: ["ballot", "proposer", "seq", "from", "probe", "handover", "membersIndex"],
   "Prepare reply": ["ballot", "requestBallot", "probe", "granted", "commitIndex", "next", "votes", "membersIndex"],
   Accept: ["ballot", "proposer", "seq", "first", "commitIndex", "readContext", "entries", "leaderMember"],
@@ -99,6 +108,8 @@ export const MESSAGE_FIELDS = {
   ],
   TakeOver: ["ballot", "proposer", "seq"],
   "TakeOver reply": ["ballot"],
+
+  // Queries, and requests for the state machine's version and for the member list.
   Ask: ["operations"],
   "Ask reply": ["status", "server", "results"],
   Rules: ["fromClient"],
@@ -117,9 +128,12 @@ export const RoleCode = { follower: 0, precandidate: 1, candidate: 2, leader: 3 
 /** The events in the life of a program. A recorded run stores one as its index in this list. */
 export const PROGRAM_EVENTS = ["start", "signal", "exit"] as const;
 
-/** The one shard of a sharded run, as a server knows it. */
+/** The state of a shard, as one server knows it. A recorded run follows only a single shard. */
 export interface ShardFigures {
-  /** In a group: "arriving", "serving", "frozen" or "gone". In the map: the published owner, such as "owner S1". */
+  /**
+   * On a server of a replica group, this is "arriving", "serving", "frozen" or "gone". On a server of the shard map, it
+   * is the published owner, such as "owner S1".
+   */
   readonly state: string;
   readonly epoch: number;
 }
@@ -138,6 +152,8 @@ export interface StepData {
   c?: number;
   /** The servers that have granted this candidate their vote. */
   g?: readonly number[];
+
+  // Changes to the log.
   /** The index from which its log was replaced by `e`. */
   f?: number;
   /** The new log entries, each as its index among the record's entries. */
@@ -146,10 +162,12 @@ export interface StepData {
   s?: number;
   /** Term of the entry at `s`. */
   st?: number;
-  /** The snapshot at `s` replaces the whole log. */
+  /** Present if the snapshot at `s` replaces the whole log. */
   x?: 1;
   /** Highest index that is durable. */
   d?: number;
+
+  // Fields that only some runs have.
   /** The voters in its member list. Only runs whose members change record them. */
   m?: readonly number[];
   /** The learners in its member list. */
@@ -164,8 +182,15 @@ export interface StepData {
 export type StoreChange = readonly [kind: 0 | 1 | 2, key: number, text: number, version: number];
 
 /**
- * Parts of an event beside its kind, time and seq. `a` and `b` are numbers, 0 where not named. An actor is the number
- * of a server, or -1 - c for client c. A message or operation is the place of its send or invoke among the events.
+ * The events of a run, as columns: event i is element i of every array. The table shows what `a`, `b` and `data` hold
+ * for each kind of event. `a` and `b` are numbers, and are 0 if the table leaves them blank. It uses these terms:
+ *
+ * - An actor, such as "from" and "to", is the number of a server, or -1 - c for client c.
+ * - A message is the index of its send event, and an operation is the index of its invoke event.
+ * - A process is the caller's id in the history that is checked. A call outside that history has a negative id.
+ * - A fault's number is an id that links its faultBegin to its faultEnd.
+ *
+ * An HTTP request is an invoke without key and argument. Its last text says whether the program sent or served it.
  *
  * | kind               | a        | b         | data                                                       |
  * |--------------------|----------|-----------|------------------------------------------------------------|

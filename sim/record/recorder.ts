@@ -1,5 +1,8 @@
 // Collects the events of a simulated run (messages, server states, client calls and faults) in the format of format.ts.
 // The inspector, an HTML page, shows the record. An actor is a server or a client, identified by a number.
+//
+// A server's state is stored as `StepData`, whose keys are single letters to keep the record small. The methods marked
+// as internal serve kvraft's own test harnesses, whether their key is a plain name or a symbol of `Internal`.
 
 import { checkOptions, concatBytes, Internal } from "../../runtime/index.js";
 import { describeValue } from "../describe.js";
@@ -54,7 +57,10 @@ export interface RecordEnding {
   readonly plan?: unknown;
 }
 
-/** A server's state. The recorder stores only the changes since the previous step. */
+/**
+ * The part of a server's Raft state that the inspector shows. The recorder stores only the changes since the previous
+ * step.
+ */
 export interface ServerFigures {
   readonly role: (typeof ROLES)[number];
   readonly term: number;
@@ -103,15 +109,18 @@ export class RunRecorder {
   readonly #interner: Interner;
   readonly #stores: readonly StoreReplica[];
   /** The last recorded state of each server. */
-  readonly #last: StepData[];
+  readonly #lastStates: StepData[];
   readonly #lastShards = new Map<number, ShardFigures>();
+  // The columns of the events: see `EventColumns`.
   readonly #kind: number[] = [];
   readonly #time: number[] = [];
   readonly #seq: number[] = [];
   readonly #a: number[] = [];
   readonly #b: number[] = [];
   readonly #data: unknown[] = [];
-  readonly #operations: number[] = [];
+  /** The event index of each `invoke`, in order. `finish` uses it to find the history's operations in the record. */
+  readonly #historyInvokes: number[] = [];
+  // Times and sequence numbers are stored as differences, so the "written" fields keep those of the last event.
   #nowUs = 0;
   #writtenUs = 0;
   #nextSeq = 1;
@@ -131,7 +140,7 @@ export class RunRecorder {
     this.#options = options;
     this.#interner = new Interner(options.describe ?? ((command) => describeEntry(command as KvEntry)));
     this.#stores = Array.from({ length: options.servers }, () => new StoreReplica(this.#interner));
-    this.#last = Array.from({ length: options.servers }, () => ({}));
+    this.#lastStates = Array.from({ length: options.servers }, () => ({}));
   }
 
   /** The number of recorded events. */
@@ -158,8 +167,8 @@ export class RunRecorder {
   }
 
   /**
-   * @internal Records what a request is for, if the page does not know its protocol and would guess from the method's
-   * name.
+   * @internal Records what a request is for. This affects only messages of an unknown protocol, whose purpose the
+   * inspector would otherwise guess from the method's name.
    */
   classify(message: number, purpose: "vote" | "replication"): void {
     const data = this.#data[message] as unknown[];
@@ -185,15 +194,25 @@ export class RunRecorder {
     const store = this.#stores[server] as StoreReplica;
     store.clear();
     this.#lastShards.delete(server);
-    const base = snapshot?.index ?? 0;
-    const durableIndex = base + entries.length;
-    const nothing = { role: "follower", leader: null, votes: [] } as const;
-    const figures = encodeFigures({ ...nothing, term, votedFor, commitIndex: base, durableIndex });
-    this.#last[server] = figures;
-    const log = { s: base, st: snapshot?.term ?? 0, x: 1, f: base + 1, e: this.#entries(entries) } as const;
-    this.#add(EventKind.start, server, 0, { ...figures, ...log } satisfies StepData);
+
+    const snapshotIndex = snapshot?.index ?? 0;
+    const durableIndex = snapshotIndex + entries.length;
+    const newFollower = { role: "follower", leader: null, votes: [] } as const;
+    const state = encodeState({ ...newFollower, term, votedFor, commitIndex: snapshotIndex, durableIndex });
+    this.#lastStates[server] = state;
+
+    // The snapshot (index `s`, term `st`) replaces the whole log (`x`), and the entries `e` follow from index `f` on.
+    const log = {
+      s: snapshotIndex,
+      st: snapshot?.term ?? 0,
+      x: 1,
+      f: snapshotIndex + 1,
+      e: this.#internEntries(entries),
+    } as const;
+    this.#add(EventKind.start, server, 0, { ...state, ...log } satisfies StepData);
+
     // A snapshot that is only in its file is recorded when the service restores it.
-    if (snapshot?.data.isInMemory) this.restore(server, base, concatBytes(snapshot.data.parts));
+    if (snapshot?.data.isInMemory) this.restore(server, snapshotIndex, concatBytes(snapshot.data.parts));
   }
 
   crash(server: number, why: string): void {
@@ -215,12 +234,14 @@ export class RunRecorder {
 
   /** Records the changes of a server's state since its previous step, if there are any. */
   step(server: number, figures: ServerFigures, changes: readonly LogChange[] = [], cause = ""): void {
-    const now = encodeFigures(figures);
-    const last = this.#last[server] as Record<string, unknown>;
-    this.#last[server] = now;
+    const now = encodeState(figures);
+    const last = this.#lastStates[server] as Record<string, unknown>;
+    this.#lastStates[server] = now;
+    // The fields are compared as strings, so that the array of votes is compared by its content.
     const changed = Object.entries(now).filter(([name, value]) => String(value) !== String(last[name]));
-    // If a step changes the log twice, each change gets its own event, so that an event holds at most one.
-    const parts = changes.length === 0 ? [{}] : changes.map((change) => this.#logChange(change));
+
+    // An event holds at most one change of the log, so a step may need several. The changed fields go into the first.
+    const parts = changes.length === 0 ? [{}] : changes.map((change) => this.#encodeLogChange(change));
     parts[0] = { ...(Object.fromEntries(changed) as StepData), ...parts[0] };
     for (const part of parts) {
       if (Object.keys(part).length === 0) continue;
@@ -235,11 +256,11 @@ export class RunRecorder {
 
   /** @internal Records the state of a shard on a server, if it has changed. Call it after `apply` and `restore`. */
   shard(server: number, shard: number): void {
-    const h = (this.#stores[server] as StoreReplica).shard(shard);
+    const now = (this.#stores[server] as StoreReplica).shard(shard);
     const last = this.#lastShards.get(server);
-    if (h === null || (h.state === last?.state && h.epoch === last.epoch)) return;
-    this.#lastShards.set(server, h);
-    this.#add(EventKind.step, server, 0, { h } satisfies StepData);
+    if (now === null || (now.state === last?.state && now.epoch === last.epoch)) return;
+    this.#lastShards.set(server, now);
+    this.#add(EventKind.step, server, 0, { h: now } satisfies StepData);
   }
 
   apply(server: number, index: number, term: number, command: unknown): void {
@@ -261,7 +282,7 @@ export class RunRecorder {
   invoke(client: number, process: number, f: HistoryFunction, key: string, value?: HistoryValue): number {
     const words = [f, key, describeValue(value, LONGEST_VALUE)].map((word) => this.#interner.text(word));
     const operation = this.#add(EventKind.invoke, client, process, words);
-    this.#operations.push(operation);
+    this.#historyInvokes.push(operation);
     return operation;
   }
 
@@ -273,6 +294,7 @@ export class RunRecorder {
   /** @internal Records the start of any call of a client, even one that is no operation of a history. */
   call(client: number, method: string, key: string, argument: string): number {
     const words = [method, key, argument].map((word) => this.#interner.text(word));
+    // The call has no process of the history, so it gets a negative process id that is derived from its client.
     return this.#add(EventKind.invoke, client, -1 - client, words);
   }
 
@@ -291,6 +313,7 @@ export class RunRecorder {
   /** @internal Records the start of an HTTP request, such as "POST /orders". Returns its number for `callEnds`. */
   [Internal.request](actor: number, side: "sent" | "served", text: string): number {
     const words = [text, "", "", side].map((word) => this.#interner.text(word));
+    // As in `call`, `-1 - actor` takes the place of a process id.
     return this.#add(EventKind.invoke, actor, -1 - actor, words);
   }
 
@@ -333,7 +356,7 @@ export class RunRecorder {
   finish(ending: RecordEnding = {}): RunRecord {
     checkOptions("finish", ending, ["outcome", "illegal", "history", "hash", "plan"]);
     const { history = [] } = ending;
-    const { outcome = judge(history), illegal = findIllegal(history, this.#operations) } = ending;
+    const { outcome = judge(history), illegal = findIllegal(history, this.#historyInvokes) } = ending;
     const { title, servers, clients, seed = null, replay = null } = this.#options;
     const plan = ending.plan ?? this.#options.plan ?? null;
     const { texts, entries } = this.#interner;
@@ -355,14 +378,18 @@ export class RunRecorder {
     };
   }
 
-  #logChange({ snapshot, discardLog, firstIndex, entries }: LogChange): StepData {
+  /**
+   * Encodes a new snapshot, if any, as its index `s` and term `st`, with `x` if it replaces the whole log. Encodes new
+   * entries, if any, as `e`, with their first index `f`.
+   */
+  #encodeLogChange({ snapshot, discardLog, firstIndex, entries }: LogChange): StepData {
     return {
       ...(snapshot && { s: snapshot.index, st: snapshot.term, ...(discardLog && { x: 1 }) }),
-      ...(firstIndex > 0 && { f: firstIndex, e: this.#entries(entries) }),
+      ...(firstIndex > 0 && { f: firstIndex, e: this.#internEntries(entries) }),
     };
   }
 
-  #entries(entries: readonly Entry[]): number[] {
+  #internEntries(entries: readonly Entry[]): number[] {
     return entries.map((entry) => this.#interner.entry(entry));
   }
 
@@ -387,7 +414,7 @@ function judge(history: readonly HistoryEvent[]): RecordedOutcome {
   return { ok: verdict === "linearizable", text: `${verdict}: ${operations} operations` };
 }
 
-function encodeFigures(figures: ServerFigures): StepData {
+function encodeState(figures: ServerFigures): StepData {
   const { role, term: t, votedFor, leader, commitIndex: c, durableIndex: d, votes } = figures;
   return { r: ROLES.indexOf(role), t, v: votedFor ?? -1, l: leader ?? -1, c, g: votes.slice(), d };
 }

@@ -43,56 +43,61 @@ export class StoreReplica {
     this.#sessions = new Sessions(this.#store);
   }
 
+  /** Applies a log entry, and returns its changes. It finds them by reading the affected keys before and after. */
   apply(entry: KvEntry, index: number, term: number): StoreChange[] {
-    const slots =
+    const commands =
       entry[0] === EntryKind.plain
         ? [entry[PlainEntryAt.command]]
         : batchesIn(entry).flatMap((batch) => batch[BatchAt.slots]);
-    const ops = slots.filter((slot) => slot !== null);
-    // A whole shard may come or go with one entry, so all keys are compared.
+    const ops = commands.filter((command) => command !== null);
+    // A command for a shard may add or remove the whole shard. `keys` is then null, which stands for all keys.
     const keys = ops.some(isShardCall) ? null : ops.flatMap((op) => [...this.#keysOf(op)]);
-    const before = this.#read(keys);
+
+    const before = this.#readKeysOrAll(keys);
     this.#sessions.apply(entry, { index, term });
-    const after = this.#read(keys);
+    const after = this.#readKeysOrAll(keys);
+
     const changes: StoreChange[] = [];
     for (const key of new Set([...before.keys(), ...after.keys()])) {
       const old = before.get(key) ?? null;
       const now = after.get(key) ?? null;
-      if (
+      const isUnchanged =
         now === null
           ? old === null
           : old?.[ReadResultAt.version] === now[ReadResultAt.version] &&
-            old[ReadResultAt.value] === now[ReadResultAt.value]
-      ) {
-        continue;
-      }
-      changes.push(this.#change(key, old, now));
+            old[ReadResultAt.value] === now[ReadResultAt.value];
+      if (isUnchanged) continue;
+      changes.push(this.#encodeChange(key, old, now));
     }
     return changes;
   }
 
   /** Restores a snapshot and returns the full content as flat triples: key text, value text, version. */
   restore(snapshot: Uint8Array): number[] {
-    // Without a runtime, the restore completes synchronously.
+    // This needs no await. The snapshot is in memory, and `#sessions` has no clock to yield to, so it finishes at once.
     void this.#sessions.restore(new SnapshotChunks(new SnapshotBlob([snapshot])));
-    const cells: number[] = [];
+    const triples: number[] = [];
     for (const { key, value, version } of this.#entries()) {
-      cells.push(this.#interner.text(key), this.#interner.text(textOf(value)), version);
+      triples.push(this.#interner.text(key), this.#interner.text(textOf(value)), version);
     }
-    return cells;
+    return triples;
   }
 
   /** Returns this group's state of a shard, or the published owner if this store is the shard map. */
   shard(shard: number): ShardFigures | null {
-    const slot = this.#store.slots.get(shard);
-    if (slot !== undefined) return { state: slot.state, epoch: slot.epoch };
+    // The store's `slots` hold the shards that this group knows.
+    const ownShard = this.#store.slots.get(shard);
+    if (ownShard !== undefined) return { state: ownShard.state, epoch: ownShard.epoch };
+
+    // The shard map keeps each shard's placement as JSON under a key. The query returns [value, version], or null if
+    // the key is missing, which is treated as a placement without an owner.
     const [stored = "{}"] = this.#store.query(PLACEMENTS + shard) ?? [];
     const { owner, epoch } = JSON.parse(textOf(stored)) as Placement;
     return owner ? { state: `owner ${owner.name}`, epoch } : null;
   }
 
   /** Reads these keys of the plain store. If `keys` is null, it reads all keys, including those of shards. */
-  #read(keys: readonly string[] | null): Map<string, ReadResult> {
+  #readKeysOrAll(keys: readonly string[] | null): Map<string, ReadResult> {
     if (keys !== null) return new Map(keys.map((key) => [key, this.#store.query(key)]));
     return new Map([...this.#entries()].map(({ key, value, version }) => [key, [value, version]]));
   }
@@ -103,7 +108,8 @@ export class StoreReplica {
   }
 
   /**
-   * For a range or a lease, yields only existing keys. Any others would have to be written by this same entry first.
+   * Yields the keys that `op` may change. For a range or a lease, it yields the keys that exist before the entry is
+   * applied. That is enough, because a key that the same entry creates is yielded for the write that creates it.
    */
   *#keysOf(op: WriteOp | LeaderOp): Iterable<string> {
     switch (op[0]) {
@@ -122,7 +128,7 @@ export class StoreReplica {
         yield* this.#keysOfSteps([...op[EtcdTxnAt.success], ...op[EtcdTxnAt.failure]]);
         return;
       case OpKind.deleteRange:
-        yield* this.#keysWith(op[DeleteRangeAt.prefix]);
+        yield* this.#keysWithPrefix(op[DeleteRangeAt.prefix]);
         return;
       case OpKind.transaction:
         for (const step of [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]]) {
@@ -139,27 +145,34 @@ export class StoreReplica {
       if (step[0] === StepKind.txn) {
         yield* this.#keysOfSteps([...step[TxnStepAt.success], ...step[TxnStepAt.failure]]);
       } else if (step[0] === StepKind.delete && step[DeleteStepAt.rangeEnd] !== "") {
-        yield* this.#keysWith("");
+        // Take all keys instead of applying the range's bounds, because the order of keys depends on the cluster
+        // version.
+        yield* this.#keysWithPrefix("");
       } else if (step[0] !== StepKind.range) {
         yield fromByteString(step[StepAt.key]);
       }
     }
   }
 
-  /** The bounds of a range are ignored, because the order of keys depends on the cluster version. */
-  *#keysWith(prefix: string): Iterable<string> {
+  /**
+   * Yields the existing keys with this prefix. For a deleted range, they may be more than the range's bounds include.
+   */
+  *#keysWithPrefix(prefix: string): Iterable<string> {
     for (const { key } of this.#store.entries()) if (key.startsWith(prefix)) yield key;
   }
 
-  /** The first field of the result is 0 for a set, 1 for an append, and 2 for a delete. */
-  #change(key: string, before: ReadResult, now: ReadResult): StoreChange {
-    const id = (words: string): number => this.#interner.text(words);
-    if (now === null) return [2, id(key), id(""), 0];
+  /** Returns [kind, key, text, version]. The key and the text are interned: indexes into the record's texts. */
+  #encodeChange(key: string, before: ReadResult, now: ReadResult): StoreChange {
+    const intern = (words: string): number => this.#interner.text(words);
+    if (now === null) return [/* delete */ 2, intern(key), intern(""), 0];
+
     const old = before === null ? "" : textOf(before[ReadResultAt.value]);
     const value = textOf(now[ReadResultAt.value]);
     const [, version] = now;
     // Record only the appended suffix, or a growing value would be stored again and again.
     const grew = old !== "" && value.startsWith(old);
-    return grew ? [1, id(key), id(value.slice(old.length)), version] : [0, id(key), id(value), version];
+    return grew
+      ? [/* append */ 1, intern(key), intern(value.slice(old.length)), version]
+      : [/* set */ 0, intern(key), intern(value), version];
   }
 }
