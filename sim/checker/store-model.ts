@@ -261,8 +261,9 @@ function differenceOfLists(recorded: HistoryList, expected: HistoryList): Differ
   for (let i = 0; i < Math.max(recorded.entries.length, expected.entries.length); i++) {
     const recordedEntry = recorded.entries[i];
     const expectedEntry = expected.entries[i];
-    if (recordedEntry === undefined || expectedEntry === undefined)
+    if (recordedEntry === undefined || expectedEntry === undefined) {
       return { key: (recordedEntry ?? expectedEntry)?.[0] };
+    }
 
     const [key, value, version] = recordedEntry;
     const [expectedKey, expectedValue, expectedVersion] = expectedEntry;

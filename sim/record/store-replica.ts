@@ -74,7 +74,7 @@ export class StoreReplica {
 
   /** Restores a snapshot and returns the full content as flat triples: key text, value text, version. */
   restore(snapshot: Uint8Array): number[] {
-    // This needs no await. The snapshot is in memory, and `#sessions` has no clock to yield to, so it finishes at once.
+    // The restore needs no await: the snapshot is in memory, and this store was given no runtime on which to pause.
     void this.#sessions.restore(new SnapshotChunks(new SnapshotBlob([snapshot])));
     const triples: number[] = [];
     for (const { key, value, version } of this.#entries()) {
