@@ -5,7 +5,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "backup-for-every-user",
     bug: "any user may begin a backup",
-    edits: [["server/backup/sender.ts", "await access.checkOperator(caller, WHAT);", ""]],
+    edits: [["server/backup/sender.ts", "await access.checkOperator(caller, OPERATION);", ""]],
     scripts: ["test/server/backup/online.test.ts"],
   },
   {
@@ -29,7 +29,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "message-without-a-name-for-its-data",
     bug: "a node that has introduced itself may omit its incarnation from messages",
-    edits: [["server/identity/admission.ts", "(from === known && ", "(from === null || from === known) && ("]],
+    edits: [["server/identity/admission.ts", "(from === recorded && ", "(from === null || from === recorded) && ("]],
     scripts: ["test/security/users.test.ts"],
   },
   {
@@ -81,7 +81,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "clients-operate",
     bug: "a client may transfer leadership, take snapshots and change users",
-    edits: [["server/users/access.ts", 'if (!isUser(caller) && caller.role !== "client") return;', "return;"]],
+    edits: [["server/users/access.ts", "if (isExempt) return;", "return;"]],
     scripts: ["test/security/users.test.ts"],
   },
   {
@@ -249,7 +249,13 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "takes-half-a-bundle",
     bug: "a bundle that is cut off in its second certificate withdraws that authority",
-    edits: [["server/config/tls-config.ts", "certificates.length < begunIn(next[part])", "begunIn(next[part]) < 0"]],
+    edits: [
+      [
+        "server/config/tls-config.ts",
+        "certificates.length < countCertificateStarts(next[part])",
+        "countCertificateStarts(next[part]) < 0",
+      ],
+    ],
     scripts: ["test/server/users/node-credentials.test.ts"],
   },
 ];

@@ -74,8 +74,8 @@ export const admissionMutants: readonly Mutant[] = [
     edits: [
       [
         "server/identity/identity.ts",
-        "      await this.#save({ ...this.#content, peers:",
-        "      void this.#save({ ...this.#content, peers:",
+        "      await this.#update({ ...this.#content, peers:",
+        "      void this.#update({ ...this.#content, peers:",
       ],
     ],
     scripts: ["test/server/identity/admission.test.ts"],
@@ -106,7 +106,7 @@ export const admissionMutants: readonly Mutant[] = [
     edits: [
       [
         "paxos/core/leader.ts",
-        "if (isShort && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);",
+        "if (lacksAcknowledged && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);",
         "",
       ],
     ],

@@ -65,7 +65,7 @@ export const diskMutants: readonly Mutant[] = [
     edits: [
       [
         FORMAT,
-        '  if (check(payload, 0) !== bytes.readUInt32LE(position + 4)) return "the checksum of the record does not match";\n',
+        '  if (check(payload, 0) !== bytes.readUInt32LE(at + 4)) return "the checksum of the record does not match";\n',
         "",
       ],
     ],
@@ -115,7 +115,7 @@ export const diskMutants: readonly Mutant[] = [
   {
     name: "log-kept-behind-a-foreign-snapshot",
     bug: "the last record, which waited for a snapshot from another server, is forgotten although that has arrived",
-    edits: [[REPLAY, "    if (!isRevoked) this.#settle();\n", "    this.contents.lastIndex = Infinity;\n"]],
+    edits: [[REPLAY, "    if (!isRevoked) this.#applyPending();\n", "    this.contents.lastIndex = Infinity;\n"]],
     power: { runs: 2000 },
     note: "needs a crash exactly between two disk operations of an installed snapshot",
   },
@@ -175,7 +175,7 @@ export const diskMutants: readonly Mutant[] = [
   {
     name: "zeros-over-records",
     bug: "a write does not wait for the in-flight preallocation of the same range",
-    edits: [["storage/node-disk.ts", "    await this.#filling;\n    if (this.#failure", "    if (this.#failure"]],
+    edits: [["storage/node-disk.ts", "    await this.#preallocating;\n    if (this.#failure", "    if (this.#failure"]],
     scripts: ["test/storage/zeros.test.ts"],
   },
   {

@@ -67,7 +67,7 @@ export const etcdSweepMutants: readonly Mutant[] = [
   ]),
   found("etcd-watch-skips-a-snapshot", "a watch misses the revisions that arrive in a snapshot", 400, [
     "etcd/watch/feed.ts",
-    "if (revision > this.#seen) this.#skip(this.#seen + 1, revision);",
+    "if (revision > this.#seenRevision) this.#pushGap(this.#seenRevision + 1, revision);",
     "",
   ]),
 ];

@@ -46,7 +46,7 @@ export const fleetMutants: readonly Mutant[] = [
       ["server/client/home.ts", "!link.isRetired && this.#isRestoreOfHome(link)", "this.#isRestoreOfHome(link)"],
       [
         "server/client/home.ts",
-        "if (successor === undefined || isLed) return false;",
+        "if (successor === undefined || homeHasLeader) return false;",
         "if (successor === undefined) return false;",
       ],
     ],
@@ -60,8 +60,8 @@ export const fleetMutants: readonly Mutant[] = [
     edits: [
       [
         "shards/map.ts",
-        "owner: owner && resolve(owner)",
-        "owner: owner && (newest.has(owner.name) ? resolve(owner) : owner)",
+        "owner: owner && withCurrentAddresses(owner)",
+        "owner: owner && (configured.has(owner.name) ? withCurrentAddresses(owner) : owner)",
       ],
     ],
     scenario: "fleet",
@@ -117,7 +117,7 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-users-not-reconciled",
     bug: "a user that was removed while a shard group was down stays there",
-    edits: [["server/shard-duties/user-keeper.ts", "if (followed.lastSeen?.text !== seen) ", ""]],
+    edits: [["server/shard-duties/user-keeper.ts", "if (followed.lastSeen?.text !== bothTables) ", ""]],
     scenario: "fleet",
     steps: ["joinGroup", "removeUser"],
     sweep: 60,

@@ -11,7 +11,9 @@ export const outdatedViewMutants: readonly Mutant[] = [
   {
     name: "silent-connection-hides-a-member",
     bug: "a client takes a silent connection to a removed node as proof that its address has no new member",
-    edits: [["server/client/discovery.ts", "isUnsure = !seed.end.isResponsive", "isUnsure = !seed.isReady"]],
+    edits: [
+      ["server/client/discovery.ts", "isNodeUncertain = !seed.end.isResponsive", "isNodeUncertain = !seed.isReady"],
+    ],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {
@@ -26,8 +28,8 @@ export const outdatedViewMutants: readonly Mutant[] = [
     edits: [
       [
         "server/node.ts",
-        "if (service.versions.cluster < versionOf(removal ?? given))",
-        "if (removal !== null && service.versions.cluster < versionOf(removal))",
+        "if (service.versions.cluster < versionOf(newerForm ?? requested))",
+        "if (newerForm !== null && service.versions.cluster < versionOf(newerForm))",
       ],
     ],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
@@ -47,7 +49,13 @@ export const outdatedViewMutants: readonly Mutant[] = [
   {
     name: "group-without-shards-outruns-the-map",
     bug: "a group without shards changes its members without waiting for the map",
-    edits: [["server/membership/announcements.ts", "this.#mapLacks(address, false)", "this.#mapLacks(address)"]],
+    edits: [
+      [
+        "server/membership/announcements.ts",
+        "this.#mapLacks(address, /* withShards */ false)",
+        "this.#mapLacks(address)",
+      ],
+    ],
     scripts: ["test/server/simulated/membership/outdated-views.test.ts"],
   },
   {

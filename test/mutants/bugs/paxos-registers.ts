@@ -27,8 +27,8 @@ export const registerMutants: readonly Mutant[] = [
     edits: [
       [
         STORE,
-        'if (acceptor.state !== state) this.#keep(register, acceptor, { kind: "promise", ...register, ballot });',
-        "if (acceptor.state !== state) this.#put(register, acceptor);",
+        'this.#installAndJournal(register, acceptor, { kind: "promise", ...register, ballot });',
+        "this.#install(register, acceptor);",
       ],
     ],
     scripts: acceptors,
@@ -40,8 +40,8 @@ export const registerMutants: readonly Mutant[] = [
     edits: [
       [
         STORE,
-        'if (acceptor.state !== state) this.#keep(register, acceptor, { kind: "vote", ...register, ballot, value, author });',
-        "if (acceptor.state !== state) this.#put(register, acceptor);",
+        'this.#installAndJournal(register, acceptor, { kind: "vote", ...register, ballot, value, author });',
+        "this.#install(register, acceptor);",
       ],
     ],
     scripts: acceptors,

@@ -230,7 +230,11 @@ const learning: readonly Mutant[] = [
     name: "paxos-foreign-snapshot-not-kept",
     bug: "an installed snapshot is passed to the storage as a local one",
     edits: [
-      [LEARNER, "state.persistSnapshot(snapshot, true, false);", "state.persistSnapshot(snapshot, false, false);"],
+      [
+        LEARNER,
+        "state.persistSnapshot(snapshot, /* isInstalled */ true, /* truncates */ false);",
+        "state.persistSnapshot(snapshot, false, false);",
+      ],
     ],
     scripts: acceptor,
     sweep: 100,

@@ -113,7 +113,9 @@ export const progressMutants: readonly Mutant[] = [
   {
     name: "checker-keeps-its-first-guesses",
     bug: "a stuck search starts over with the same order of guesses",
-    edits: [["sim/checker/revisions.ts", "new Replay(timed, attempt === 1)", "new Replay(timed)"]],
+    edits: [
+      ["sim/checker/revisions.ts", "new Replay(timed, /* triesOthersFirst: */ attempt === 1)", "new Replay(timed)"],
+    ],
     scripts: ["test/sim/checker-revisions.test.ts"],
   },
 ];

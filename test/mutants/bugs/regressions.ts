@@ -11,7 +11,7 @@ export const regressionMutants: readonly Mutant[] = [
     edits: [
       [
         "paxos/core/learner.ts",
-        "state.persistSnapshot(snapshot, true, false);",
+        "state.persistSnapshot(snapshot, /* isInstalled */ true, /* truncates */ false);",
         "state.persistSnapshot(snapshot, false, false);",
       ],
     ],

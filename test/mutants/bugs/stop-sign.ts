@@ -80,7 +80,7 @@ export const stopSignMutants: readonly Mutant[] = [
   ]),
   inPaxos("chosen-members-not-stored", "a server does not persist that new members are chosen", [
     STATE,
-    "    this.persist(null, false, 0, 0, []);\n",
+    "this.persist(/* snapshot */ null, /* isForeign */ false, /* no truncation */ 0, /* firstIndex */ 0, /* rows */ []);",
     "",
   ]),
   inPaxos("chosen-members-told-before-stored", "a server reports that it knows the members before that is durable", [
@@ -90,7 +90,7 @@ export const stopSignMutants: readonly Mutant[] = [
   ]),
   inPaxos("snapshot-without-members", "an installed snapshot loses its member list", [
     LEARNER,
-    "members, ...changed }, ballot);",
+    "members, ...membershipFields }, ballot);",
     "members }, ballot);",
   ]),
   inPaxos("leader-without-address", "a joining server is not told where to ask for the chosen values", [
