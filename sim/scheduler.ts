@@ -62,7 +62,7 @@ const realSetImmediate = realFunction(
 
 /**
  * Batches start small and grow, because the callbacks that a short run leaves unused still cost time. After a full
- * batch, the next is 8 times as large. After a batch that was cut short, the next has twice the steps that were used.
+ * batch, the next is 8 times as large. After a pause or real work, the next has twice the steps that were used.
  */
 const FIRST_BATCH = 256;
 const MIN_BATCH = 16;
@@ -118,7 +118,7 @@ export class Scheduler implements GuardedRun {
   }
 
   /**
-   * Fails the run, because simulated code has reached for the real world (globals/real-io.ts). A promise from outside
+   * Fails the run, as when simulated code has reached for the real world (globals/real-io.ts). A promise from outside
    * can wake a program after its run has passed. It is then too late to reject, so the first such error gets a warning.
    */
   #onRealWorldAccess(error: Error): void {

@@ -33,7 +33,8 @@ export function becomeLeader(state: PaxosState): void {
   state.chosenBefore = chosenBefore;
 
   // Find the last instance in use. `log.lastIndex` counts too, and may lie beyond the last vote: `extendTo` raises it
-  // without storing a value, as it may have done in an earlier leadership of this server.
+  // without storing a value, for instances that this server, as an earlier leader, knew to be chosen but never
+  // received.
   let last = Math.max(chosenBefore, log.lastIndex);
   for (const instance of adopted.keys()) if (instance > last) last = instance;
   log.extendTo(last);

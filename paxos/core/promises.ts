@@ -42,7 +42,8 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
   }
 
   // When the leader seems to have crashed, this server sends probes of its own before its election timer fires
-  // (`earlyElection`). After granting another server's probe, it stops them, so that the two do not compete.
+  // (`earlyElection`). After granting another server's probe, it stops them, so that the two do not compete. If both
+  // are already probing, the lower id carries on.
   if (granted && message.probe) state.stopPreVotesInFavorOf(message.sender);
 
   // A refused probe shows that its sender now suspects the leader too. The sender may therefore grant a probe that it

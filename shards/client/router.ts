@@ -2,8 +2,8 @@
 //
 //     clerk -> outer Client -> Router -> one inner Client for each group -> the group's servers
 //
-// The outer client (`call.owner`) orders the calls on each key and enforces their deadlines, as in an unsharded store.
-// An inner client finds its group's leader, and retries.
+// The outer client (`call.owner`) orders the calls on each key, also those of transactions, and enforces their
+// deadlines, as in an unsharded store. An inner client finds its group's leader, and retries.
 //
 // - A `Relay` tracks one outer call. While that call is at a group, `relay.inner` is the inner client's call for it.
 // - A `Target` is a group that has been called, with its connection.

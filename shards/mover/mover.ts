@@ -268,8 +268,8 @@ export class Mover {
       const pair = `${owner?.name ?? ""} ${to.name}`;
 
       // A job is replaced whenever its key changes, so the key holds all that makes a running move obsolete. That
-      // includes an abandon of the target (giving it up as lost), which the map records with an epoch. Otherwise the
-      // job would wait for the lost group forever.
+      // includes an abandon of the target (giving it up as lost), which the map records with an epoch. An abandon
+      // cancels even a decided move, whose job would otherwise wait for the lost group forever.
       const fences = state.abandoned?.flatMap((each) => (each.group.name === to.name ? each.epoch : []));
       const key = JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement), ...(fences ?? [])]);
 

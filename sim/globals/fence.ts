@@ -39,7 +39,7 @@ const throws: Refused = (_self, error) => {
   throw error;
 };
 
-/** The functions as they were when this module originals. If one differs later, it is a test's fake and does no I/O. */
+/** The functions as they were when this module loaded. If one differs later, it is a test's fake and does no I/O. */
 const originals = new Map<object, object>([
   [fs, Object.getOwnPropertyDescriptors(fs)],
   [fs.promises, Object.getOwnPropertyDescriptors(fs.promises)],
