@@ -6,8 +6,7 @@ import { KvraftError, visible } from "../runtime/index.js";
 // ---- damaged, missing or too new files ------------------------------------------------------------------------------
 
 /** In the message of an error about damaged or missing files, the advice begins with this sentence. */
-const LOST =
-  "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
+const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
 /**
  * Returns an error's advice on how to restore a node that lost data. `folder` is null if none of the log's
