@@ -354,9 +354,9 @@ export const nodeSettings = {
    */
   maxMemoryBytes: setting(stateBytes, undefined, "<bytes>", "memory for this node (default: the machine's)"),
   /**
-   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). By default there are two
-   * limits, which the groups share equally: the state may take two fifths of `maxMemoryBytes`, and its objects a third
-   * of the heap. A value that you set replaces both limits.
+   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). Default: an equal share of
+   * two fifths of `maxMemoryBytes`, and of a third of the heap for its objects. A value that you set replaces both
+   * limits.
    */
   maxStateBytes: setting(
     stateBytes,
