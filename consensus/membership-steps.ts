@@ -52,7 +52,7 @@ export type MemberStep =
    */
   | { readonly type: "wait"; readonly reason: "stale" | "majority" | "learner" };
 
-/** What `storedBy` returns for a dead server. It is lower than any log index. */
+/** The result of `storedBy` for a dead server. It is lower than any log index. */
 const DEAD = -1;
 
 /** Whether a group with these committed members has finished the change to `desired`. */

@@ -87,7 +87,7 @@ export class CallerRights implements Rights {
   readonly #replica: Replica;
   readonly #host: AuthHost;
   readonly #confirmation: Confirmation | undefined;
-  /** Who the caller was at the start of the call, and with which credential. */
+  /** The identity and credential of the caller at the start of the call. */
   readonly #identity: Login;
   readonly #address: string;
 

@@ -62,7 +62,7 @@ export const Status = {
  *     isVersion        code             the call is denied because
  *     absent or false  absent           its caller lacks permission
  *     true             absent           it needs a higher version
- *     absent or false  an error code    it is never allowed, whoever the caller is
+ *     absent or false  an error code    it is not allowed for any caller
  *     an error code    absent           of a temporary condition; an earlier copy may have been applied
  *
  * The last kind puts its code into `isVersion` for the sake of clients of release 0.2.0. They would conclude from

@@ -15,7 +15,7 @@ const RESTART_MS = 600_000;
  * newest, up to a budget in bytes.
  *
  * The budget is normally `keptLogBytes`. While a follower is receiving a snapshot (`isCatchingUp`), the budget is at
- * least the snapshot's size, because so many entries are still cheaper to send than a second snapshot. A snapshot that
+ * least the snapshot's size, because entries of that size cost no more to send than a second snapshot. A snapshot that
  * fits in one message is cheap anyway, and does not raise the budget.
  */
 export function compactionLimit(

@@ -22,7 +22,7 @@ export interface CallFacts {
   readonly optionsAt: number | null;
   /** The names of its options. */
   readonly known: readonly string[];
-  /** What the method returns, if that is not a promise. */
+  /** The kind of the method's result, if that is not a promise. */
   readonly returns?: "iterable" | "job";
   /** The method waits for other programs, and so has no default timeout. */
   readonly waits?: true;

@@ -29,7 +29,7 @@ const MAX_LOGGED_GET_BYTES = 4096;
  */
 const MAX_LARGE_KEYS = 256;
 
-/** What a read requires of a logged get. */
+/** The conditions that a logged get must meet to serve a read. */
 export interface Need {
   /** The logged get must follow the write at this position in the Clerk's call order. 0 means that none is needed. */
   readonly after: number;

@@ -49,7 +49,7 @@ export interface Verdict {
   readonly isConfirmed: boolean;
 }
 
-/** What a `JobClock` tells its owner. */
+/** The callbacks through which a `JobClock` reports to its owner. */
 interface ClockListener {
   /** Called with the description of a jump, or of a clock that is wrong. */
   onSkew(what: string): void;

@@ -42,7 +42,7 @@ export interface Progress {
   readonly createdMs?: number | undefined;
 }
 
-/** What `writeProgress` stores in `.schedule`. The fields mean the same as in `Progress`. */
+/** The record that `writeProgress` stores in `.schedule`. The fields mean the same as in `Progress`. */
 interface NewProgress extends Schedule {
   readonly lastMs: number;
   readonly nextMs: number;
