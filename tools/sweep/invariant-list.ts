@@ -1,5 +1,7 @@
-// The invariants that the sweep checks. Each comment continues the text below it, to which its "it" or "one" refers.
-// Names such as `calm` are scenarios of plan/scenarios.ts. Healing is the end of a run's faults.
+// The invariants that the sweep checks, and when each is violated.
+//
+// "Healing" is the moment at which a run's faults end. A scenario, such as `calm`, is a variant of a run that aims at
+// one kind of bug (plan/scenarios.ts). The reference model is a simple store that replays the committed log.
 
 /**
  * The invariants that a run may violate. Code uses the keys. The texts are stable too: they are `rule` in a sweep's
@@ -7,11 +9,11 @@
  */
 export const INVARIANTS = {
   // Black box: what clients see.
-  /** Violated when no legal order explains the history. */
+  /** Violated when no sequential order of the clients' calls explains their results. */
   linearizable: "linearizability",
-  /** Violated when the checker exhausts its budget, which counts as a failure. */
+  /** Violated when the linearizability checker exhausts its search budget, which counts as a failure. */
   undecided: "linearizability could not be decided",
-  /** Violated when an append appears twice. */
+  /** Violated when the text of one append appears twice in a value. */
   exactlyOnce: "each write happens once",
   /** Violated when a large value is corrupted. */
   valueWhole: "values come back whole",
@@ -19,13 +21,19 @@ export const INVARIANTS = {
   clerkOrder: "a client's writes to a key keep their order",
   /** Violated when a read misses an earlier write of its clerk to that key, or sees a later one. */
   readOrder: "a client's reads keep their place among its writes",
-  /** Violated when a timeout is mistimed, a read reports `maybeApplied`, or a transfer falsely succeeds. */
+  /**
+   * Violated when a call times out at the wrong time, a failed read reports `maybeApplied`, or a leadership transfer
+   * falsely reports success.
+   */
   errorFate: "errors tell the truth",
   /** Violated when SESSION_EXPIRED occurs below the session limit. */
   sessionRoom: "no session expires while there is room",
-  /** Violated when a call still waits after at least 10 s. */
+  /** Violated when a call still waits at the plan's liveness bound, which is at least 10 s after healing. */
   liveness: "operations finish once a majority is healed",
-  /** Violated when no reply comes within 4 s (except in `heavy`). */
+  /**
+   * Violated when no client gets a reply within the plan's bound, at least 4 s after healing. The scenario `heavy` has
+   * no such bound.
+   */
   firstAnswer: "the first answer comes soon after healing",
   /** Violated when committed entries remain unapplied. */
   convergence: "healed servers catch up",
@@ -40,156 +48,207 @@ export const INVARIANTS = {
   /** Violated when an assertion fails. */
   invariant: "invariants inside the product hold",
 
-  // For scenarios whose clients coordinate.
+  // For clients that use locks, leases, watches and transactions.
   /** Violated when a result differs from the reference model's. */
   storeTruth: "the store does what its commands say",
-  /** Violated when a revision is repeated, skipped or split. */
+  /** Violated when a watch repeats a revision, skips one, or delivers only a part of one. */
   watchWhole: "a watch tells each change once, in order",
-  /** Violated when a revision is compacted although the history has capacity. */
+  /** Violated when a watch finds its revision compacted, although the store's history had capacity for it. */
   watchOldest: "no revision is forgotten without need",
   /** Violated when a fencing token is reused, or belongs to no waiter. */
   lockTokens: "no token comes twice",
   /** Violated when a waiter jumps the queue. */
   lockTurn: "locks go round in turn",
-  /** Violated when an awake holder is replaced before its signal aborts, with sound clocks. */
+  /**
+   * Violated when a lock passes to a new holder before the old holder's `signal` has aborted. A pause of the old holder
+   * excuses that, and so does a leader's fast clock.
+   */
   lockHolders: "a holder hears that its lock is lost",
-  /** Violated when a lease expires early; a TTL that counts downtime may run from its call. */
+  /**
+   * Violated when a lease expires before its TTL has passed. If the servers count downtime, the TTL begins with the
+   * client's call.
+   */
   leaseTime: "keys live as long as their leases",
-  /** Violated when a transaction overwrites unread changes, passes a bound, repeats, or misreports its outcome. */
+  /**
+   * Violated when a transaction overwrites a change that it has not read, takes a counter past its bounds, is applied
+   * twice, or misreports its outcome.
+   */
   transactions: "transactions are serializable",
-  /** Violated when its pages are inconsistent, or a server reads an earlier revision wrongly at the end of the run. */
+  /**
+   * Violated when the pages of a list are inconsistent, or a server reads an earlier revision wrongly at the end of the
+   * run.
+   */
   lists: "a list shows one revision",
 
-  // For the scale loads.
-  /** Violated when a key that was written under right clocks has too little time left, or 700 ms too much. */
+  // For workloads with many TTLs, and for periodic jobs.
+  /**
+   * Violated when a key that was written while the wall clocks were right has too little of its TTL left, or over 700
+   * ms more than it should.
+   */
   ttlDeadline: "a key keeps its deadline through wrong clocks and suspends",
   /**
-   * Violated when the first read after an outage shows too little time left, or with right wall clocks 700 ms too much.
+   * Violated when after an outage of the whole cluster, a key has too little of its TTL left. If the wall clocks are
+   * right, the key must not have over 700 ms too much either.
    */
   ttlDowntime: "a TTL counts the time for which the cluster was down, and no more",
-  /** Violated when after healing, at cluster version 2, a key outlives twice its TTL plus a second of leader time. */
+  /**
+   * Violated when after healing, a series of leaders has served for twice a key's TTL plus a second, and the key still
+   * exists (checked at cluster version 2).
+   */
   ttlEnds: "a TTL runs out in time, although leaders change",
-  /** Violated when an expiry is duplicated or oversized, or a deadline takes over two partial batches. */
+  /**
+   * Violated when a leader expires a lease twice, or logs a batch of expiries that is too large. A leader may also log
+   * at most two partly filled batches for each distinct deadline.
+   */
   expiryEntries: "expiries are batched, and proposed once",
-  /** Violated when a period repeats under the same token, or after a later period. */
+  /**
+   * Violated when a periodic job runs one period twice under the same fencing token, or repeats it after a later
+   * period.
+   */
   jobOnce: "no period of a job runs twice",
-  /** Violated when more periods run from the future, or from over a minute before the start, than have elapsed. */
+  /**
+   * Violated when a job runs periods that are not due faster than its usual pace. A period is not due if it lies in the
+   * future, or over a minute before the start of the run.
+   */
   jobBurst: "a wrong clock causes no burst of runs",
 
-  // For the etcd load.
+  // For clients of etcd's API.
   /** Violated when a reply differs from the reference model's result for that command. */
   etcdWrites: "an etcd write returns its own result",
   /**
-   * Violated when it differs from the model, misses an earlier write (if serializable, one through its server), or
-   * fails without cause.
+   * Violated when a read differs from the reference model, fails without cause, or misses an earlier write. A
+   * serializable read need only see the writes that went through the same server.
    */
   etcdReads: "an etcd read shows one revision, and no stale one",
   /**
-   * Violated when an event or its `prev_kv` is wrong, missing or repeated, progress runs ahead, or a kept revision is
-   * called compacted.
+   * Violated when an event or its `prev_kv` is wrong, missing or repeated, a progress notification overtakes an event,
+   * or a revision that the store still has is reported as compacted.
    */
   etcdWatches: "an etcd watch misses and repeats nothing",
 
   // For sharded stores.
   /**
-   * Violated when two groups serve it, no running one has its newest epoch, or a replica differs after an entry or a
-   * restore.
+   * Violated when two groups serve one shard, no running group has the shard's newest data, or the replicas of a group
+   * differ in their shards.
    */
   shardOwner: "a shard is served by at most one group, and is whole in at least one",
   /**
-   * Violated when a target serves before its move is published, an owner resumes before it is cancelled, or the record
-   * changes its outcome.
+   * Violated when a group acts before the shard map has decided a move: the new owner serves before the move is
+   * published, or the old owner resumes before it is cancelled. A decision must not change either.
    */
   shardDecision: "a live move has one outcome, and no group acts on it before the map has it",
   /**
-   * Violated when an installed shard differs from its model, or a write is applied twice, out of order or not as
+   * Violated when a moved shard differs from its reference model, or a write is applied twice, out of order or not as
    * reported.
    */
   shardWrites: "a move loses, repeats and reorders no write",
-  /** Violated when a new owner has other numbers than the model, or a token comes twice. */
+  /**
+   * Violated when a shard's new owner has other revisions or versions than the reference model, or a fencing token is
+   * given out twice.
+   */
   shardRevisions: "no revision, version or token of a shard goes back",
-  /** Violated when a revision is repeated, skipped, or compacted without need. */
+  /** Violated when a watch repeats or skips a revision, or finds it compacted without need. */
   shardWatch: "a watch sees each change once through a move",
   /** Violated when a lease is lost in a move, or a renewed one does not get its whole TTL from the new owner. */
   shardLease: "no lease of a shard ends early",
-  /** Violated when a write takes the keys of all its shards past the limit. */
+  /** Violated when a write takes the number of keys in all shards of a group past the group's limit. */
   shardLimits: "limits bound a whole group",
 
-  // For fleets.
+  // For fleets: runs in which a simulated operator manages several clusters.
   /**
-   * Violated when in a fleet, a store or its trial lacks a write that no restore or lost shard excuses, or has one
-   * twice.
+   * Violated when a store lacks an acknowledged write, or has it twice. A restore or a lost shard may excuse a missing
+   * write. Stores that are restored only to try a backup are checked too.
    */
   rightCluster: "every acknowledged write is in its client's cluster",
-  /** Violated when in a fleet, one exits for another reason than those, or than a failed disk. */
+  /** Violated when a node exits although it was not removed, has lost no data, and its disk has not failed. */
   noExit: "no node exits unless it was removed or lost data",
-  /** Violated when it does not notice, goes on leading or storing entries, or does not resume when they return. */
+  /**
+   * Violated when a node does not notice that its directory was moved away, goes on leading or storing entries, or does
+   * not resume when the directory returns.
+   */
   goneFilesNoticed: "a node without its files takes no part",
-  /** Violated when after they are killed, a group has no leader, or a new client is not served. */
+  /**
+   * Violated when as many voters are killed as the cluster says it can spare, and then a group has no leader, or a new
+   * client is not served.
+   */
   spareVoters: "as many voters may fail as the cluster says",
-  /** Violated when one group has promoted it while another has sent it nothing. */
+  /** Violated when one of a new node's consensus groups has made it a voter, while another has sent it nothing. */
   votesWithData: "a new node votes only once it has every group",
   /** Violated when an operator's command still runs 45 s after the last fault. */
   commandsFinish: "every accepted command finishes",
   /**
-   * Violated when it fails although no fault was active and no node has stopped for 8 s, or with an unexpected code.
+   * Violated when an operator's command fails with an unexpected code, or although no fault was active and no node has
+   * stopped for 8 s.
    */
   commandsWork: "a command fails only for a reason",
   /**
-   * Violated when the advice names no way out, another directory, or a node that a cluster needs. It is also followed.
+   * Violated when an error's advice offers no way to recover, names the wrong directory, or would wipe a node that a
+   * cluster needs. The operator follows each piece of advice, so the other invariants check its effects.
    */
   adviceIsSafe: "following an error's advice loses no data",
-  /** Violated when one has other users, accepts a revoked secret, or grants other rights. */
+  /** Violated when a cluster has other users than its store, accepts a revoked secret, or grants other rights. */
   usersAgree: "every cluster of a store has the store's users",
   /**
-   * Violated when the only voter with the right value is rebuilt, or a wrong value moves while a reachable voter has
-   * the right one.
+   * Violated when the replicas have diverged, and the only voter with the right value is rebuilt, or a shard moves with
+   * the wrong value while a reachable voter has the right one.
    */
   lastCopyKept: "no rebuild or move destroys the last right copy",
-  /** Violated when `follow` keeps a wrong value after its source was rebuilt. */
+  /** Violated when a client's `follow` keeps a wrong value after the replica that served it was rebuilt. */
   wrongValueRecalled: "a watcher drops the value of a wrong replica",
-  /** Violated when a node still uses a damaged file, replicas still differ, or a member is not back. */
+  /**
+   * Violated when after the time for a repair, a node still uses a damaged file, replicas still differ, or a member is
+   * not back.
+   */
   damageRepaired: "damage to a minority is repaired without an operator",
-  /** Violated when after `sizedDisks`, writes stay refused, or a node stays short of space. */
+  /**
+   * Violated when the disks have exactly the size that the manual asks for, and yet writes stay refused, or a node
+   * stays short of space.
+   */
   staysWritable: "repairs and moves leave the store able to write",
   /**
-   * Violated when in a fleet, a call hangs, a refused write is applied, or writes do not resume while the disks keep
-   * their size.
+   * Violated when a call hangs while disks are full, a refused write is applied, or writes do not resume unless the
+   * disks grow.
    */
   spaceReturns: "a full disk serves reads and deletes, and frees itself",
   /** Violated when a comparison or the checksum of a snapshot raises a false alarm. */
   replicasAgree: "replicas differ only if a step has made them",
-  /** Violated when in a fleet, it still serves a shard long after it could reach the map. */
+  /** Violated when an abandoned group still serves a shard long after it could reach the shard map. */
   abandonedIsSilent: "an abandoned group that returns serves nothing",
-  /** Violated when under one leader of a slow plan, a get waits for a sync, or a put for more than a few. */
+  /**
+   * Violated when disks are slow and the leader stays, and a get waits for a disk sync, or a put for more than a few.
+   */
   callsBounded: "a call takes a few syncs and round trips",
 
   // For scenarios without faults.
   /** Violated when the leader changes without a fault. */
   elections: "no election without need",
-  /** Violated when one exceeds 0.7 s in `calm`, or 1 s with `maxPendingBytes`. */
+  /**
+   * Violated when an operation takes over 0.7 s in the scenario `calm`, or over 1 s if the plan sets `maxPendingBytes`.
+   */
   slowest: "no operation takes long",
-  /** Violated when one takes over 11 per server in `calm`, excluding heartbeats. */
+  /** Violated when the scenario `calm` needs more than 11 messages per operation and server, excluding heartbeats. */
   messages: "few messages for each operation",
-  /** Violated when replication amplification reaches 3 in `busy`, excluding snapshots. */
+  /** Violated when a follower is sent 3 bytes for each byte written in the scenario `busy`, excluding snapshots. */
   sentTwice: "few bytes are sent for each byte written",
-  /** Violated when throughput in `busy` is below half the bottleneck's. */
+  /** Violated when the throughput in the scenario `busy` is below half the bandwidth of its links or disks. */
   throughput: "overload leaves half of the throughput",
-  /** Violated when one ends over 2 s behind in `lagging`. */
+  /** Violated when a follower is over 2 s behind at the end of the scenario `lagging`. */
   lag: "a follower catches up under load",
 
   // White box, for Raft: figure 3 of the paper, and what it rests on.
   /** Violated when two servers lead one term. */
   electionSafety: "Election Safety",
-  /** Violated when a server leads without such votes. */
+  /** Violated when a server leads without durable votes from a majority of the voters. */
   electorate: "a leader has durable votes of a majority",
-  /** Violated when a server votes for two candidates. */
+  /** Violated when a server votes for two candidates in one term. */
   oneVote: "one vote a term",
   /** Violated when a leader lacks or overwrites a committed entry. */
   leaderCompleteness: "Leader Completeness",
   /** Violated when a leader shortens its log. */
   leaderAppendOnly: "Leader Append-Only",
-  /** Violated when one index and term have two entries or histories. */
+  /**
+   * Violated when two entries have the same index and term, but differ in their content or in the entries before them.
+   */
   logMatching: "Log Matching",
   /** Violated when servers commit or apply different entries at an index. */
   stateMachineSafety: "State Machine Safety",
@@ -197,77 +256,88 @@ export const INVARIANTS = {
   committedDurable: "what is committed is durable on a majority",
   /** Violated when a leader commits an earlier term's entry by counting (Figure 8). */
   currentTermCommit: "only entries of the current term commit by counting",
-  /** Violated when a follower is ahead of all leaders. */
+  /** Violated when a follower's commit index is ahead of that of every leader. */
   leadersCommit: "what a follower commits, a leader has committed",
-  /** Violated when it covers unsynced entries. */
+  /** Violated when a leader's `matchIndex` covers entries that the follower has not synced. */
   matchDurable: "matchIndex counts only what is durable",
   /** Violated when a term falls, even across a restart. */
   termsGrow: "terms only grow",
 
   // White box, for Paxos: "Paxos Made Simple", and what its acceptors must keep.
-  /** Violated when two majorities choose different values. */
+  /** Violated when two majorities choose different values for one instance. */
   oneValue: "at most one value is chosen for an instance",
-  /** Violated when its votes or proposal differ. */
+  /** Violated when two proposals or votes have the same ballot and instance, but different values. */
   oneProposal: "one ballot, one value for an instance",
-  /** Violated when a server uses another's ballot, or reuses its own after a restart. */
+  /** Violated when a server uses another server's ballot, or reuses its own after a restart. */
   ballotOwner: "a ballot belongs to one proposer, once",
   /** Violated when a promise falls, even across a restart. */
   promisesGrow: "promises only grow",
-  /** Violated when an acceptor votes lower, for a value not known to be chosen. */
+  /** Violated when an acceptor votes in a ballot below its promise, for a value that is not known to be chosen. */
   promiseKept: "no vote below a promise",
-  /** Violated when a lower ballot replaces it, or it vanishes. */
+  /** Violated when an acceptor's vote vanishes, or is replaced by a vote of a lower ballot. */
   votesStay: "a vote stays until another, or a snapshot, takes its place",
-  /** Violated when a server leads without them. */
+  /** Violated when a server leads without durable promises from a majority of the voters. */
   promisedQuorum: "a leader has durable promises of a majority",
-  /** Violated when it omits a durable vote, or reports an older one. */
+  /** Violated when a promise omits a durable vote of its acceptor, or reports an older vote in its place. */
   votesTold: "a promise tells of all votes",
-  /** Violated when a higher ballot has another value, or none. */
+  /** Violated when a value is chosen, and a higher ballot has another value for that instance, or none. */
   chosenProposed: "a chosen value is proposed again, and no other",
-  /** Violated when a server commits, teaches or recovers an unchosen value. */
+  /** Violated when a server commits, passes on or recovers a value that is not chosen. */
   committedChosen: "what is committed is chosen",
-  /** Violated when a leader proposes members early, or a value past that stop sign. */
+  /**
+   * Violated when a leader proposes new members before all earlier instances are chosen, or proposes a later instance
+   * in the same ballot.
+   */
   stopSign: "members are proposed when all before them is chosen, and nothing behind them",
-  /** Violated when a leader keeps its ballot after new members are chosen, or skips chosen ones. */
+  /** Violated when a leader keeps its ballot after new members are chosen, or skips a chosen change of the members. */
   ballotMembers: "a ballot serves one list of members",
 
   // For changes of the members.
-  /** Violated when a member lacks the last target at least 10 s after healing. */
+  /** Violated when the members still differ from the operator's last request at least 10 s after healing. */
   membersReached: "the members reach their target",
-  /** Violated when neighboring lists differ by two voters. */
+  /** Violated when two consecutive member lists differ by more than one voter. */
   oneVoterChange: "one voter changes at a time",
-  /** Violated when a leader proposes one earlier. */
+  /**
+   * Violated when a leader proposes a change before it has committed the previous change and an entry of its own term.
+   */
   changeInTurn: "a change waits for the last one, and for a commit in its term",
-  /** Violated when a leader does either. */
+  /** Violated when a leader removes itself, or turns a voter into a learner. */
   votersStay: "no leader removes itself, or demotes a voter",
   /** Violated when a server votes without having caught up as a learner. */
   learnerFirst: "a new voter was a learner",
-  /** Violated when a leader acts on an old target. */
+  /** Violated when a leader acts on an older request of the operator than the one that the members already follow. */
   generationGrows: "the generation of the members only grows",
-  /** Violated when a server's own log does not name its incarnation as a voter. */
+  /** Violated when a server campaigns although its own log does not name it, on its present disk, as a voter. */
   votersCampaign: "only voters campaign",
-  /** Violated when truncation, a snapshot or a restart leaves it other members. */
+  /** Violated when a server uses other members than its log names, as after a truncation, a snapshot or a restart. */
   membersKnown: "a server uses the members in its log",
-  /** Violated when a read without a lease counts learners, or earlier replies. */
+  /** Violated when a leader without a lease confirms a read by counting learners, or replies from before the read. */
   readQuorum: "a majority of the voters confirms a read",
 
-  // White box, for both.
-  /** Violated when a vote, term or acknowledgement precedes its sync. */
+  // White box, for both engines.
+  /** Violated when a server sends a vote, a term or an acknowledgement before it has synced it. */
   saidDurable: "nothing is said before it is durable",
-  /** Violated when it falls within one boot. */
+  /** Violated when a server's commit index falls without a restart. */
   commitGrows: "the commit index only grows",
-  /** Violated when one is repeated or skipped. */
+  /** Violated when a server applies an entry twice, or skips one. */
   appliedGrows: "applied entries follow one another",
-  /** Violated when results, snapshots or state hashes differ; with shards, apart from the watch history. */
+  /**
+   * Violated when servers have different results, snapshots or state hashes at one index. The watch histories of shards
+   * may differ.
+   */
   stateEqual: "equal index, equal state",
-  /** Violated when a server installs one that no server took. */
+  /** Violated when a server installs a snapshot that no server took. */
   snapshotWhole: "snapshots arrive whole",
   /** Violated when recovery loses or invents data. */
   recovery: "what was durable comes back",
-  /** Violated when the cluster version passes a pinned server, or a write precedes it. */
+  /**
+   * Violated when the cluster version rises above what a server supports, or an entry needs a higher cluster version
+   * than is in force.
+   */
   clusterVersion: "no entry is newer than a server supports",
   /** Violated when a leader mistakes a late reply for data loss. */
   falseAlarm: "no server is accused of having lost data",
-  /** Violated when a later write is acknowledged first. */
+  /** Violated when the storage reports a write as durable before an earlier one. */
   diskOrder: "writes become durable in order",
 } as const;
 

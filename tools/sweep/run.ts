@@ -1,10 +1,12 @@
 // Runs a plan in a deterministic simulation. The sweep does this for many seeds. The phases of a run are:
 //
-// chaos (faults strike), liveness (a majority is healed, and all calls must finish), reading (every key is read), and
-// settling (the replicas must converge, and leak nothing).
+//   chaos      faults strike while the clients work
+//   liveness   a majority, the `core`, is healed, and all calls must finish
+//   reading    every key is read
+//   settling   the replicas must converge, and leak nothing
 //
-// Meanwhile the oracle checks the engine's invariants at each event of the hub. At the end, the clients' history is
-// checked for linearizability.
+// All events of a run pass through its event bus, the `hub`. The oracle listens there, and checks the engine's
+// invariants at each event. At the end, the clients' history is checked for linearizability.
 
 import { STREAM_TIMEOUT_MS } from "../../kvraft/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
@@ -61,7 +63,7 @@ export interface RunOptions {
 const STOPPED = new Error("the run was ended by its signal");
 
 /** The polling interval while waiting for the servers to converge. */
-const LOOK_MS = 20;
+const POLL_MS = 20;
 /** Messages from the chaos phase can arrive this late, and trigger further work. */
 const LEFT_OVER_MS = 5000;
 /** Each wait of a slow plan has its own bound, so only a defect of the sweep reaches this one. */
@@ -84,17 +86,18 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
   const membersMs = plan.members === undefined ? 0 : plan.limits.livenessMs + CLIENT_WAITS_MS;
   const limitMs = plan.chaosMs + 3 * plan.limits.livenessMs + membersMs + checksMs;
   let report = { traceHash: "", events: 0, virtualMs: 0 };
-  /** An error thrown by an observer, which is not a violation. */
-  let watcherError: unknown = null;
+  /** The error of the caller's `pace.pause`, or `STOPPED`. Neither is a violation. */
+  let pauseError: unknown = null;
   const pause = async (virtualMs: number): Promise<void> => {
     try {
       await pace?.pause(virtualMs);
       if (signal?.aborted) throw STOPPED;
     } catch (error) {
-      watcherError = error;
+      pauseError = error;
       throw error;
     }
   };
+
   try {
     await simulate(
       {
@@ -108,14 +111,14 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
       (runtime) => run.main(runtime),
     );
   } catch (error) {
-    if (watcherError === null) {
+    if (pauseError === null) {
       run.onError(error, report.virtualMs);
-    } else if (watcherError !== STOPPED) {
+    } else if (pauseError !== STOPPED) {
       throw error;
     }
   }
   options.onHistory?.(run.history());
-  return { ...run.outcome(report), ...(watcherError === STOPPED && { isStopped: true }) };
+  return { ...run.outcome(report), ...(pauseError === STOPPED && { isStopped: true }) };
 }
 
 class Run {
@@ -154,6 +157,7 @@ class Run {
     };
     const oracle = engine.makeOracle(servers, fail, members?.first ?? servers);
     const watching = [...(oracles ? [oracle] : []), ...this.#budget.observers, this.#coverage, ...observers];
+
     const sim = new SimulatedCluster(this.#plan, runtime, watching, this.#program());
     this.#sim = sim;
     this.#upgrades = new Upgrades(sim);
@@ -161,8 +165,9 @@ class Run {
     this.#load = load;
     if (hasCoordination(this.#plan)) this.#coordination = new Coordination(sim, load.hurried);
     this.#options.onSteering?.((action) => sim.interventions.add(action));
+
     await Promise.race([sim.broken, this.#phases(sim, load)]);
-    if (sim.violation === null) this.#judge(sim, load);
+    if (sim.violation === null) this.#checkFinalState(sim, load);
     sim.hub.emit("phase", { phase: "over" });
   }
 
@@ -183,11 +188,13 @@ class Run {
     for (const machine of sim.cluster.machines) machine.start();
     nemesis.start();
     if (plan.clocks !== undefined) scheduleClockFaults(plan.clocks, clock, sim.cluster.machines);
+    // The simulated operator changes the cluster's members, if the plan has such changes.
     sim.operator?.start();
     const working = Promise.all([load.run(), this.#coordination?.run()]);
     await this.#chaos(sim);
     nemesis.stop();
     if (sim.operator !== null) sim.core = await sim.operator.finish();
+
     // The remaining operations only prove liveness, so the pauses between them are skipped.
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
@@ -201,12 +208,14 @@ class Run {
     await working;
     // These are the operations that a user has started by hand.
     for (const done of load.byHand) await done;
+
     hub.emit("phase", { phase: "reading" });
     await load.readAll();
     await this.#coordination?.finish();
     if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, [sim], this.#coordination);
+
     hub.emit("phase", { phase: "settling" });
-    while (!this.#isSettled(sim)) await clock.sleep(LOOK_MS);
+    while (!this.#isSettled(sim)) await clock.sleep(POLL_MS);
     endBound();
     await this.#checkLeftOver(sim);
     if (plan.clocks !== undefined) await checkNodeClocks(sim, plan.clocks);
@@ -236,7 +245,7 @@ class Run {
     // A watch's stream may outlive its client: the client has crashed, or a late duplicate of a request has opened the
     // stream. The leader drops such a stream only after a timeout.
     let streamsEndAt = hasWatches() ? clock.now() + STREAM_TIMEOUT_MS : undefined;
-    while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(LOOK_MS);
+    while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(POLL_MS);
     // Requests that a client has resent may still be queued on a slow link, and each of them will add to the log.
     const copiesMs = plan.hidesLeader === true ? forwardingMs(plan) : 0;
     for (let covered = -1, until = 0; ;) {
@@ -250,7 +259,7 @@ class Run {
       // A late message may have added to the log again.
       if (left === null && this.#isSettled(sim)) return;
       if (clock.now() >= until) return sim.fail("nothingLeft", left ?? "the log still grows");
-      await clock.sleep(LOOK_MS);
+      await clock.sleep(POLL_MS);
     }
   }
 
@@ -281,13 +290,15 @@ class Run {
     return sim.hasConverged && this.#upgrades?.isDone !== false;
   }
 
-  #judge(sim: SimulatedCluster, load: Load): void {
+  #checkFinalState(sim: SimulatedCluster, load: Load): void {
     this.#budget.judge(sim.clock.now());
     if (sim.violation !== null) return;
     const hashes = sim.core.servers.map((i) => hashBytes(sim.cluster.machine(i).stateBytes()));
     if (new Set(hashes).size > 1) return sim.fail("stateEqual", "healed servers end in different states");
+    // The stores' histories of earlier revisions must agree too. "the end" names this moment in a violation's message.
     for (const server of sim.core.servers) sim.histories?.compare(server, "the end");
     this.#coordination?.checkPast();
+
     // The search budget is large, because one history in a hundred thousand takes a minute to check.
     const { verdict, explanation } = checkLinearizable(load.history.events, {
       maxNodes: 1e8,
@@ -307,6 +318,7 @@ class Run {
     if (sim.violation === null) this.#violation = violationOf(error, atMs, sim.hub.seq);
   }
 
+  /** An outcome's `events` are those of the hub. The simulator's own events, such as timers, are its `steps`. */
   outcome(report: { traceHash: string; events: number; virtualMs: number }): Outcome {
     const violation = this.#sim?.violation ?? this.#violation;
     return {

@@ -36,7 +36,7 @@ export class BareOperator implements Operator, ClusterObserver {
    * The members at the highest commit index that any server has reported. They are kept here because a restarted server
    * has forgotten its commit index.
    */
-  #committed: { readonly index: number; readonly members: readonly Member[] } = { index: 0, members: [] };
+  #committedEver: { readonly index: number; readonly members: readonly Member[] } = { index: 0, members: [] };
   /**
    * The number of incarnations (a server on one disk) so far. The invariant checkers can track only a limited number.
    */
@@ -73,7 +73,7 @@ export class BareOperator implements Operator, ClusterObserver {
 
   membersChanged({ committed, server }: ClusterEventOf<"membersChanged">): void {
     const index = this.#sim.cluster.machine(server).kv?.raft.status().commitIndex ?? 0;
-    if (index > this.#committed.index) this.#committed = { index, members: committed.members };
+    if (index > this.#committedEver.index) this.#committedEver = { index, members: committed.members };
   }
 
   // ---- changes ------------------------------------------------------------------------------------------------------
@@ -113,6 +113,7 @@ export class BareOperator implements Operator, ClusterObserver {
     return true;
   }
 
+  /** Returns whether a fault may remove files of this machine now. If so, the machine gets a new disk after `forMs`. */
   permitLoss(machine: KvMachine, forMs: number): boolean {
     const member = this.#memberOf(machine.number);
     if (member === undefined || this.#isReplacing() || !this.#canLose(member) || !this.#isAtRest(machine)) return false;
@@ -123,10 +124,12 @@ export class BareOperator implements Operator, ClusterObserver {
   }
 
   #setTarget(members: readonly DesiredMember[]): void {
-    const now = this.#newestCommitted();
-    if (this.#targets.length > 0 && now !== undefined && !isSame(now, this.#target)) {
+    // The run's coverage counts each target that is replaced before the cluster has reached it.
+    const committed = this.#committedByRunning();
+    if (this.#targets.length > 0 && committed !== undefined && !isSame(committed, this.#target)) {
       this.#sim.hub.emit("reached", { mark: "targetReplaced" });
     }
+
     const sorted = [...members].sort((a, b) => a.id - b.id);
     this.#target = { generation: this.#target.generation + 1, members: sorted };
     this.#targets.push({ atMs: this.#sim.clock.now(), list: this.#target });
@@ -172,7 +175,7 @@ export class BareOperator implements Operator, ClusterObserver {
   #isReplacing(): boolean {
     const gone = this.#destroyed;
     if (gone === null) return false;
-    const list = this.#newestCommitted();
+    const list = this.#committedByRunning();
     if (list === undefined || list.generation === 0 || list.members.some((own) => isSameDisk(own, gone))) return true;
     this.#destroyed = null;
     return false;
@@ -201,8 +204,11 @@ export class BareOperator implements Operator, ClusterObserver {
     return this.#targets.length === 0 || isSame(log.members().committed, this.#target);
   }
 
-  /** Returns the committed members of the running server that has committed most. */
-  #newestCommitted(): MemberList | undefined {
+  /**
+   * Returns the committed members of the running server that has committed most. After restarts they may be older than
+   * `#committedEver`.
+   */
+  #committedByRunning(): MemberList | undefined {
     const logs = this.#sim.cluster.machines.flatMap(({ kv }) => kv?.raft ?? []);
     return logs.sort((a, b) => b.status().commitIndex - a.status().commitIndex)[0]?.members().committed;
   }
@@ -213,6 +219,7 @@ export class BareOperator implements Operator, ClusterObserver {
     const { clock, cluster, plan } = this.#sim;
     this.#isOver = true;
     this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
+
     const endBound = this.#sim.boundLiveness((late) => this.#tooLate(late));
     for (;;) {
       this.#stopRemoved();
@@ -230,12 +237,12 @@ export class BareOperator implements Operator, ClusterObserver {
   #stopRemoved(): void {
     const { cluster, plan } = this.#sim;
     if (plan.raft.preVote !== false && plan.raft.checkQuorum !== false) return;
-    const newest = this.#newestCommitted()?.members ?? [];
+    const newest = this.#committedByRunning()?.members ?? [];
     const known = newest.map(({ id }) => cluster.machine(id).kv?.raft.members().committed.members);
     for (const machine of cluster.machines) {
       const isNamed = (members: readonly Member[] | undefined): boolean =>
         members?.some(({ id }) => id === machine.number) ?? true;
-      if (newest.length === 0 || [this.#target.members, this.#committed.members, newest, ...known].some(isNamed)) {
+      if (newest.length === 0 || [this.#target.members, this.#committedEver.members, newest, ...known].some(isNamed)) {
         continue;
       }
       machine.crash(false, "removed");

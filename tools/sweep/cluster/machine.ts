@@ -1,7 +1,9 @@
-// One server's machine in the sweep. It starts a bare `KVServer`, or a `Program` (a whole node), and wraps the log,
-// storage and state machine so that they report to the hub.
+// One server's machine in a simulated run. It runs either a bare server, which is a `KVServer` alone, or a `Program`,
+// which is a whole node with its transport and admission. It wraps the log, the storage and the state machine, so that
+// they report to the hub, the run's event bus.
 //
-// Callbacks compare `boot` so that a crashed process has no effect.
+// A boot is one run of the machine's process, and `this.boot` numbers it. Each callback first checks that its own boot
+// is still the current one, so that a crashed process has no effect.
 
 import { assert, concatBytes, getOrMake, Internal, runToEnd, type Steps } from "../../../runtime/index.js";
 import { startKVServer, type KVServer, type KVServerOptions, type WriteOp } from "../../../kvraft/internal.js";
@@ -76,8 +78,7 @@ export class KvMachine extends Machine {
   };
   /** Whether some of the machine's files were removed. */
   hasLostFiles = false;
-  /** Whether files were removed since the last start. */
-  #isStruck = false;
+  #lostFilesSinceStart = false;
   /** Whether the next start replaces the lost files with a copy. */
   #replacesLost = false;
   /** How often the disk has been replaced. */
@@ -102,7 +103,7 @@ export class KvMachine extends Machine {
 
   /** Whether the cluster has admitted the server, and it still has all that it acknowledged, on disk if it is down. */
   get isWhole(): boolean {
-    return !this.isRetired && !this.#isStruck && this.#context.program?.isLetIn(this.number) !== false;
+    return !this.isRetired && !this.#lostFilesSinceStart && this.#context.program?.isLetIn(this.number) !== false;
   }
 
   /** Whether the server waits to be added, instead of beginning a cluster. */
@@ -128,10 +129,10 @@ export class KvMachine extends Machine {
       ...this.wallClock.runtimeFor(plan, runtime.clock),
     };
     this.process = process;
-    this.#isStruck = false;
+    this.#lostFilesSinceStart = false;
     this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
     if (program === null) {
-      void this.#recover(process);
+      void this.#runBareServer(process);
     } else {
       void this.#runProgram(process, program);
     }
@@ -157,6 +158,7 @@ export class KvMachine extends Machine {
           hub.emit("started", { server, boot, stored: inner.load(), tornBytes });
           return this.#watchStorage(process, inner);
         },
+        // A node types its state machine generically, but in the sweep it is always the key/value store.
         state: (state) => this.#watchService(process, state as never) as never,
         engine: () => (options) => {
           // A service needs the no-op at the start of a term, whatever the plan says.
@@ -170,6 +172,7 @@ export class KvMachine extends Machine {
           if (kv !== null) this.#reportMembers(boot, kv);
         },
       };
+
       const { isJoining, maxClusterVersion } = this;
       const replacesLost = this.#replacesLost;
       this.#replacesLost = false;
@@ -179,7 +182,7 @@ export class KvMachine extends Machine {
     }
   }
 
-  async #recover(process: Process): Promise<void> {
+  async #runBareServer(process: Process): Promise<void> {
     const { plan, hub } = this.#context;
     const { boot, disk } = process;
     const { logMemoryBytes: memoryBytes } = plan.kv;
@@ -196,6 +199,7 @@ export class KvMachine extends Machine {
         paging: memoryBytes === undefined ? undefined : pagingOptionsOf(memoryBytes, true),
       });
       if (this.boot !== boot) return;
+
       this.storage = storage;
       const stored = storage.load();
       const tornBytes = storage.recovery.cut?.bytes ?? 0;
@@ -210,7 +214,7 @@ export class KvMachine extends Machine {
     const { plan } = this.#context;
     const { boot } = process;
     const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, logMemoryBytes, ...settings } = plan.kv;
-    const own = limits[this.number] ?? NO_LIMITS;
+    const ownLimits = limits[this.number] ?? NO_LIMITS;
     const serverOptions: KVServerOptions = {
       servers: process.servers.slice(0, this.isJoining ? undefined : plan.members?.first),
       me: this.number,
@@ -234,7 +238,7 @@ export class KvMachine extends Machine {
       sessionIdleMs: plan.chaosMs / 4,
       ...settings,
       growsWithState: logMemoryBytes !== undefined,
-      limits: { ...own, historyBytes },
+      limits: { ...ownLimits, historyBytes },
     };
     const kv = this.#context.startServer?.(serverOptions, this) ?? startKVServer(serverOptions);
     this.kv = kv;
@@ -330,7 +334,7 @@ export class KvMachine extends Machine {
   loseFiles(what: LostPart): void {
     const paths = this.#pathsOf(what);
     for (const path of paths) this.disk.lose(path);
-    if (paths.length > 0) this.hasLostFiles = this.#isStruck = true;
+    if (paths.length > 0) this.hasLostFiles = this.#lostFilesSinceStart = true;
   }
 
   /** Gives the machine an empty disk, and starts it as a new incarnation. */
@@ -352,15 +356,16 @@ export class KvMachine extends Machine {
   // ---- instrumentation ----------------------------------------------------------------------------------------------
 
   /**
-   * Reports each step of the consensus core, and each effect that leaves it. `steps` and `releases` name these events.
+   * Reports each step of the consensus core, and each effect that leaves it. Raft and Paxos have different event types
+   * for these, so the engine passes its own.
    */
   #watchLog(boot: number): Watch {
     const { hub, onCore, runtime } = this.#context;
     const { number: server } = this;
     const { clock } = runtime;
-    return (steps, releases) => {
-      const stepped = hub.listeners(steps);
-      const released = hub.listeners(releases);
+    return (stepType, releaseType) => {
+      const stepListeners = hub.listeners(stepType);
+      const releaseListeners = hub.listeners(releaseType);
       return {
         begins: (state) => {
           if (this.boot === boot) onCore(server, state as unknown as CoreState);
@@ -370,16 +375,16 @@ export class KvMachine extends Machine {
           const seq = hub.next();
           // Mixes the term and the commit index into the hash by which runs are compared for determinism.
           runtime.note(state.term * 4096 + state.commitIndex);
-          if (stepped.length === 0) return;
-          const event = { type: steps, seq, atMs: clock.now(), server, input, effects, state };
-          for (const listener of stepped) listener(event as never);
+          if (stepListeners.length === 0) return;
+          const event = { type: stepType, seq, atMs: clock.now(), server, input, effects, state };
+          for (const listener of stepListeners) listener(event as never);
         },
         released: (effect, state: ReplicaState) => {
           if (this.boot !== boot) return;
           const seq = hub.next();
-          if (released.length === 0) return;
-          const event = { type: releases, seq, atMs: clock.now(), server, effect, state };
-          for (const listener of released) listener(event as never);
+          if (releaseListeners.length === 0) return;
+          const event = { type: releaseType, seq, atMs: clock.now(), server, effect, state };
+          for (const listener of releaseListeners) listener(event as never);
         },
       };
     };
@@ -420,7 +425,7 @@ export class KvMachine extends Machine {
     let isApplying = false;
     const onApplied = (entry: KvEntry, place: LogPosition, answers: Results): void => {
       ({ index } = place);
-      if (entryMs > 0) this.#work(entryMs, entry);
+      if (entryMs > 0) this.#chargeProcessor(entryMs, entry);
       if (this.boot !== boot) return;
       runtime.note(index);
       hub.emit("applied", { server, index, term: place.term, entry, answers, begunAtMs: begunAtMs.get(index) });
@@ -467,12 +472,13 @@ export class KvMachine extends Machine {
   }
 
   /** Charges the simulated processor for applying an entry: a fixed time, and more for the size of its values. */
-  #work(entryMs: number, entry: KvEntry): void {
+  #chargeProcessor(entryMs: number, entry: KvEntry): void {
     let length = 0;
     for (const batch of batchesIn<WriteOp>(entry)) {
       for (const slot of batch[BatchAt.slots]) length += slot === null ? 0 : lengthOf(slot);
     }
     this.processor?.work(entryMs);
+    // `code` spends the time that it takes to encode or decode this many bytes.
     this.processor?.code(length);
   }
 }

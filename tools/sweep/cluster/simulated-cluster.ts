@@ -1,5 +1,5 @@
 // Builds the machines and the network of a plan, and records the first violated invariant. The checkers listen on its
-// `hub`.
+// `hub`, the run's event bus.
 //
 // run.ts drives it. Faults strike during the chaos phase. Then `settle` heals a majority, the `core`, which must make
 // progress within the liveness bound.
@@ -26,7 +26,7 @@ import type { ClerkMaker, Program } from "./program.js";
 
 const SECOND_MS = 1000;
 /** The polling interval while waiting for all servers to be admitted. */
-const LOOK_MS = 20;
+const POLL_MS = 20;
 
 /** The sharded store of which a simulated cluster is one group. */
 export interface Sharding {
@@ -56,17 +56,24 @@ export class SimulatedCluster implements ClusterState {
    * Records full disks. It observes only whole nodes, because a bare server waits for space and never refuses a write.
    */
   readonly fullDisks = new FullDisks();
-  /** Null if the plan lets no snapshot leave out the history. The comparison of snapshots then covers it. */
+  /**
+   * Compares the servers' histories of earlier revisions, if the plan's snapshots may omit them. Otherwise it is null,
+   * because comparing the snapshots also compares the histories.
+   */
   readonly histories: Histories | null = null;
-  /** The final states of the servers. If the members change, they are known only after the chaos phase. */
+  /**
+   * The majority that `settle` heals, and the fault that each other server keeps. If the members change, this is known
+   * only after the chaos phase.
+   */
   core: CorePlan;
   violation: Violation | null = null;
   /** Resolves when an invariant is violated, which ends the run. */
   readonly broken: Promise<void>;
   #break: () => void = () => {};
   #progressAtMs = 0;
-  #secondEndsAt = SECOND_MS;
-  #secondBeganWith = 0;
+  /** The end of the current simulated second, and the number of events before that second began. */
+  #secondEndsAtMs = SECOND_MS;
+  #eventsBeforeSecond = 0;
 
   constructor(
     plan: Plan,
@@ -83,6 +90,7 @@ export class SimulatedCluster implements ClusterState {
     this.broken = new Promise((resolve) => {
       this.#break = resolve;
     });
+
     this.hub = new Hub(runtime.clock);
     for (const observer of observers) this.hub.add(observer);
     this.hub.add({ returned: this.onProgress, phase: this.onProgress, membersChanged: this.onProgress });
@@ -94,6 +102,7 @@ export class SimulatedCluster implements ClusterState {
       );
       this.hub.add(this.histories);
     }
+
     const network = this.#makeNetwork();
     const context = {
       runtime,
@@ -113,6 +122,7 @@ export class SimulatedCluster implements ClusterState {
     this.cluster = new Cluster(network, plan.servers, (server) => new KvMachine(server, context));
     if (plan.dns !== undefined) startDns(plan.dns, network, this.cluster.machines);
     this.#placeFarServers();
+
     this.interventions = new Interventions(this);
     if (plan.members === undefined) {
       this.operator = null;
@@ -144,9 +154,11 @@ export class SimulatedCluster implements ClusterState {
   readonly onProgress = (): void => void (this.#progressAtMs = this.clock.now());
 
   /**
-   * Starts the liveness bound, and returns a function that ends it. In a slow plan (one with lasting slow disks or
-   * links) it counts from the latest progress, or from `oldestCallAtMs` if that is earlier. `onLate` gets the beginning
-   * of a message. `extraMs` is added to the plan's bound.
+   * Starts the timer of the liveness bound, which is the plan's `livenessMs` plus `extraMs`, and returns a function
+   * that cancels it. If the time runs out, `onLate` is called with a phrase such as "9000 ms after healing".
+   *
+   * In a slow plan (one with lasting slow disks or links) the time counts from the latest progress, or from
+   * `oldestCallAtMs` if that is earlier.
    */
   boundLiveness(
     onLate: (late: string) => void,
@@ -154,13 +166,14 @@ export class SimulatedCluster implements ClusterState {
   ): () => void {
     const { clock, plan } = this;
     const livenessMs = plan.limits.livenessMs + extraMs;
-    let sinceMs = clock.now();
+    let startMs = clock.now();
     const check = (): void => {
       if (plan.slow === undefined) return onLate(`${livenessMs} ms after healing`);
-      const latestMs = Math.min(this.#progressAtMs, oldestCallAtMs());
-      if (latestMs <= sinceMs) return onLate(`after ${livenessMs} ms without progress`);
-      timer = clock.setTimeout(check, latestMs - sinceMs);
-      sinceMs = latestMs;
+      const newStartMs = Math.min(this.#progressAtMs, oldestCallAtMs());
+      if (newStartMs <= startMs) return onLate(`after ${livenessMs} ms without progress`);
+      // The old deadline is now. It moves by as much as the start has moved.
+      timer = clock.setTimeout(check, newStartMs - startMs);
+      startMs = newStartMs;
     };
     let timer = clock.setTimeout(check, livenessMs);
     return () => clock.clearTimeout(timer);
@@ -201,6 +214,7 @@ export class SimulatedCluster implements ClusterState {
     return best;
   }
 
+  /** Returns each server's present state for display, with its own value of `key` if one is given. */
   look(key?: string): ServerView[] {
     const { machines } = this.cluster;
     return machines.map(({ kv, isPaused, number }) => ({
@@ -221,7 +235,7 @@ export class SimulatedCluster implements ClusterState {
     cluster.network.healAll();
     while (!cluster.machines.every((machine) => machine.isRetired || program.isLetIn(machine.number))) {
       for (const machine of cluster.machines) machine.start();
-      await this.clock.sleep(LOOK_MS);
+      await this.clock.sleep(POLL_MS);
       const waiting = cluster.machines.find(({ number }) => program.waitsToBeAdded?.(number) === true);
       if (waiting !== undefined) await replaceWaitingNode(this, program, waiting.number);
     }
@@ -237,11 +251,13 @@ export class SimulatedCluster implements ClusterState {
     this.interventions.stop();
     cluster.network.conditions = calm;
     cluster.network.healAll();
+
     for (const server of servers) {
       cluster.machine(server).timing.isCalm = true;
       cluster.machine(server).timing.extraSyncMs = slow.syncMs[server] ?? 0;
       cluster.machine(server).start();
     }
+
     for (const { server, fate } of others) {
       const machine = cluster.machine(server);
       if (fate === "dead") {
@@ -308,12 +324,15 @@ export class SimulatedCluster implements ClusterState {
 
   /** Detects an event storm: far more events in a simulated second than any healthy run has. */
   #countEvents(): void {
-    if (this.clock.now() >= this.#secondEndsAt) {
-      this.#secondEndsAt = Math.floor(this.clock.now() / SECOND_MS + 1) * SECOND_MS;
-      this.#secondBeganWith = this.hub.seq;
-    } else if (this.hub.seq - this.#secondBeganWith > this.plan.limits.eventsPerSecond) {
+    if (this.clock.now() >= this.#secondEndsAtMs) {
+      this.#secondEndsAtMs = Math.floor(this.clock.now() / SECOND_MS + 1) * SECOND_MS;
+      this.#eventsBeforeSecond = this.hub.seq;
+    } else if (this.hub.seq - this.#eventsBeforeSecond > this.plan.limits.eventsPerSecond) {
       const { eventsPerSecond } = this.plan.limits;
-      this.fail("storm", `more than ${eventsPerSecond} events within the simulated second to ${this.#secondEndsAt} ms`);
+      this.fail(
+        "storm",
+        `more than ${eventsPerSecond} events within the simulated second to ${this.#secondEndsAtMs} ms`,
+      );
     }
   }
 }

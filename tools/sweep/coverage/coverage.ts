@@ -1,4 +1,6 @@
-// Counts the faults and marks of one simulated run by observing its events. Subclasses add the marks of Raft and Paxos.
+// Counts what one simulated run has exercised, by observing its events: the injected faults, and the marks. A mark is a
+// rare state that the sweep ought to reach, such as two leaders at once. marks.ts describes each one. Subclasses add
+// the marks of Raft and Paxos.
 
 import { BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
@@ -49,14 +51,14 @@ export class Coverage implements ClusterObserver {
   protected readonly majority: number;
   readonly #counts = new Map<string, number>();
   readonly #seen: Seen[];
-  readonly #evictable: boolean;
+  readonly #areSessionsScarce: boolean;
   /** The store has limits, and an operation may fail for them. */
   readonly #mayRefuse: boolean;
   readonly #hasProxies: boolean;
   #down: number;
   /** The index of the last entry that opened a session, and the number of such entries. */
-  #lastRegistered = 0;
-  #registered = 0;
+  #lastOpenedIndex = 0;
+  #sessionsOpened = 0;
   /** The index of the entry that first carried each request, by session and number of its first write. */
   readonly #requests = new Map<number, number>();
   readonly #repeated = new Set<number>();
@@ -69,7 +71,7 @@ export class Coverage implements ClusterObserver {
     this.#seen = Array.from({ length: servers }, newSeen);
     this.majority = (servers >>> 1) + 1;
     this.#down = servers;
-    this.#evictable = kv.maxSessions < 100;
+    this.#areSessionsScarce = kv.maxSessions < 100;
     this.#mayRefuse = kv.limits !== undefined;
     this.#hasProxies = proxies !== undefined;
   }
@@ -138,9 +140,11 @@ export class Coverage implements ClusterObserver {
   }
 
   returned({ end }: ClusterEventOf<"returned">): void {
+    // "info" means that the call's outcome is unknown.
     if (end.type === "info") {
       this.mark("gaveUp");
     } else if (end.type === "fail" && !this.#mayRefuse) {
+      // The call certainly had no effect, and the store refuses nothing, so the client must have given it up.
       this.mark("gaveUpUnsent");
     }
   }
@@ -175,16 +179,16 @@ export class Coverage implements ClusterObserver {
   // ---- the service --------------------------------------------------------------------------------------------------------
 
   applied({ index, entry, answers }: ClusterEventOf<"applied">): void {
-    if (entry[0] === EntryKind.open) this.#opened(index, entry[OpenEntryAt.maxSessions]);
+    if (entry[0] === EntryKind.open) this.#onSessionOpened(index, entry[OpenEntryAt.maxSessions]);
     if (entry[0] === EntryKind.end) this.mark("sessionEnded");
-    if (entry[0] === EntryKind.batch) this.#requested(index, entry, answers);
+    if (entry[0] === EntryKind.batch) this.#onBatch(index, entry, answers);
     if (entry[0] !== EntryKind.bundle) return;
     for (const [i, batch] of entry[BundleEntryAt.batches].entries()) {
-      this.#requested(index, batch, answers?.[i] as Results);
+      this.#onBatch(index, batch, answers?.[i] as Results);
     }
   }
 
-  #requested(index: number, entry: Batch<unknown>, answers: Results): void {
+  #onBatch(index: number, entry: Batch<unknown>, answers: Results): void {
     if (answers === null) return this.mark("sessionExpired");
     // An answer in bytes counts as a refusal, because the answer to a plain successful write is a number.
     if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");
@@ -199,16 +203,16 @@ export class Coverage implements ClusterObserver {
     }
   }
 
-  #opened(index: number, maxSessions: number): void {
-    if (!this.#evictable || index <= this.#lastRegistered) return;
-    this.#lastRegistered = index;
-    this.#registered++;
-    if (this.#registered > maxSessions) this.mark("sessionEvicted");
+  #onSessionOpened(index: number, maxSessions: number): void {
+    if (!this.#areSessionsScarce || index <= this.#lastOpenedIndex) return;
+    this.#lastOpenedIndex = index;
+    this.#sessionsOpened++;
+    if (this.#sessionsOpened > maxSessions) this.mark("sessionEvicted");
   }
 
   // ---- engines ------------------------------------------------------------------------------------------------------------
 
-  /** Whether a server is a candidate in a term that has no leader yet. */
+  /** Whether the highest term of any server has no leader. */
   get isElecting(): boolean {
     const highest = Math.max(...this.#seen.map(({ term }) => term));
     return highest > 0 && !this.#seen.some(({ role, term }) => role === "leader" && term === highest);
@@ -242,7 +246,7 @@ export class Coverage implements ClusterObserver {
     return before;
   }
 
-  /** Records the mark for a crash hint that a server has just accepted. */
+  /** Records the mark for a server that has just begun to suspect that its leader has died. */
   protected hintMarks(server: number, hasHint: boolean): void {
     const seen = this.#at(server);
     if (this.#hasProxies && hasHint && !seen.hasHint) this.mark("hintBehindProxy");
@@ -258,6 +262,7 @@ export class Coverage implements ClusterObserver {
         this.mark(ok ? "transferDone" : "transferFailed");
         if (ok) this.handOvers++;
       } else if (type === "readReady") {
+        // A read that is ready on a flush, and not on a follower's reply, has needed no round trip.
         if (input.type === "flush" && leaseReads) this.mark("readByLease");
         if (reads.length > 1) this.mark("readBatch");
       }

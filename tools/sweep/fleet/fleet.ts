@@ -1,6 +1,8 @@
-// A fleet is a simulated run in which an operator manages several clusters (`Site`s) of whole nodes on a shared pool of
-// machines. This file has the state of that run, and the means by which the operator's procedures run commands, wait
-// with a time limit, and report violations. run.ts starts it.
+// A fleet is a simulated run in which an operator manages several clusters of whole nodes on a shared pool of machines.
+// A `Service` is one node, a `Site` is one cluster, and a `Store` consists of one site, or of several if it is sharded.
+//
+// The operator works in steps, such as replacing a member or restoring a backup. This file has the state of the run,
+// and the means by which the steps run commands, wait with a time limit, and report violations. run.ts starts it.
 
 import { forkRandom, poll, type Clock, type Random } from "../../../runtime/index.js";
 import { connect, type KvClient } from "../../../server/internal.js";
@@ -29,11 +31,11 @@ const RECONNECT_MS = 3000;
 /** The time of day at which a run begins. It makes revisions as large as in a real restore. */
 const EPOCH_MS = Date.UTC(2030, 0, 1);
 /** The polling interval of `until`. */
-const LOOK_MS = 50;
+const POLL_MS = 50;
 const RETRY_MS = 300;
 
 /** The codes with which a command may fail during a fault. The operator repeats it then. */
-const PASSING_CODES = [
+const TRANSIENT_CODES = [
   ...["UNAVAILABLE", "TIMEOUT", "BUSY", "STOPPED", "CLOSED", "ABORTED", "NOT_LEADER"],
   ...["NODE_UNREACHABLE", "NO_MAJORITY", "NODE_TOO_SMALL", "BACKUP_INTERRUPTED"],
 ];
@@ -96,6 +98,7 @@ export class Fleet {
     const random = forkRandom(runtime.random, "interruptions");
     this.interruptions = new Interruptions(this.clock, random, (text) => this.note(text));
     this.operatorHost = this.makeHost();
+
     const { engine, electionTimeout, maxRaftState, verifyInterval, machines: servers, disk } = plan;
     const context: ConstructorParameters<typeof FleetMachine>[1] = {
       runtime,
@@ -112,7 +115,7 @@ export class Fleet {
       },
       timeOfDay: plan.clocks && this.timeOfDay,
       heapsMib: plan.heapsMib,
-      loggerOf: (service) => this.#judging(service, this.#loggerOf(nameOf(service))),
+      loggerOf: (service) => this.#watchForDivergence(service, this.#loggerOf(nameOf(service))),
       note: (text) => this.note(text),
       fail: (rule, message) => this.fail(rule, message),
       onStop: () => (this.#stoppedAtMs = this.clock.now()),
@@ -206,7 +209,7 @@ export class Fleet {
   /** Waits until `problemOf` returns null. */
   async until(rule: Invariant, problemOf: () => string | null | Promise<string | null>): Promise<void> {
     let problem: string | null = "the first check has not ended";
-    const solved = poll(this.clock, { intervalMs: LOOK_MS }, async () => (problem = await problemOf()) === null);
+    const solved = poll(this.clock, { intervalMs: POLL_MS }, async () => (problem = await problemOf()) === null);
     await this.within(rule, () => String(problem), solved);
   }
 
@@ -256,7 +259,7 @@ export class Fleet {
             beganAtMs;
           if (codeOf(error) === "BACKUP_INTERRUPTED" && this.#recalledAtMs >= beganAtMs) continue;
           if (codeOf(error) === "NODE_UNREACHABLE" && isJoinerStarting) continue;
-          if (!isDisturbed || !PASSING_CODES.includes(codeOf(error))) {
+          if (!isDisturbed || !TRANSIENT_CODES.includes(codeOf(error))) {
             return this.abandon("commandsWork", `${what} has failed with ${state}`);
           }
         }
@@ -274,14 +277,16 @@ export class Fleet {
   }
 
   /**
-   * Wraps a node's logger, to report each difference between replicas, and each wrong checksum, that no step has
-   * caused.
+   * Wraps a node's logger, to follow its errors about diverged replicas. Such an error is a violation unless the run
+   * has corrupted a replica on purpose, and a wrong checksum always is one. If the node finds that its own replica is
+   * wrong, it will withdraw what it has served and rebuild the replica, which is recorded here.
    */
-  #judging(service: Service, logger = silentLogger): Logger {
+  #watchForDivergence(service: Service, logger = silentLogger): Logger {
     const error = (fields: object, text: string): void => {
       logger.error(fields, text);
-      const isFalse = WRONG_CHECKSUM.test(text) || (DIVERGED.test(text) && !service.site.store.mayDiverge);
-      if (isFalse) this.fail("replicasAgree", `${nameOf(service)} has logged: ${text}`);
+      const isFalseAlarm = WRONG_CHECKSUM.test(text) || (DIVERGED.test(text) && !service.site.store.mayDiverge);
+      if (isFalseAlarm) this.fail("replicasAgree", `${nameOf(service)} has logged: ${text}`);
+
       if (!text.startsWith("this replica differs")) return;
       this.#recalledAtMs = this.clock.now();
       service.site.onRebuild?.(service);

@@ -1,5 +1,8 @@
 // The reference model of the key/value store. Simulated runs apply each committed command to it too
 // (reference-model.ts), and compare the real store's results, lists and watches with it.
+//
+// A command is a tuple that begins with its `OpKind`. The cluster version, which the `StateMachine` interface calls
+// `rules`, decides some details of the store's behaviour.
 
 import type { ApplyContext, StateMachine } from "../../../service/internal.js";
 import {
@@ -37,7 +40,7 @@ import { bytesOf, nameOf } from "./model-keys.js";
 
 type Stored = Omit<Entry, "lease">;
 
-/** An immutable version of a key at one revision. */
+/** What the model knows of a key at one revision: its value, versions and lease. It is immutable. */
 export interface Known extends Stored {
   readonly lease: Int64;
   /** The version that etcd's API shows. It begins at 1, unless the key was created at cluster version 1. */
@@ -154,18 +157,19 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       for (const lease of ids) this.apply([OpKind.revoke, lease], { limits });
       return this.revision;
     }
+
     this.#draft = { before: new Map(), after: new Map() };
-    const result = this.#apply(op);
+    const effect = this.#apply(op);
     if (this.#draft.before.size > 0) this.revisions.push({ revision: this.revision + 1, rules, ...this.#draft });
     if ((limits.historyBytes ?? 0) === 0) this.rememberedFrom = this.revision + 1;
-    return typeof result === "number" ? this.#answerTo(op, result) : result;
+    return typeof effect === "number" ? this.#resultOf(op, effect) : effect;
   }
 
   /**
    * Builds a write's result from its `effect`, such as a key's version or a count. Most results are just the store's
    * revision. A delete or touch that found no key returns the negated revision.
    */
-  #answerTo(op: WriteOp, effect: number): WriteResult {
+  #resultOf(op: WriteOp, effect: number): WriteResult {
     switch (op[0]) {
       case OpKind.grant:
       case OpKind.revoke:
@@ -215,6 +219,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     throw new Error("the reference model does not support restoring snapshots");
   }
 
+  /** Executes a write. Returns its finished result, or a number, the effect from which `#resultOf` builds one. */
   #apply(op: WriteOp): WriteResult {
     switch (op[0]) {
       case OpKind.transaction:
@@ -275,13 +280,14 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const state = {
       revision: () => this.#draftRevision,
       compacted: this.compacted,
+      // Revision 0 means the present. A read of an earlier revision gets no rows, because it is served afterwards.
       rows: (revision: number) => (revision > 0 ? null : this.rowsAt(this.revision)),
       hasLease: (lease: Int64) => this.leases.has(lease),
       put: (key: string, value: Value, lease: Int64) => void this.#put(nameOf(key), value, lease),
       delete: (key: string) => this.#set(nameOf(key), null),
     };
     const result = runTxn(state, txn);
-    if (isFailed(result)) this.#takeBack(copy);
+    if (isFailed(result)) this.#rollBack(copy);
     return result;
   }
 
@@ -390,7 +396,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     for (const [index, step] of (isTrue ? then : otherwise).entries()) {
       const result = this.#runStep(step, index);
       if (isRefusal(result)) {
-        this.#takeBack(copy);
+        this.#rollBack(copy);
         return result;
       }
       results.push(result);
@@ -407,7 +413,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return { items: [...this.items], leases: [...this.leases], deletedVersion: this.#deletedVersion };
   }
 
-  #takeBack({ items, leases, deletedVersion }: Copy): void {
+  #rollBack({ items, leases, deletedVersion }: Copy): void {
     this.items.clear();
     for (const [key, item] of items) this.items.set(key, item);
     this.leases.clear();

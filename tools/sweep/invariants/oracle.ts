@@ -1,6 +1,8 @@
-// The Raft oracle: it observes every event of a simulated run, and reports each violated invariant. A slot numbers a
-// server on one disk, because a wiped server counts as a new voter. Sets of voters are bit masks of slots. An entry of
-// members is a log entry that changes the cluster's membership.
+// The Raft oracle: it observes every event of a simulated run, and reports each violated invariant.
+//
+// A server whose disk is wiped counts as a new voter. So each pair of a server and a disk has its own number, its
+// "slot", and sets of voters are bit masks of slots. A boot is one run of a server's process. An entry of members is a
+// log entry that changes the cluster's membership.
 
 import { decodeMembers, entryOf, EntryType, HeadAt, type Entry, type MemberList } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
@@ -67,17 +69,17 @@ export class Oracle extends LogOracle {
   /** The candidate to which each vote was sent, keyed by term * SLOTS + the voter's slot. */
   readonly #votes = new Map<number, number>();
   /** For each server, the votes that it has granted but not yet sent: the candidate, by the id of its request. */
-  readonly #askers: readonly Map<number, number>[];
+  readonly #unsentVotes: readonly Map<number, number>[];
   /** By index: one entry for each term that has been written there. */
   readonly #entries: KnownEntry[][] = [];
   /** The entries of members that leaders have appended, in index order. */
   readonly #changes: Change[] = [];
   protected readonly committed: Committed[] = [];
 
-  constructor(servers: number, fail: (rule: Invariant, message: string) => void, first = servers) {
-    super(servers, fail, first);
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void, initialMembers = servers) {
+    super(servers, fail, initialMembers);
     this.#boots = this.disks.map(newBoot);
-    this.#askers = this.disks.map(() => new Map());
+    this.#unsentVotes = this.disks.map(() => new Map());
   }
 
   protected override committedAt(index: number): Committed | undefined {
@@ -94,7 +96,7 @@ export class Oracle extends LogOracle {
     boot.commitIndex = base;
     boot.lastIndex = base + stored.rows.length;
     this.#boots[server] = boot;
-    this.#askers[server]?.clear();
+    this.#unsentVotes[server]?.clear();
     this.#checkEntries(server, base + 1, stored.rows.map(entryOf), snapshot?.term);
     this.beginService(server, snapshot);
   }
@@ -136,9 +138,11 @@ export class Oracle extends LogOracle {
     for (let index = write.firstIndex || Infinity; index <= cutTo; index++) {
       if (durable.termAt(index) === (this.committed[index - 1] as Committed).term) held.push(index);
     }
+
     if (!durable.acknowledge(write)) {
       this.fail("diskOrder", `server ${server}: a write became durable before an earlier one`);
     }
+
     for (const index of held) {
       const { term, inTerm } = this.committed[index - 1] as Committed;
       // A server in a term before the commit was not part of its majority, so its old leader may truncate the entry.
@@ -190,11 +194,13 @@ export class Oracle extends LogOracle {
     const { term, commitIndex, log } = state;
     if (term < boot.term) this.fail("termsGrow", `server ${server} goes from term ${boot.term} to ${term}`);
     boot.term = term;
+
     if (input.type === "request" && input.message.type === "requestVote" && !input.message.preVote) {
-      this.#noteAsker(server, input.request, input.message.candidate, effects);
+      this.#noteGrantedVote(server, input.request, input.message.candidate, effects);
     }
     if (input.type === "propose" && input.members !== undefined) this.#noteChange(server, boot, state);
     this.#checkMembers(server, boot, state, input.type);
+
     if (state.role === "leader" && !state.config.leaseReads) {
       this.members.checkReads(server, seq, input, effects, this.#membersOf(server, state));
     }
@@ -204,6 +210,7 @@ export class Oracle extends LogOracle {
       boot.leads = 0;
     }
     this.checkAlarms(server, effects);
+
     const { lastIndex } = log;
     boot.lastIndex = lastIndex;
     if (input.type === "persisted") this.#checkDurableIndex(server, state);
@@ -250,11 +257,11 @@ export class Oracle extends LogOracle {
     this.fail("membersKnown", `server ${server} uses ${describeMembers(used)}, but its log has ${expected}`);
   }
 
-  #noteAsker(server: number, request: number, candidate: number, effects: readonly RaftEffect[]): void {
+  #noteGrantedVote(server: number, request: number, candidate: number, effects: readonly RaftEffect[]): void {
     for (const effect of effects) {
       if (effect.type !== "reply" || effect.request !== request) continue;
       if (effect.message.type === "requestVoteReply" && effect.message.granted) {
-        this.#askers[server]?.set(request, candidate);
+        this.#unsentVotes[server]?.set(request, candidate);
       }
     }
   }
@@ -269,10 +276,13 @@ export class Oracle extends LogOracle {
     }
     boot.leads = term;
     if (from < 0) return;
+
     const { matchIndex = 0, nextIndex = 1 } = state.progressOf(from) ?? {};
+    // `nextIndex` must lie beyond `matchIndex`, or the leader would resend entries that the follower has acknowledged.
     if (matchIndex >= nextIndex) {
       this.fail("matchDurable", `leader ${server} sends from ${nextIndex} on what server ${from} has to ${matchIndex}`);
     }
+
     // The follower's disk must hold the entry at `matchIndex`, but only until the follower learns of a later leader,
     // which may truncate its log.
     const member = this.#membersOf(server, state).members.find(({ id }) => id === from);
@@ -288,6 +298,7 @@ export class Oracle extends LogOracle {
     const other = this.#leaders.get(term) ?? server;
     if (other !== server) this.fail("electionSafety", `servers ${other} and ${server} both lead term ${term}`);
     this.#leaders.set(term, server);
+
     let votes = 0;
     for (const [slot, { head }] of this.disks.entries()) {
       const isOwn =
@@ -299,6 +310,7 @@ export class Oracle extends LogOracle {
       const among = describeMembers(members);
       this.fail("electorate", `server ${server} leads term ${term} with ${bits(votes)} durable votes, among ${among}`);
     }
+
     // The new leader must have the last entry that was committed in an earlier term.
     let index = this.maxCommitted;
     while (index > 0 && (this.committed[index - 1] as Committed).inTerm >= term) index--;
@@ -346,6 +358,8 @@ export class Oracle extends LogOracle {
     if (commitIndex > log.lastIndex) {
       return this.fail("committedDurable", `server ${server} commits ${commitIndex}; its log ends at ${log.lastIndex}`);
     }
+
+    // The first server to commit an index must be a leader, with an entry of its own term on a majority of disks.
     if (commitIndex > this.maxCommitted) {
       const own = log.termAt(commitIndex);
       if (role !== "leader") {
@@ -356,6 +370,8 @@ export class Oracle extends LogOracle {
       }
       this.#checkQuorum(server, commitIndex, own ?? -1, this.#membersOf(server, state));
     }
+
+    // All servers must commit the same entries.
     for (let index = Math.max(before + 1, log.lastIncludedIndex); index <= commitIndex; index++) {
       const own = log.termAt(index);
       if (index === 0 || own === undefined) continue;
@@ -401,8 +417,8 @@ export class Oracle extends LogOracle {
     const { type, term } = message;
     this.checkSaid(server, type, term);
     if (type === "requestVoteReply" && message.granted && !message.preVote) {
-      const candidate = this.#askers[server]?.get(request);
-      this.#askers[server]?.delete(request);
+      const candidate = this.#unsentVotes[server]?.get(request);
+      this.#unsentVotes[server]?.delete(request);
       if (candidate !== undefined) this.#vote(server, message.requestTerm, candidate);
     } else if (type === "appendEntriesReply" && message.success && term === this.disk(server).term) {
       this.#checkAcknowledged(server, message.index, state);
@@ -416,6 +432,7 @@ export class Oracle extends LogOracle {
     if (earlier !== candidate) {
       this.fail("oneVote", `server ${voter} votes for ${earlier} and for ${candidate} in term ${term}`);
     }
+
     const { head, term: durableTerm } = this.disk(voter);
     if (durableTerm > term || (durableTerm === term && head?.[HeadAt.votedFor] === candidate)) return;
     this.fail(
@@ -425,7 +442,8 @@ export class Oracle extends LogOracle {
   }
 
   #checkAcknowledged(server: number, index: number, { log, term }: RaftState): void {
-    // Entries that a later leader has since replaced were present when they were acknowledged.
+    // The entry cannot be looked up if a snapshot has replaced it. If the server has moved on to another term, that
+    // term's leader may have replaced it.
     if (index <= log.lastIncludedIndex || term !== this.disk(server).term) return;
     if (!this.disk(server).holds(index, log.termAt(index) ?? -1)) {
       this.fail("saidDurable", `server ${server} acknowledges entries up to ${index} that are not durable`);

@@ -1,9 +1,13 @@
-// The Paxos oracle: it observes every event of a simulated run, and reports each violated invariant. A stop sign is an
-// entry that changes the members, after which its ballot may propose nothing.
+// The Paxos oracle: it observes every event of a simulated run, and reports each violated invariant.
 //
-// An instance is a log index. The code shares Raft's names: a server's or a disk's `term` is its promised ballot, and
-// `disk.termAt` is the ballot of a vote. An entry's `term` is its author, the ballot that first proposed it. A disk has
-// only a snapshot of the instances before `base`. A probe is a pre-vote, which promises nothing.
+// An instance is a log index. A stop sign is an entry that changes the members, after which its ballot may propose
+// nothing. A probe is a pre-vote, which promises nothing. Paxos shares its state and storage with Raft, so some fields
+// have Raft's names:
+//
+//   state.term, disk.term   the ballot that the server has promised
+//   disk.termAt(instance)   the ballot of the server's vote in that instance
+//   entry.term              the entry's "author": the ballot that first proposed it
+//   disk.base               the last instance that the disk's snapshot covers
 
 import { decodeMembers, EntryType, HeadAt, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
@@ -59,12 +63,12 @@ export class PaxosOracle extends LogOracle {
   /** The instances in which members are chosen, in ascending order. */
   readonly #stops: number[] = [];
   /** For each ballot, the server boot that proposed in it. */
-  readonly #users = new Map<number, string>();
+  readonly #ballotUsers = new Map<number, string>();
   /** For each server, the requests for which it has voted but not yet sent a reply. */
   readonly #accepted: readonly Set<number>[];
 
-  constructor(servers: number, fail: (rule: Invariant, message: string) => void, first = servers) {
-    super(servers, fail, first);
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void, initialMembers = servers) {
+    super(servers, fail, initialMembers);
     this.#boots = this.disks.map(() => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
     this.#accepted = this.disks.map(() => new Set());
   }
@@ -79,13 +83,14 @@ export class PaxosOracle extends LogOracle {
     const snapshot = this.recover(server, stored, "promisesGrow");
     const { head, term } = this.disk(server);
     const first = (snapshot?.index ?? 0) + 1;
-    const chosen = Math.max(first - 1, (head?.[HeadAt.chosen] as number | undefined) ?? 0);
-    this.#boots[server] = { number: boot, term, commitIndex: chosen, leads: 0 };
+    const commitIndex = Math.max(first - 1, (head?.[HeadAt.chosen] as number | undefined) ?? 0);
+    this.#boots[server] = { number: boot, term, commitIndex, leads: 0 };
     this.#accepted[server]?.clear();
+
     this.#promise(server, term);
     const votes = votesIn(first, stored.rows);
     for (const vote of votes) this.#vote(server, vote);
-    for (let i = first; i <= chosen; i++) {
+    for (let i = first; i <= commitIndex; i++) {
       this.#checkChosen(server, i, votes.find(({ instance }) => instance === i)?.entry, "restarts with");
     }
     this.beginService(server, snapshot);
@@ -94,8 +99,8 @@ export class PaxosOracle extends LogOracle {
   /** A new incarnation cannot know the ballots that the old one tried in vain, and may try them again. */
   override wiped(event: ClusterEventOf<"wiped">): void {
     super.wiped(event);
-    for (const ballot of this.#users.keys()) {
-      if (proposerOf(ballot) === event.server && !this.#ballots.has(ballot)) this.#users.delete(ballot);
+    for (const ballot of this.#ballotUsers.keys()) {
+      if (proposerOf(ballot) === event.server && !this.#ballots.has(ballot)) this.#ballotUsers.delete(ballot);
     }
   }
 
@@ -113,6 +118,7 @@ export class PaxosOracle extends LogOracle {
       if (instance <= disk.base || before <= ballot) continue;
       this.fail("votesStay", `server ${server} replaces its vote of ballot ${before} by one of ballot ${ballot}`);
     }
+
     if (!disk.acknowledge(write)) {
       return this.fail("diskOrder", `server ${server}: a write became durable before an earlier one`);
     }
@@ -120,8 +126,10 @@ export class PaxosOracle extends LogOracle {
       this.fail("promisesGrow", `server ${server} goes from promise ${promised} to ${disk.term}`);
     }
     this.#promise(server, disk.term);
+
     for (const vote of votes) {
       const { ballot, entry, instance } = vote;
+      // A vote implies a promise of its ballot, so that promise must be on the disk too.
       if (ballot > disk.term) this.fail("promiseKept", `server ${server} votes in ${ballot}, promised is ${disk.term}`);
       // A learner may store a chosen value in any ballot.
       if (ballot < promised && !isSame(this.chosen[instance]?.entry, entry)) {
@@ -193,6 +201,7 @@ export class PaxosOracle extends LogOracle {
     if (!this.members.isQuorum(this.members.committedAt(instance - 1), proposal.voters)) return;
     // A ballot chooses nothing beyond a stop sign, because the later instances belong to other members.
     if (this.#hasStopBetween(this.#ballots.get(ballot)?.from ?? instance, instance)) return;
+
     const known = this.chosen[instance];
     if (known !== undefined && !isSame(known.entry, entry)) {
       return this.fail(
@@ -210,6 +219,7 @@ export class PaxosOracle extends LogOracle {
       // learned it, because this instance was still a hole.
       this.chosen.length = instance + 1;
     }
+
     for (const [other, { entry: value }] of this.#proposals[instance] as Map<number, Proposal>) {
       if (other > ballot && !isSame(value, entry)) {
         this.fail(
@@ -249,7 +259,8 @@ export class PaxosOracle extends LogOracle {
     if (term < boot.term) this.fail("promisesGrow", `server ${server} goes from promise ${boot.term} to ${term}`);
     boot.term = term;
     this.checkAlarms(server, effects);
-    if (input.type === "request") this.#checkAnswers(server, input.request, input.message, effects);
+    if (input.type === "request") this.#checkReplyEffects(server, input.request, input.message, effects);
+
     if (role !== "leader") {
       boot.leads = 0;
     } else if (boot.leads !== term) {
@@ -257,17 +268,19 @@ export class PaxosOracle extends LogOracle {
       this.#checkNewLeader(server, state);
     }
     if (commitIndex !== boot.commitIndex) this.#checkCommit(server, boot, state, effects);
+
     if (role === "follower") return;
-    const own = this.members.committedAt(commitIndex, this.members.firstOf(server));
-    this.members.checkCampaign(server, own);
+    const knownMembers = this.members.committedAt(commitIndex, this.members.firstOf(server));
+    this.members.checkCampaign(server, knownMembers);
+
     if (role !== "leader") return;
     if (this.#hasStopBetween((this.#ballots.get(term) as Ballot).from, commitIndex + 1)) {
       this.fail("ballotMembers", `leader ${server} keeps ballot ${term} after it has learned new members`);
     }
-    if (!state.config.leaseReads) this.members.checkReads(server, seq, input, effects, own);
+    if (!state.config.leaseReads) this.members.checkReads(server, seq, input, effects, knownMembers);
   }
 
-  #checkAnswers(server: number, request: number, message: PaxosRequest, effects: readonly PaxosEffect[]): void {
+  #checkReplyEffects(server: number, request: number, message: PaxosRequest, effects: readonly PaxosEffect[]): void {
     if (message.type !== "accept" && message.type !== "prepare") return;
     for (const effect of effects) {
       if (effect.type !== "reply" || effect.request !== request) continue;
@@ -275,7 +288,7 @@ export class PaxosOracle extends LogOracle {
       if (answer.type === "acceptReply" && message.type === "accept" && answer.ballot === message.ballot) {
         this.#accepted[server]?.add(request);
       } else if (answer.type === "prepareReply" && message.type === "prepare" && answer.granted && !answer.probe) {
-        this.#checkVotesTold(server, message.ballot, message.from, answer);
+        this.#checkPromisedVotes(server, message.ballot, message.from, answer);
       }
     }
   }
@@ -284,7 +297,7 @@ export class PaxosOracle extends LogOracle {
    * A promise (phase 1b) must report all the acceptor's votes in lower ballots, beyond its commit index. If `next` is
    * not 0, the votes from that instance on come in a later reply.
    */
-  #checkVotesTold(
+  #checkPromisedVotes(
     server: number,
     ballot: number,
     from: number,
@@ -306,7 +319,7 @@ export class PaxosOracle extends LogOracle {
 
   #checkNewLeader(server: number, state: PaxosState): void {
     const { chosenBefore, commitIndex, log, term } = state;
-    this.#use(server, term);
+    this.#checkBallotOwner(server, term);
     const members = this.members.committedAt(commitIndex);
     this.#ballots.set(term, { from: commitIndex, members, stopAt: Infinity, last: 0 });
     if (!this.members.isQuorum(members, this.#promises.get(term) ?? 0)) {
@@ -319,12 +332,15 @@ export class PaxosOracle extends LogOracle {
     if (this.#hasStopBetween(commitIndex, chosenBefore + 1)) {
       this.fail("ballotMembers", `leader ${server} of ballot ${term} skips chosen members that it has not learned`);
     }
+
     // The leader believes that the instances up to `chosenBefore` were chosen under earlier leaders.
     for (let i = commitIndex + 1; i <= chosenBefore; i++) {
       if (this.chosen[i] === undefined) {
         this.fail("committedChosen", `leader ${server} of ballot ${term} wrongly treats instance ${i} as chosen`);
       }
     }
+
+    // Phase 1 must have found each later value that a lower ballot has chosen, up to the first stop sign.
     for (let i = Math.max(commitIndex, chosenBefore) + 1; i < this.chosen.length; i++) {
       const chosen = this.chosen[i];
       if (chosen !== undefined && chosen.ballot < term && !isSame(log.voteAt(i)?.entry, chosen.entry)) {
@@ -335,11 +351,11 @@ export class PaxosOracle extends LogOracle {
   }
 
   /** A ballot encodes its proposer's id, so only that server may use it, and never again after a restart. */
-  #use(server: number, ballot: number): void {
+  #checkBallotOwner(server: number, ballot: number): void {
     const owner = proposerOf(ballot);
     const user = `server ${server} in its boot ${this.#boot(server).number}`;
-    const known = this.#users.get(ballot) ?? user;
-    this.#users.set(ballot, known);
+    const known = this.#ballotUsers.get(ballot) ?? user;
+    this.#ballotUsers.set(ballot, known);
     if (owner !== server) this.fail("ballotOwner", `server ${server} proposes in ballot ${ballot}, server ${owner}'s`);
     if (known !== user) this.fail("ballotOwner", `${user} uses ballot ${ballot} of ${known}`);
   }
@@ -383,16 +399,16 @@ export class PaxosOracle extends LogOracle {
     if (type !== "prepare" && type !== "accept") return;
     const { ballot } = message;
     this.checkSaid(server, type, ballot);
-    this.#use(server, ballot);
+    this.#checkBallotOwner(server, ballot);
     if (type === "prepare") return;
-    this.#checkTold(server, message.commitIndex);
+    this.#checkAnnouncedCommit(server, message.commitIndex);
     for (const [i, entry] of message.entries.entries()) {
       this.#propose({ ballot, entry, instance: message.first + i }, `leader ${server} proposes`);
     }
   }
 
   /** A server must not announce a commit index beyond the chosen prefix. */
-  #checkTold(server: number, commitIndex: number): void {
+  #checkAnnouncedCommit(server: number, commitIndex: number): void {
     if (commitIndex <= this.maxCommitted) return;
     this.fail(
       "committedChosen",
@@ -410,7 +426,7 @@ export class PaxosOracle extends LogOracle {
     }
     const isPromise = message.type === "prepareReply" && message.granted && !message.probe;
     this.checkSaid(server, message.type, Math.max(message.ballot, isPromise ? message.requestBallot : 0));
-    if ("commitIndex" in message) this.#checkTold(server, message.commitIndex);
+    if ("commitIndex" in message) this.#checkAnnouncedCommit(server, message.commitIndex);
     if (message.type !== "acceptReply" || this.#accepted[server]?.delete(request) !== true) return;
     for (let i = message.first; i < message.first + message.count; i++) {
       // A server that knows what is chosen need not vote for it once more.

@@ -1,5 +1,5 @@
 // The table of all faults that a plan can contain. For each kind it has the fields, the generator and the description.
-// cluster/nemesis.ts injects them during the chaos phase.
+// cluster/nemesis.ts injects them during the chaos phase, the first part of a run.
 
 import { forkRandom, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import type { Checked, Checks, Random } from "../../../runtime/index.js";
@@ -76,7 +76,10 @@ function generateGroups(random: Random, { servers }: FaultContext): number[][] {
   return groups.filter((group) => group.length > 0);
 }
 
-/** Half of the time all clients reach all servers; otherwise most of them are on one side. */
+/**
+ * Assigns the clients to the sides of a partition. Half of the time the list is empty, and all clients reach all
+ * servers. Otherwise each client gets a random side, or occasionally -1, which reaches all.
+ */
 function generateSides(random: Random, groups: number): number[] {
   if (chance(random, 0.5)) return [];
   return Array.from({ length: MOST_CLIENTS }, () => random.int(chance(random, 0.3) ? -1 : 0, groups - 1));
@@ -99,9 +102,9 @@ function generateLinks(random: Random, { servers }: FaultContext): Link[] {
 
 /** Picks the target servers: usually a few, occasionally all. */
 function generateVictims(random: Random, context: FaultContext): number[] {
-  const generate = random.next();
-  if (generate < 0.25) return shuffled(random, context.servers);
-  if (generate < 0.45) return shuffled(random, context.servers).slice(0, (context.servers >> 1) + 1);
+  const roll = random.next();
+  if (roll < 0.25) return shuffled(random, context.servers);
+  if (roll < 0.45) return shuffled(random, context.servers).slice(0, (context.servers >> 1) + 1);
   return minority(random, context, 1);
 }
 
@@ -154,7 +157,8 @@ export const HOOK_NAMES = [
 const hookName = oneOf(HOOK_NAMES);
 export type HookName = Of<typeof hookName>;
 
-const HOOKS: readonly HookName[] = [
+/** A hook that is listed twice is picked twice as often. */
+const WEIGHTED_HOOKS: readonly HookName[] = [
   ...(["voteGranted", "voteGranted", "leaderElected", "beforeReply", "beforeReply"] as const),
   ...(["appendReached", "appendReached", "snapshot", "write"] as const),
 ];
@@ -332,10 +336,17 @@ export const FAULTS = {
 
   /** From `atMs` on, the server that reaches the hook point for the `nth` time crashes. It restarts after `forMs`. */
   hook: declare(
-    { hook: hookName, nth: integer(1), /** Null: any. */ server: serverOrAny, count: integer(), power: boolean },
+    {
+      hook: hookName,
+      nth: integer(1),
+      /** Null means any server. */
+      server: serverOrAny,
+      count: integer(),
+      power: boolean,
+    },
     { most: 5, forMs: [0, 500] },
     (r, context, when) => {
-      const hook = pick(r, HOOKS);
+      const hook = pick(r, WEIGHTED_HOOKS);
       const count =
         hook === "appendReached" ? r.int(1, Math.max(1, context.servers - 1)) : r.int(0, hook === "snapshot" ? 8 : 2);
       return {
@@ -383,7 +394,7 @@ export const FAULT_KINDS = Object.keys(FAULTS) as readonly FaultKind[];
 /** The fault kinds that matter only if followers serve reads, as they do for etcd's API. */
 export const FOLLOWER_READ_FAULTS: readonly FaultKind[] = ["appendsHeld"];
 const GENERAL_FAULTS = FAULT_KINDS.filter((kind) => !FOLLOWER_READ_FAULTS.includes(kind));
-/** The fault kinds that suit any load, and from which every server recovers. */
+/** The transient faults, which pass without lasting damage to any server. They suit any load. */
 export const PASSING_FAULTS = GENERAL_FAULTS.filter((kind) => kind !== "lost");
 
 type FieldsOf = { readonly [K in FaultKind]: (typeof FAULTS)[K]["fields"] };
@@ -395,8 +406,8 @@ export type Fault = Of<typeof fault>;
 
 /** Generates a fault of this kind. */
 export function generateFault(kind: FaultKind, random: Random, context: FaultContext, when: Times): Fault {
-  // The spreads come last, here and elsewhere. If an object literal begins with a spread and then adds fields, V8 (of
-  // Node 20) gives each such object a hidden class of its own. That makes reading its fields slow.
+  // `kind` stands before the spreads for speed. If an object literal begins with a spread and then adds fields, V8 (of
+  // Node 20) gives each such object its own hidden class, which makes reading its fields slow.
   return { kind, ...when, ...FAULTS[kind].generate(random, context, when) } as Fault;
 }
 
@@ -421,12 +432,13 @@ export function generateFaults(
     const { most, forMs, isChained } = FAULTS[kind];
     const stream = forkRandom(random, kind);
     if (!chance(stream, CLASS_RATE)) continue;
+
     const count = stream.int(1, most);
-    const follows = isChained && chance(stream, 0.5);
+    const isBackToBack = isChained && chance(stream, 0.5);
     let nextMs = 0;
     for (let i = 0; i < count; i++) {
       const generatedMs = stream.int(100, context.chaosMs - 100);
-      const atMs = follows && i > 0 ? nextMs : generatedMs;
+      const atMs = isBackToBack && i > 0 ? nextMs : generatedMs;
       const generated = generateFault(kind, stream, context, {
         atMs,
         forMs: stream.int(forMs[RangeAt.min], forMs[RangeAt.max]),

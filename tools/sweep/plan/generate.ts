@@ -1,5 +1,6 @@
 // Turns a seed into a plan. It generates an ordinary plan first, with random settings, clients and faults. The seed may
-// then select a scenario (a variant of that plan), membership changes, an upgrade or a further load.
+// then select a scenario (a variant of that plan), membership changes, an upgrade or a further load. Each `with...`
+// function below returns the very plan that it was given if it has nothing to add.
 //
 // Faults strike for `chaosMs`. Then a majority, the `core`, is healed and must make progress. Each other server keeps a
 // `fate`: it is dead, cut off, deaf (it can only send) or mute (it can only receive). A load is a set of clients of one
@@ -11,7 +12,7 @@ import { generateFaults } from "./faults.js";
 import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
 import { generateMembers, LEAST_POOL } from "./members.js";
 import { withPauses } from "./pauses.js";
-import type { CorePlan, DiskPlan, EngineName, MessageOutcome, Plan } from "./plan.js";
+import type { CorePlan, DiskPlan, EngineName, Fate, Plan } from "./plan.js";
 import { hasCoordination, scaleClientCount } from "./scale.js";
 import { isScaleScenario, keepsClockRates, withRightClocks, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
@@ -29,17 +30,20 @@ const LEARN_MS = 4000;
 const CLOSE_MS = 100;
 /** The fraction of the ordinary plans that get the etcd load, which is a tenth of all plans. */
 const ETCD_SHARE = 0.28;
-/** The name of the random stream. With this name, no seed that tests rely on gets the etcd load. */
+/**
+ * The name of the random stream that decides which seeds get the etcd load. Some tests rely on the plans of particular
+ * seeds, and the number in the name is chosen so that none of those gets it.
+ */
 const ETCD_STREAM = "etcd load 30";
 
 /**
  * Generates the plan of `seed`, which is the same for each engine except for `limits.firstAnswerMs`. `scenario`
  * overrides the seed's choice. "general" lets the seed choose a scenario, but adds no scale load (a bulk workload, see
- * scale.ts) and no sales.
+ * scale.ts) and no "sales" (transactions that increment counters, see sales.ts).
  */
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
-  const revised = generateRevisions(forkRandom(root, "revisions"), generateScenarios(root, seed, scenario));
+  const revised = withRevisions(forkRandom(root, "revisions"), generateVariant(root, seed, scenario));
   const plan = withPauses(withUpgrades(root, scenario === "general" ? revised : withSales(root, revised)));
   if (name === "raft") return plan;
   const { limits, raft } = plan;
@@ -48,10 +52,10 @@ export function generatePlan(seed: number, name: EngineName = "raft", scenario?:
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
-function generateScenarios(root: Random, seed: number, scenario: ScenarioName | "general" | undefined): Plan {
+function generateVariant(root: Random, seed: number, scenario: ScenarioName | "general" | undefined): Plan {
   const random = forkRandom(root, "members");
   const ordinary = generateOrdinary(root, seed);
-  const kind = scenario === "changing" || scenario === "etcd" ? ordinary : generateKind(root, ordinary, scenario);
+  const kind = scenario === "changing" || scenario === "etcd" ? ordinary : withScenario(root, ordinary, scenario);
   const plan = withMembers(random, ordinary, kind, scenario);
   const etcd = forkRandom(root, ETCD_STREAM);
   const isChosen = chance(etcd, ETCD_SHARE) && scenario === undefined && kind === ordinary;
@@ -94,7 +98,7 @@ function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: Scena
 }
 
 /** Turns the ordinary plan into a scenario, or adds a scale load. Returns `ordinary` itself if it does neither. */
-function generateKind(
+function withScenario(
   root: Random,
   ordinary: Plan,
   scenario: Exclude<ScenarioName, "changing" | "etcd"> | "general" | undefined,
@@ -108,7 +112,7 @@ function generateKind(
  * In half of the plans, results include revisions. Some operations then become multi-key or TTL operations, unless the
  * plan measures lag or throughput.
  */
-function generateRevisions(random: Random, plan: Plan): Plan {
+function withRevisions(random: Random, plan: Plan): Plan {
   if (chance(random, 0.5)) return plan;
   const { lagMs, leastBytesPerMs } = plan.limits;
   const isMeasured = (lagMs ?? leastBytesPerMs) !== undefined;
@@ -250,10 +254,7 @@ export function generateCore(random: Random, servers: number, mayBeDeaf: boolean
   const others = order.slice(size).map((left) => {
     // A server that can send but not receive blocks the others forever: as leader without check-quorum (§6.2), and as
     // candidate without pre-vote (§9.6).
-    const generated = pick<MessageOutcome>(
-      random,
-      mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"],
-    );
+    const generated = pick<Fate>(random, mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"]);
     return { server: left, fate: generated };
   });
   return { servers: order.slice(0, size).sort((a, b) => a - b), others };

@@ -1,7 +1,9 @@
 // The format of a plan: the JSON description of one simulated run, with its servers, clients and faults. Each constant
-// validates one part, and the types are derived from the validators. Begin with `plan`, further down.
+// validates one part, and the types are derived from the validators. `allOf(required, optional)` validates an object
+// with these fields. Begin with `plan`, further down.
 //
-// A run has a chaos phase, in which faults strike. Then a majority, the `core`, is healed and must finish all work.
+// A run has a chaos phase, in which faults strike. Then a majority, the `core`, is healed and must finish all work. Its
+// servers are either bare key/value servers, or whole nodes, as `kvraft serve` runs them.
 
 import { allOf, InvalidArgumentError, listOf, mustBe, number, oneOf, positive } from "../../../runtime/index.js";
 import { integer, boolean, nonEmpty, type Check } from "../../../runtime/index.js";
@@ -127,7 +129,7 @@ const processor = allOf({
  */
 export const FATES = ["dead", "cut", "deaf", "mute"] as const;
 const fate = oneOf(FATES);
-export type MessageOutcome = Of<typeof fate>;
+export type Fate = Of<typeof fate>;
 
 const core = allOf({ servers: listOf(server, "servers"), others: listOf(allOf({ server, fate }), "servers") });
 export type CorePlan = Of<typeof core>;
@@ -201,7 +203,7 @@ const plan = allOf(
     about: nonEmpty,
     /** Default "raft". */
     engine: oneOf(ENGINE_NAMES),
-    /** If true, servers are full nodes on TCP. Default: bare key/value servers on a lossy message network. */
+    /** If true, servers are whole nodes on TCP. Default: bare key/value servers on a lossy message network. */
     nodes: boolean,
     /**
      * If true, no client reaches the leader after the chaos phase, so the other nodes must forward. It needs `nodes`.
@@ -220,7 +222,10 @@ const plan = allOf(
     /** If set, the servers have wall clocks, which may be wrong, and their machines may be suspended. */
     clocks: clockPlan,
     slow,
-    /** After the other loads, calls arrive at this interval, and each is bounded in syncs and round trips. */
+    /**
+     * After the other loads, calls arrive at this interval. Each must finish within the time of a few disk syncs and
+     * round trips.
+     */
     steadyLoad: allOf({ everyMs: positive(), rounds: integer(1, 10_000) }),
     /** If true, whole nodes ignore `kv.maxRaftState`, and take an early snapshot every few writes. */
     earlySnapshots: boolean,
@@ -228,7 +233,8 @@ const plan = allOf(
     /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
     /**
-     * Servers that are not listed support the newest cluster version from the start. Default: all stay at version 1.
+     * If set, the listed servers are upgraded during the run, and the others support the newest cluster version from
+     * the start. Without this field, all servers stay at version 1.
      */
     upgrades: listOf(upgrade, "upgrades"),
     /** The highest cluster version that a server supports before its upgrade. Default: 1. */
@@ -311,21 +317,25 @@ function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNul
   if (whole.upgrades?.length !== 0) {
     throw new InvalidArgumentError("shards need the newest cluster version from the start; set upgrades to []");
   }
+
   for (const [i, each] of groups.entries()) {
     const field = `shards.groups[${i}]`;
     checkServers({ core: each.core, faults: each.faults }, field, integer(0, each.servers - 1));
     checkCore(each, `${field}.core`);
   }
-  const member = integer(map === "member" ? 0 : 1, groups.length);
+
+  // Group 0 keeps the shard map. It may own data shards too only if `map` is "member".
+  const checkOwner = integer(map === "member" ? 0 : 1, groups.length);
   if (first.length === 0) throw mustBe("shards.first", "a list of at least one group", first);
-  for (const [i, one] of first.entries()) member(one, `shards.first[${i}]`);
+  for (const [i, one] of first.entries()) checkOwner(one, `shards.first[${i}]`);
   for (const [i, change] of changes.entries()) {
-    member(change.group, `shards.changes[${i}].group`);
+    checkOwner(change.group, `shards.changes[${i}].group`);
     if (change.type === "move") integer(0, count - 1)(change.shard, `shards.changes[${i}].shard`);
   }
 }
 
 const NEED_REVISIONS: readonly OperationKind[] = REVISED_KINDS;
+/** The fields whose numbers are servers. `groups` are the sides of a partition, and `by` is a member's replacement. */
 const HOLDS_SERVERS = /^(server|servers|groups|links|by)$/;
 
 /** Checks the number of each server that a part of the plan names. */

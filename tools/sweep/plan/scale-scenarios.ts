@@ -63,12 +63,15 @@ export function withShardedScaleLoad(plan: Plan): Plan {
   if (shards === undefined || [plan, ...shards.groups].some((group) => group.kv.limits !== undefined)) return plan;
   const loaded = withScaleLoad(new SeededRandom(seed), plan);
   if (loaded === plan) return plan;
+
+  // `loaded` also has other settings, clients and faults. Only its load is taken.
   const { expiryLoad, jobLoad, popularLoad, queueLoad, watchLoad } = loaded;
-  const roomy = { maxReplyBytes: 8 * KB };
+  const largerReplies = { maxReplyBytes: 8 * KB };
   return {
     ...plan,
-    kv: { ...kv, ...roomy },
-    shards: { ...shards, groups: shards.groups.map((group) => ({ ...group, kv: { ...group.kv, ...roomy } })) },
+    kv: { ...kv, ...largerReplies },
+    shards: { ...shards, groups: shards.groups.map((group) => ({ ...group, kv: { ...group.kv, ...largerReplies } })) },
+    // A sharded store supports only the bursts of the expiry load, and not its outages or leader restarts.
     ...(expiryLoad && { expiryLoad: { bursts: expiryLoad.bursts } }),
     ...(jobLoad && { jobLoad }),
     ...(popularLoad && { popularLoad }),
@@ -112,6 +115,7 @@ function withCapacity(plan: Plan): Plan {
   };
 }
 
+/** Adds bursts of keys that have the same TTL. */
 function addExpiryLoad(random: Random, plan: Plan): Plan {
   const { chaosMs } = plan;
   // Bursts overlap, so some keys get a new TTL before the old one has run out.
@@ -122,14 +126,16 @@ function addExpiryLoad(random: Random, plan: Plan): Plan {
     ttlMs,
   });
   const bursts = Array.from({ length: random.int(1, 2) }, () => burst(random.int(0, chaosMs), random.int(50, 2500)));
+
+  // After the faults, the load may restart each leader once it has served for `leaderMs`. One more burst has a longer
+  // TTL than that, so its keys expire only if successive leaders add up their time. Another burst has a short TTL,
+  // which must not wait behind the long one.
   const leaderMs = random.int(MIN_LEADER_MS, 1000);
-  // These bursts are checked after the faults have ended: a TTL that no single leader outlasts, and a short one that
-  // must not wait behind it.
   bursts.push(burst(chaosMs, random.int(2 * leaderMs, 3 * leaderMs)));
   if (chance(random, 0.5)) bursts.push(burst(chaosMs, random.int(50, 300)));
   return {
     ...plan,
-    // One entry expires 25 to 50 keys, so that a burst needs several.
+    // This also bounds a log entry of expiries, at 12 bytes a key. So an entry has 25 to 50, and a burst needs several.
     kv: { ...plan.kv, maxReplyBytes: random.int(300, 600) },
     expiryLoad: {
       bursts,
@@ -150,6 +156,7 @@ function downtimeOf(random: Random, { chaosMs, servers }: Plan): DowntimePlan {
   return { server: random.int(0, servers - 1), clockErrors, ...outage };
 }
 
+/** Adds a long queue of waiters for one lock or semaphore. */
 function addQueueLoad(random: Random, plan: Plan): Plan {
   const startMs = random.int(0, plan.chaosMs >> 1);
   const cancelRate = pick(random, [0, 0.2, 0.5]);
@@ -162,11 +169,12 @@ function addQueueLoad(random: Random, plan: Plan): Plan {
   return { ...plan, queueLoad: { permits, ttlMs: random.int(1500, 4000), clerks: random.int(1, 3), waiters } };
 }
 
-/** Some of these begin with others, so that one change concerns watches of several prefixes. */
+/** The prefixes overlap, as "a/" and "a/b/" do, so that one change concerns watches of several prefixes. */
 const WRITTEN_PREFIXES = ["a/", "a/b/", "ab/", "c/"];
 const WATCHED_PREFIXES = ["", "a", "a/0", "a/b/1", "c/0", "quiet/", ...WRITTEN_PREFIXES];
 const WRITE_KINDS = ["put", "put", "put", "append", "append", "delete", "deleteRange", "compare"] as const;
 
+/** Adds many watches, which begin late and must catch up with earlier writes. */
 function addWatchLoad(random: Random, plan: Plan): Plan {
   const { chaosMs } = plan;
   // The history uses its index only for reads that are more than 128 changes behind, so most runs write more than that.
@@ -176,6 +184,7 @@ function addWatchLoad(random: Random, plan: Plan): Plan {
     const prefix = pick(random, WRITTEN_PREFIXES);
     return { atMs: random.int(0, chaosMs), kind, prefix, keys: random.int(1, 6), count };
   });
+
   const watches = Array.from({ length: random.int(10, 24) }, (): LateWatchPlan => {
     const cancel = { afterMs: random.int(0, 1500), by: pick(random, ["abort", "return"] as const) };
     return {
@@ -188,6 +197,7 @@ function addWatchLoad(random: Random, plan: Plan): Plan {
       ...(chance(random, 0.3) && { cancel }),
     };
   });
+
   const historyBytes = pick(random, [8, 40, 1000]) * KB;
   // Small replies make a watch catch up in several pages. The largest revision still fits into one.
   const replies = chance(random, 0.5) && { maxReplyBytes: 8 * KB };
@@ -211,8 +221,8 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
   const watches = Array.from({ length: random.int(2, 5) }, timed);
   const keepsAll = chance(random, 0.7);
   const context = { servers: plan.servers, chaosMs, leaseReads: false, spare: [] };
-  // These faults keep entries from a follower, which serves etcd's reads meanwhile.
-  const held = generateFaults(random, context, FOLLOWER_READ_FAULTS);
+  // These faults withhold new entries from a follower, which must not serve stale reads meanwhile.
+  const followerFaults = generateFaults(random, context, FOLLOWER_READ_FAULTS);
   const watcher = { prefix: SHARED_KEYS, hearsProgress: true, paceMs: 0, isFromStart: true, breaks: [] };
   return {
     ...plan,
@@ -223,7 +233,7 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
       // Reads and watches must wait while a snapshot is being restored.
       ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),
     },
-    faults: [...ordinary.faults, ...held].sort((a, b) => a.atMs - b.atMs),
+    faults: [...ordinary.faults, ...followerFaults].sort((a, b) => a.atMs - b.atMs),
     // In some runs an etcd command is the first to reach the empty store.
     ...(chance(random, 0.3) && { clients: [] }),
     ...(keepsAll && { watchers: [watcher] }),
@@ -231,12 +241,13 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
   };
 }
 
+/** Adds clients that overlap reads and writes of a single key. */
 function addPopularLoad(random: Random, plan: Plan): Plan {
   const clerks = random.int(2, 3);
   const timeoutRate = pick(random, [0, 0, 0.15]);
   const burst = (): PopularCall[] => {
-    // Most bursts have only a few kinds of calls. A call that the Clerk must send in its turn delays the later ones,
-    // which would then not test the Clerk's shortcuts for a popular key.
+    // A Clerk (the client) speeds up overlapping calls of one key, but some kinds of calls make all later ones wait. So
+    // most bursts have only a few kinds, or they would not reach those fast paths.
     const reads = ["get" as const, ...POPULAR_READS.filter(() => chance(random, 0.4))];
     const mainWrite = pick(random, ["put", "put", "increment", "append"] as const);
     const writes = [mainWrite, mainWrite, ...POPULAR_WRITES.filter(() => chance(random, 0.3))];
@@ -258,6 +269,7 @@ function addPopularLoad(random: Random, plan: Plan): Plan {
   return { ...plan, popularLoad: { clerks, calls: calls.sort((a, b) => a.atMs - b.atMs) } };
 }
 
+/** Adds a periodic job. Several client machines, its "runners", compete to run it, and the first has a wrong clock. */
 function addJobLoad(random: Random, plan: Plan): Plan {
   const { chaosMs } = plan;
   const periodMs = random.int(200, 600);

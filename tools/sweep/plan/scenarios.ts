@@ -1,5 +1,7 @@
 // A scenario is a variant of a plan that aims at one kind of bug: a long run, a fault-free one with limits on latency,
-// an overloaded one, and so on. generate.ts makes the ordinary plan from which each is derived. Faults strike during
+// an overloaded one, and so on. generate.ts makes the ordinary plan from which each is derived.
+//
+// Faults strike during
 // the chaos phase, which lasts `chaosMs`. Then the servers in `core` are healed. A plan's `limits` are bounds that the
 // run must keep, such as `elections: 0`, whereas `kv.limits` bound the size of the store. plan.ts describes each field.
 
@@ -60,6 +62,7 @@ export function livenessMs(clients: readonly ClientPlan[], { kv, raft }: Pick<Pl
   return 10_000 + 200 * (isTakingTurns ? counts.reduce((sum, count) => sum + count, 0) : Math.max(...counts));
 }
 
+/** The servers outside the `core` are `spare`: the run can finish without them, so a fault may destroy their files. */
 export function faultContextOf({
   chaosMs,
   core,
@@ -76,14 +79,14 @@ const everybody = (servers: number): Plan["core"] => ({
 
 /** Makes a long run: several rounds of faults and load, one after another. */
 function makeLong(random: Random, plan: Plan): Plan {
-  // The number of rounds.
-  const boots = random.int(4, 8);
-  const chaosMs = plan.chaosMs * boots;
-  const clients = generateClients(forkRandom(random, "load"), chaosMs, boots);
+  const rounds = random.int(4, 8);
+  const chaosMs = plan.chaosMs * rounds;
+  const clients = generateClients(forkRandom(random, "load"), chaosMs, rounds);
   const faults: Fault[] = [...plan.faults];
-  for (let boot = 1; boot < boots; boot++) {
+  for (let round = 1; round < rounds; round++) {
+    // Each fork is a new stream, even under the same name, so the rounds differ.
     const more = generateFaults(forkRandom(random, "faults"), faultContextOf(plan));
-    faults.push(...more.map((fault) => ({ ...fault, atMs: fault.atMs + boot * plan.chaosMs })));
+    faults.push(...more.map((fault) => ({ ...fault, atMs: fault.atMs + round * plan.chaosMs })));
   }
   return {
     ...plan,
@@ -102,7 +105,7 @@ function makeCalm(random: Random, plan: Plan): Plan {
   const chaosMs = random.int(4000, 5000);
   const { disk, kv, limits, network, servers } = plan;
   // "renew" replaces a client and abandons its calls, which would waste work.
-  const canWaitForever = ({ kind }: Operation): boolean => kind !== "renew";
+  const keepsClient = ({ kind }: Operation): boolean => kind !== "renew";
   const handOvers = Array.from({ length: random.int(0, 2) }, (_, i): Fault => {
     return { kind: "transfer", atMs: 2500 + 700 * i, forMs: 0, server: random.int(0, servers - 1) };
   });
@@ -114,7 +117,7 @@ function makeCalm(random: Random, plan: Plan): Plan {
     disk: { ...disk, slowRate: 0 },
     network: { ...network, loss: 0, slow: 0, duplicate: 0 },
     clients: plan.clients.map(({ operations }) => ({
-      operations: operations.filter(canWaitForever).map((operation) => ({ ...operation, timeoutMs: 0 })),
+      operations: operations.filter(keepsClient).map((operation) => ({ ...operation, timeoutMs: 0 })),
     })),
     faults: handOvers,
     core: everybody(servers),
@@ -142,13 +145,15 @@ function makeCrowded(random: Random, plan: Plan): Plan {
     readerRate: 0,
   };
   const load = forkRandom(random, "load");
-  const calm = withoutFaults(plan);
-  const { limits, raft } = calm;
+  const faultless = withoutFaults(plan);
+  // The engine's settings are those of the faultless plan even if the faults stay, because an ordinary plan's windows
+  // are tiny.
+  const { limits, raft } = faultless;
   const { maxPendingBytes } = plan.kv;
   const maxSessions = pick(random, [count >> 1, 10_000]);
-  const isCalm = chance(random, 0.5);
+  const isFaultless = chance(random, 0.5);
   return {
-    ...(isCalm ? calm : plan),
+    ...(isFaultless ? faultless : plan),
     raft: { ...raft, lossyNetwork: false },
     kv: {
       ...plan.kv,
@@ -161,7 +166,7 @@ function makeCrowded(random: Random, plan: Plan): Plan {
       ...limits,
       livenessMs: limits.livenessMs + 50 * count,
       eventsPerSecond: 100_000,
-      ...(isCalm && { elections: 0 }),
+      ...(isFaultless && { elections: 0 }),
     },
     clients: Array.from({ length: count }, (_, client) =>
       generateClient(forkRandom(load, `client ${client}`), client, settings),
@@ -197,8 +202,8 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
     workers: generateWorkers(forkRandom(random, "workers"), chaosMs),
     watchers: generateWatchers(forkRandom(random, "watchers"), chaosMs),
     faults: faults.filter(({ kind }) => hasClocks || (kind !== "clockRate" && kind !== "clockJump")),
-    // The first reply after healing has no deadline here (`firstAnswerMs`). When a client of locks or transactions (a
-    // worker) gets its answer, both ordinary clients may still be waiting at a server that does not answer.
+    // There is no `firstAnswerMs`, because that limit counts only replies to the two ordinary clients. Both may still
+    // be waiting at a silent server while the workers, which use the locks and transactions, are being served.
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
   };
 }
@@ -220,19 +225,19 @@ function makeSilent(_: Random, plan: Plan): Plan {
 
 /** All servers restart at once, and one of them leads before it has restored its snapshot. */
 function makeRestoring(random: Random, plan: Plan): Plan {
-  const calm = withoutFaults(plan);
-  const { chaosMs, core, limits } = calm;
+  const faultless = withoutFaults(plan);
+  const { chaosMs, core, limits } = faultless;
   const snapshotAtMs = random.int(1000, chaosMs >> 1);
   const snapshots = core.servers.map((server): Fault => ({ kind: "snapshot", atMs: snapshotAtMs, forMs: 0, server }));
   const loadMs = 3 * chaosMs;
   const clients = generateClients(forkRandom(random, "load"), loadMs);
   return {
-    ...calm,
+    ...faultless,
     chaosMs: loadMs,
     clients,
-    kv: { ...calm.kv, snapshotPartMs: random.int(100, 400) },
+    kv: { ...faultless.kv, snapshotPartMs: random.int(100, 400) },
     faults: [...snapshots, { kind: "crash", atMs: 2 * chaosMs, forMs: 50, servers: core.servers, power: false }],
-    limits: { livenessMs: livenessMs(clients, calm), eventsPerSecond: limits.eventsPerSecond },
+    limits: { livenessMs: livenessMs(clients, faultless), eventsPerSecond: limits.eventsPerSecond },
   };
 }
 
@@ -240,7 +245,8 @@ function makeRestoring(random: Random, plan: Plan): Plan {
 function withoutFaults(plan: Plan): Plan {
   const { disk, network, servers } = plan;
   const { heartbeatMs, electionTimeoutMaxMs, electionTimeoutMinMs } = defaultReplicaConfig;
-  // Keep only these settings: bare servers and nodes have their own defaults for the rest.
+  // Only the timers and the windows return to their defaults. For other settings, bare servers and nodes have different
+  // defaults.
   const { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes } = defaultReplicaConfig;
   const windows = { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes };
   return {
@@ -274,18 +280,21 @@ function makeBusy(random: Random, plan: Plan): Plan {
   const chaosMs = random.int(4000, 6000);
   const bytesPerMs = pick(random, isLarge ? [3125, 12_500] : [250, 500]);
   const isDisk = random.next() < 0.3;
+  // A large value has 1 MB at 25 Mbit/s (3125 bytes a millisecond), and grows with the bandwidth.
   const bytes = isLarge ? (bytesPerMs / 3125) * 1024 * KB : pick(random, [16, 32]) * KB;
-  const count = isLarge ? 4 : pick(random, [4, 16, 32]);
-  const each = Math.ceil((1.5 * chaosMs * bytesPerMs) / bytes / count);
-  const calm = withoutFaults(plan);
+  const clientCount = isLarge ? 4 : pick(random, [4, 16, 32]);
+  // Together the clients try to write 1.5 times as much as the bandwidth can carry during the run.
+  const putsPerClient = Math.ceil((1.5 * chaosMs * bytesPerMs) / bytes / clientCount);
+
+  const faultless = withoutFaults(plan);
   return {
-    ...calm,
+    ...faultless,
     chaosMs,
     // Writes still in flight at the end do not count towards throughput, so the window must be small.
-    raft: { ...calm.raft, maxInflightBytes: 4 * bytes, maxAppendBytes: bytes },
-    ...(isDisk ? { disk: { ...calm.disk, bytesPerMs } } : { network: { ...calm.network, bytesPerMs } }),
-    clients: Array.from({ length: count }, (_, client) => ({
-      operations: Array.from({ length: each }, (_each, i) => put(client, i, `k${client}`, bytes)),
+    raft: { ...faultless.raft, maxInflightBytes: 4 * bytes, maxAppendBytes: bytes },
+    ...(isDisk ? { disk: { ...faultless.disk, bytesPerMs } } : { network: { ...faultless.network, bytesPerMs } }),
+    clients: Array.from({ length: clientCount }, (_, client) => ({
+      operations: Array.from({ length: putsPerClient }, (_each, i) => put(client, i, `k${client}`, bytes)),
       untilMs: chaosMs,
     })),
     limits: {
@@ -301,16 +310,16 @@ function makeBusy(random: Random, plan: Plan): Plan {
 /** A run in which a distant follower must catch up with a large state while clients keep writing. */
 function makeLagging(random: Random, plan: Plan): Plan {
   const chaosMs = 14_000;
-  const calm = withoutFaults(plan);
+  const faultless = withoutFaults(plan);
   const [server] = shuffled(random, plan.servers) as [number];
   const filling = Array.from({ length: 100 }, (_, i) => put(0, i, `k${i}`, 2 * KB));
   const writing = Array.from({ length: 250 }, (_, i) => ({ ...put(1, i, `k${i % 100}`, KB), thinkMs: 45 }));
   return {
-    ...calm,
+    ...faultless,
     chaosMs,
     // The snapshot transfer outlasts the interval between snapshots.
-    raft: { ...calm.raft, snapshotChunkBytes: KB, maxInflightMessages: 8 },
-    kv: { ...calm.kv, maxRaftState: 32 * KB },
+    raft: { ...faultless.raft, snapshotChunkBytes: KB, maxInflightMessages: 8 },
+    kv: { ...faultless.kv, maxRaftState: 32 * KB },
     far: [{ server, delayMs: random.int(25, 100) }],
     faults: [{ kind: "crash", atMs: 50, forMs: 4000, servers: [server], power: false }],
     clients: [{ operations: filling }, { operations: writing, untilMs: chaosMs }],

@@ -1,7 +1,16 @@
-// The oracle of a simulated sharded store. A slot is a group's state of one shard. A move copies the shard in parts,
-// and `ShardState` (shards/protocol.ts) describes the states of a copy, from "arriving" to "gone".
+// The oracle of a simulated sharded store. It checks the invariants of shards, and counts rare states with `mark`.
 //
-// It checks the invariants on committed state. A group's committed state is that of the first replica
+// A slot is a group's state of one shard. A move copies the shard in parts, and a slot passes through these states:
+//
+//   arriving    the parts come in; a mover that starts over begins a new "attempt"
+//   installed   the copy is whole, but not served yet
+//   serving     the group owns the shard
+//   frozen      the old owner keeps the data, but takes no calls
+//   gone        the data is dropped
+//
+// A shard's epoch is 1 at its first owner, and rises with each move, even a cancelled one.
+//
+// The oracle checks committed state. A group's committed state is that of the first replica
 // to apply each entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows
 // each command of those entries, so it needs no scan. Every other replica must reach the same slots at the same index,
 // whether by applying entries, by installing a snapshot or by restarting. So an invariant of the committed state also
@@ -54,7 +63,10 @@ class Ledger {
   readonly copies = new Map<number, Copy>();
   /** A summary of all slots after each entry. */
   readonly summaries = new Map<number, string>();
-  /** The size of the history that the first replica had of each frozen shard, by shard and epoch. */
+  /**
+   * How many bytes of earlier revisions the first replica kept of each frozen shard, by shard and epoch. Other replicas
+   * may keep more or fewer.
+   */
   readonly histories = new Map<string, number>();
   lastApplied = 0;
   /** How many commands of the next entry the furthest replica has executed. */
@@ -74,7 +86,7 @@ export class ShardOracle {
    */
   readonly #executed = new Set<unknown>();
   /** "SHARD GROUP" for each group that has given a shard away. */
-  readonly #owned = new Set<string>();
+  readonly #formerOwners = new Set<string>();
 
   constructor(shards: number, groups: number, context: OracleContext) {
     this.models = Array.from({ length: shards }, (_, shard) => new ShardModel(shard, context));
@@ -187,10 +199,11 @@ export class ShardOracle {
     }
     if (!isServing) return this.#context.mark("writeMoved");
     if (this.#groupWith(shard, epoch + 1, "arriving") >= 0) this.#context.mark("writeDuringCopy");
+
     const model = this.models[shard] as ShardModel;
-    const keys = model.store.items.size;
+    const keysBefore = model.store.items.size;
     model.onWrite(name, op, context, result as WriteResult, store.slots.get(shard)?.store as KvStore);
-    if (model.store.items.size <= keys) return;
+    if (model.store.items.size <= keysBefore) return;
     let total = 0;
     for (const [each, slot] of store.slots) if (each !== MAP_SHARD) total += slot.store?.size ?? 0;
     if (total > context.limits.keys) {
@@ -230,7 +243,7 @@ export class ShardOracle {
       if (slot === undefined) return this.#failOwner(shard, `${name} has forgotten its epoch`);
       const { epoch, state, store } = slot;
       // The group already had the current epoch. If it begins to serve again, a move was cancelled.
-      const isOwner = known?.epoch === model.epoch;
+      const wasOwner = known?.epoch === model.epoch;
       copies.set(shard, { epoch, state, attempt, parts: 1 });
       this.#context.note(
         `shard ${shard} is ${state} in ${name} at epoch ${epoch}${attempt > 0 ? `, attempt ${attempt}` : ""}`,
@@ -238,16 +251,16 @@ export class ShardOracle {
       if (state === "arriving" && known?.state === "arriving") this.#context.mark("attemptReplaced");
       if (state === "frozen") this.#context.onStep("frozen", group, this.#targetOf(shard, epoch));
       if (state === "gone" && known?.state === "installed") this.#context.mark("installedDropped");
-      if (epoch > 1 && known?.state !== "installed" && (state === "installed" || (state === "serving" && !isOwner))) {
+      if (epoch > 1 && known?.state !== "installed" && (state === "installed" || (state === "serving" && !wasOwner))) {
         this.#onInstalled(group, shard, epoch, known);
       }
       if (state === "serving") {
-        if (epoch !== (isOwner ? resumedEpoch(model.epoch) : model.epoch + 1)) {
+        if (epoch !== (wasOwner ? resumedEpoch(model.epoch) : model.epoch + 1)) {
           this.#failOwner(shard, `${name} begins to serve epoch ${epoch} after epoch ${model.epoch}`);
         }
-        this.#decisions.onServing(name, shard, model.epoch, isOwner);
+        this.#decisions.onServing(name, shard, model.epoch, wasOwner);
         model.onInstalled(name, epoch, store as KvStore);
-        if (isOwner) {
+        if (wasOwner) {
           this.#onResumed(known);
         } else if (epoch > 1) {
           this.#onMoved(group, shard, epoch, known);
@@ -261,9 +274,10 @@ export class ShardOracle {
     const context = this.#context;
     const source = this.#groupWith(shard, epoch - 1, "frozen");
     context.mark("shardMoved");
+    // At cluster version 2, the source freezes the shard before the copy begins, so the target skips "installed".
     if (before?.state !== "installed") context.mark("frozenFirst");
-    if (this.#owned.has(`${shard} ${group}`)) context.mark("movedBack");
-    this.#owned.add(`${shard} ${source}`);
+    if (this.#formerOwners.has(`${shard} ${group}`)) context.mark("movedBack");
+    this.#formerOwners.add(`${shard} ${source}`);
   }
 
   #onInstalled(group: number, shard: number, epoch: number, before: Copy | undefined): void {

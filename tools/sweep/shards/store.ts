@@ -1,6 +1,9 @@
 // The groups of a simulated sharded store. Each group is an ordinary `SimulatedCluster` with its own network, faults
-// and consensus oracle. A client has a host in each network. Its host in group 0 stands for the process: if that host
-// crashes or pauses, so do the client's other hosts.
+// and consensus oracle. Group 0 keeps the shard map. If `plan.map` is "plain", that group is an unsharded store, and
+// otherwise the map is one of its shards.
+//
+// A client has a host in each network. Its host in group 0 stands for the process: if that host crashes or pauses, so
+// do the client's other hosts.
 
 import { forkRandom, Internal, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
@@ -61,11 +64,17 @@ export class ShardedStore {
   /** How often each step of a move has occurred, over all moves. */
   readonly #steps = { recorded: 0, frozen: 0, part: 0, installed: 0 };
 
-  constructor(whole: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
+  /** `wholePlan` describes the whole run, and its servers are group 0. `plan` is its sharded part. */
+  constructor(wholePlan: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
     this.plan = plan;
-    this.values = new Values(whole.clients);
-    this.groups = [whole, ...plan.groups].map((group, number) =>
-      this.#makeGroup(number, number === 0 ? whole : { ...whole, ...group, interventions: [] }, runtime, options),
+    this.values = new Values(wholePlan.clients);
+    this.groups = [wholePlan, ...plan.groups].map((group, number) =>
+      this.#makeGroup(
+        number,
+        number === 0 ? wholePlan : { ...wholePlan, ...group, interventions: [] },
+        runtime,
+        options,
+      ),
     );
     this.home = this.group(0).sim;
     this.#bitFlipper = new BitFlipper(plan.damages ?? [], forkRandom(runtime.random, "damage"), () =>
@@ -150,8 +159,8 @@ export class ShardedStore {
   }
 
   /**
-   * If the map is kept in a shard of its own, clients begin as those of an unsharded store, and start routing when the
-   * servers tell them to.
+   * If the map is kept in a shard, clients first call group 0 as if it were unsharded, and start routing when its
+   * servers tell them to. With a "plain" map they get no servers, and route from the start.
    */
   #makeClerks(client: number, runtime: Runtime): ClerkMaker {
     const options = this.optionsOf(client, runtime);
@@ -237,7 +246,7 @@ export class ShardedStore {
     const limits = (this.#isCalm ? undefined : planned?.[number]) ?? NO_LIMITS;
     const { valueBytes, stateBytes, keys } = limits;
     const nowMs = this.home.clock.now();
-    // A hold keeps the group at cluster version 2.
+    // A hold keeps the group at cluster version 2, so that it moves shards as release 0.2.0 does.
     const isHeld = this.plan.holds?.some((hold) => hold.group === group && nowMs < hold.untilMs) === true;
     let server: ShardServer | undefined;
     /** The index of a snapshot that was restored before `startShardServer` returned. */
@@ -294,6 +303,8 @@ export class ShardedStore {
     });
     return started;
   }
+
+  // ---- faults that are aimed at moves -------------------------------------------------------------------------------
 
   /** Injects the faults that wait for this step of a move. */
   strike(step: Strike["at"], source: number, target: number): void {

@@ -1,6 +1,8 @@
 // The ordinary clients of a simulated run: they make the gets, puts and other calls of the plan, and report them to the
-// hub. The history uses Jepsen's terms: a process has one call at a time, which ends as "ok", "fail" or "info" (outcome
-// unknown).
+// hub, the run's event bus. The history uses Jepsen's terms: a process has one call at a time, which ends as "ok",
+// "fail" or "info" (outcome unknown).
+//
+// The clients also check their errors. The invariant "errorFate" is that an error tells the truth about its call.
 
 import { AbortError, forkRandom, hashString, TimeoutError, type Clock, type Random } from "../../../runtime/index.js";
 import type { KvraftError } from "../../../runtime/index.js";
@@ -24,14 +26,15 @@ export class Load {
   readonly clients: readonly Client[];
   readonly values: Values;
   operations = 0;
+  /** The number of operations that have not succeeded: they were refused, or given up. */
   unanswered = 0;
   /** Once this resolves, no client pauses before its next operation. */
   readonly hurried: Promise<void>;
   hurry: () => void = () => {};
   #processes = 0;
   /** The index of the last entry that opened a session, and the number of such entries. */
-  #lastOpened = 0;
-  #opened = 0;
+  #lastSessionIndex = 0;
+  #sessionsOpened = 0;
   #allowsLocks = false;
   /**
    * The manual operations, which come from interventions and not from the clients' plans. Each promise resolves when
@@ -40,7 +43,7 @@ export class Load {
   readonly byHand: Promise<void>[] = [];
   readonly #keysByHand = new Set<string>();
   /** Operations that were invoked and have not ended, for reports. */
-  readonly open = new Map<number, Open>();
+  readonly open = new Map<number, InFlight>();
 
   constructor(sim: SimulatedCluster) {
     this.sim = sim;
@@ -51,13 +54,13 @@ export class Load {
     this.values = new Values(sim.plan.clients);
     sim.hub.add({
       applied: ({ entry, index }) => {
-        if (entry[0] !== EntryKind.open || index <= this.#lastOpened) return;
-        this.#lastOpened = index;
-        this.#opened++;
+        if (entry[0] !== EntryKind.open || index <= this.#lastSessionIndex) return;
+        this.#lastSessionIndex = index;
+        this.#sessionsOpened++;
       },
     });
     if (sim.plan.hasRevisions === true && hasCoordination(sim.plan)) {
-      const prefixes = sim.plan.etcdLoad === undefined ? OTHERS : [...OTHERS, ETCD_KEYS];
+      const prefixes = sim.plan.etcdLoad === undefined ? WORKER_PREFIXES : [...WORKER_PREFIXES, ETCD_KEYS];
       // "others" tells the checker that clients outside the history write under this prefix.
       for (const prefix of prefixes) this.history.invoke(this.nextProcess(), "others", prefix);
     }
@@ -94,7 +97,7 @@ export class Load {
 
   /** Whether enough sessions were opened to force an eviction. */
   get wasFull(): boolean {
-    return this.#opened > this.sim.plan.kv.maxSessions;
+    return this.#sessionsOpened > this.sim.plan.kv.maxSessions;
   }
 
   /** Ends the run. For each operation in flight, the history records what it may have done. */
@@ -118,8 +121,11 @@ export class Load {
   }
 }
 
-/** The key prefixes that workers write, which are checked separately. */
-const OTHERS = ["locks/", ACCOUNTS, PASSING];
+/**
+ * Workers are further clients, which use locks, transactions and leases, and are checked separately. They write under
+ * these prefixes: those of locks, of accounts and of expiring keys.
+ */
+const WORKER_PREFIXES = ["locks/", ACCOUNTS, PASSING];
 
 /** Returns the keys that an operation may write a value to. */
 const keysOf = ({ kind, key, to }: Operation): string[] =>
@@ -130,7 +136,7 @@ const READ = { kind: "read", value: "", thinkMs: 0, timeoutMs: 0, byAbort: false
 /** The number of Clerks in one client program. */
 const CLERKS = 2;
 
-interface Open {
+interface InFlight {
   readonly id: number;
   readonly client: number;
   readonly process: number;
@@ -159,7 +165,7 @@ class Client {
   #process: number;
   /** The version of each key that this client has last seen. A putIf expects it. */
   readonly #versions = new Map<string, number>();
-  #opens: Open[] = [];
+  #invoked: InFlight[] = [];
   #pipelined: Promise<void>[] = [];
 
   constructor(load: Load, number: number, plan: ClientPlan) {
@@ -169,8 +175,10 @@ class Client {
     this.#plan = plan;
     this.#host = sim.cluster.client(number);
     this.#random = forkRandom(sim.runtime.random, `client ${number}`);
-    this.#machineClock = new MachineClock(sim.clock, (act) => act());
+    // These clients never pause, so their timers fire without delay.
+    this.#machineClock = new MachineClock(sim.clock, (fire) => fire());
     this.#process = load.nextProcess();
+    // Each run of the client's program gets a new clock, which ends the timers of the previous run.
     this.#clock = this.#machineClock.beginLife();
     this.#makeClerks();
   }
@@ -217,8 +225,8 @@ class Client {
   #renew(): void {
     this.#host.crash();
     this.#clock = this.#machineClock.beginLife();
-    for (const open of this.#opens) if (!open.isEnded) this.#end(open, "info");
-    this.#opens = [];
+    for (const call of this.#invoked) if (!call.isEnded) this.#end(call, "info");
+    this.#invoked = [];
     this.#pipelined = [];
     this.#process = this.#load.nextProcess();
     this.#makeClerks();
@@ -244,7 +252,7 @@ class Client {
     const f = HISTORY_NAMES[operation.kind];
     const token = load.history.invoke(process, f, f === "txn" ? "" : key, inputOf(operation, version));
     const atMs = load.sim.clock.now();
-    const open: Open = {
+    const call: InFlight = {
       id: ++load.operations,
       client: this.#number,
       process,
@@ -253,26 +261,28 @@ class Client {
       atMs,
       isEnded: false,
     };
-    load.open.set(open.id, open);
-    this.#opens.push(open);
-    load.sim.hub.emit("invoked", { id: open.id, client: this.#number, process, operation });
+    load.open.set(call.id, call);
+    this.#invoked.push(call);
+    load.sim.hub.emit("invoked", { id: call.id, client: this.#number, process, operation });
+
     const clock = this.#clock;
     try {
-      const result = await this.#call(open, version, clock);
-      if (!open.isEnded) this.#end(open, "ok", result);
+      const result = await this.#call(call, version, clock);
+      if (!call.isEnded) this.#end(call, "ok", result);
     } catch (error) {
-      if (!open.isEnded) this.#onError(open, error);
+      if (!call.isEnded) this.#onError(call, error);
     }
   }
 
   /** Makes an operation's call. A `timeoutMs` of 0 means no limit. With `byAbort`, a signal enforces the limit. */
-  async #call(open: Open, version: number, clock: Clock): Promise<HistoryValue | undefined> {
-    const { operation } = open;
+  async #call(call: InFlight, version: number, clock: Clock): Promise<HistoryValue | undefined> {
+    const { operation } = call;
     const { kind, key, timeoutMs, byAbort, before = "", ttlMs = 0 } = operation;
     const clerk = this.#clerkOf(operation);
-    const limits = timeoutMs === 0 ? undefined : byAbort ? { signal: abortAfter(clock, timeoutMs) } : { timeoutMs };
-    const onRevision = (revision: number): void => void (open.revision = revision);
-    const options = this.#load.sim.plan.hasRevisions === true ? { ...limits, onRevision } : limits;
+    const timeLimit = timeoutMs === 0 ? undefined : byAbort ? { signal: abortAfter(clock, timeoutMs) } : { timeoutMs };
+    const onRevision = (revision: number): void => void (call.revision = revision);
+    const options = this.#load.sim.plan.hasRevisions === true ? { ...timeLimit, onRevision } : timeLimit;
+
     switch (kind) {
       case "get":
         // No client writes an empty text: "" means that there is no such key.
@@ -301,13 +311,13 @@ class Client {
       case "deleteRange":
         return clerk.deleteRange(key, { ...options, before });
       case "list": {
-        const { entries, more, revision } = await clerk.list(key, { ...limits, before });
+        const { entries, more, revision } = await clerk.list(key, { ...timeLimit, before });
         onRevision(revision);
         const found = entries.map((one) => [one.key, this.#check(one.key, one.value as string), one.version] as const);
         return { entries: found, more };
       }
       case "transaction":
-        return clerk.transaction((tx) => this.#move(tx, open), options);
+        return clerk.transaction((tx) => this.#move(tx, call), options);
       case "renew":
       case "close":
         return undefined;
@@ -318,18 +328,18 @@ class Client {
    * The body of a transaction: it reads `key` and `to`, writes `to`, and deletes `key` if that is another key. It notes
    * these steps ("r" for read, "w" for write) before committing, in case the outcome is unknown.
    */
-  async #move(tx: Transaction, open: Open): Promise<readonly HistoryStep[]> {
-    const { key, value, to = key } = open.operation;
+  async #move(tx: Transaction, call: InFlight): Promise<readonly HistoryStep[]> {
+    const { key, value, to = key } = call.operation;
     // The body has run before, so this is a retry after a conflict.
-    if (open.steps !== undefined) this.#load.allowLocks();
-    open.steps = [];
+    if (call.steps !== undefined) this.#load.allowLocks();
+    call.steps = [];
     const read = async (one: string): Promise<HistoryStep> => ["r", one, this.#check(one, await tx.get(one)) || null];
     const reads = [await read(key), ...(to === key ? [] : [await read(to)])];
     const isMove = to !== key && reads[0]?.[HistoryStepAt.value] !== null;
-    tx.put(to, valueOf(open.operation));
+    tx.put(to, valueOf(call.operation));
     if (isMove) tx.delete(key);
-    open.steps = [...reads, ["w", to, value], ...(isMove ? [["w", key, null] as const] : [])];
-    return open.steps;
+    call.steps = [...reads, ["w", to, value], ...(isMove ? [["w", key, null] as const] : [])];
+    return call.steps;
   }
 
   /** Checks a value, and returns it without padding, as the history records it. */
@@ -341,40 +351,43 @@ class Client {
     });
   }
 
-  #onError(open: Open, error: unknown): void {
+  #onError(call: InFlight, error: unknown): void {
     const { sim, wasFull } = this.#load;
     const isExplained = sim.sharding?.explains(error) === true;
     if (isRefusal(error) && (sim.plan.kv.limits !== undefined || isExplained)) {
       if (error.maybeApplied) sim.fail("errorFate", `client ${this.#number}: a refused write may have happened`);
-      return this.#end(open, "fail");
+      return this.#end(call, "fail");
     }
-    const lacksSpace = ADDS_DATA.has(open.operation.kind) && sim.fullDisks.explains(error, open.atMs);
-    if (isExplained || lacksSpace) return this.#end(open, (error as KvraftError).maybeApplied ? "info" : "fail");
-    const isLimit = error instanceof TimeoutError || error instanceof AbortError;
-    if (!isLimit && !(error instanceof SessionExpiredError)) return sim.failBy(`client ${this.#number}`, error);
-    const problem = isLimit ? limitProblem(open.operation, sim.clock.now() - open.atMs, error.maybeApplied) : null;
+
+    const lacksSpace = ADDS_DATA.has(call.operation.kind) && sim.fullDisks.explains(error, call.atMs);
+    if (isExplained || lacksSpace) return this.#end(call, (error as KvraftError).maybeApplied ? "info" : "fail");
+
+    const isTimeout = error instanceof TimeoutError || error instanceof AbortError;
+    if (!isTimeout && !(error instanceof SessionExpiredError)) return sim.failBy(`client ${this.#number}`, error);
+    const problem = isTimeout ? limitProblem(call.operation, sim.clock.now() - call.atMs, error.maybeApplied) : null;
     if (problem !== null) sim.fail("errorFate", `client ${this.#number}: ${problem}`);
+    // A session expires only by eviction, which needs a full table of sessions.
     const rule = brokenByExpiry(error, wasFull);
     if (rule !== null) sim.fail(rule, `client ${this.#number}: no more than maxSessions were ever opened`);
-    this.#end(open, error.maybeApplied ? "info" : "fail");
+    this.#end(call, error.maybeApplied ? "info" : "fail");
   }
 
-  #end(open: Open, type: "ok" | "info" | "fail", result?: HistoryValue): void {
+  #end(call: InFlight, type: "ok" | "info" | "fail", result?: HistoryValue): void {
     const load = this.#load;
-    open.isEnded = true;
-    load.open.delete(open.id);
+    call.isEnded = true;
+    load.open.delete(call.id);
     if (type === "ok") {
-      load.history.ok(open.token, result, open.revision);
+      load.history.ok(call.token, result, call.revision);
     } else {
       load.unanswered++;
       if (type === "fail") {
-        load.history.fail(open.token);
+        load.history.fail(call.token);
       } else {
-        load.history.info(open.token, open.token.f === "txn" ? (open.steps ?? []) : undefined);
+        load.history.info(call.token, call.token.f === "txn" ? (call.steps ?? []) : undefined);
       }
     }
     const end = load.history.events.at(-1)!;
-    load.sim.hub.emit("returned", { id: open.id, client: this.#number, process: open.process, end });
+    load.sim.hub.emit("returned", { id: call.id, client: this.#number, process: call.process, end });
   }
 }
 
