@@ -82,9 +82,6 @@ export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
 export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Outcome> {
   const run = plan.shards === undefined ? new Run(plan, options) : new ShardedRun(plan, plan.shards, options);
   const { pace, signal } = options;
-  const checksMs = (plan.clocks?.checks.length ?? 0) * CLOCK_CHECK_MS;
-  const membersMs = plan.members === undefined ? 0 : plan.limits.livenessMs + CLIENT_WAITS_MS;
-  const limitMs = plan.chaosMs + 3 * plan.limits.livenessMs + membersMs + checksMs;
   let report = { traceHash: "", events: 0, virtualMs: 0 };
   /** The error of the caller's `pace.pause`, or `STOPPED`. Neither is a violation. */
   let pauseError: unknown = null;
@@ -103,7 +100,7 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
       {
         seed: plan.seed,
         ...(pace && { pace: { everyMs: pace.everyMs, pause } }),
-        limitMs: plan.slow === undefined ? limitMs : limitMs + SLOW_LIMIT_MS,
+        limitMs: timeLimitOf(plan),
         onEnd: (end) => {
           report = end;
         },
@@ -119,6 +116,18 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
   }
   options.onHistory?.(run.history());
   return { ...run.outcome(report), ...(pauseError === STOPPED && { isStopped: true }) };
+}
+
+/**
+ * Returns the simulated time after which a run counts as hung. It is only a backstop, so it is generous: the waits
+ * after the chaos phase have their own, tighter bounds.
+ */
+function timeLimitOf({ chaosMs, clocks, limits, members, slow }: Plan): number {
+  const afterChaosMs = 3 * limits.livenessMs;
+  const memberChangesMs = members === undefined ? 0 : limits.livenessMs + CLIENT_WAITS_MS;
+  const clockChecksMs = (clocks?.checks.length ?? 0) * CLOCK_CHECK_MS;
+  const limitMs = chaosMs + afterChaosMs + memberChangesMs + clockChecksMs;
+  return slow === undefined ? limitMs : limitMs + SLOW_LIMIT_MS;
 }
 
 class Run {
@@ -198,8 +207,8 @@ class Run {
     // The remaining operations only prove liveness, so the pauses between them are skipped.
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
-    // Whole nodes must all be admitted first. Then the majority `core` is healed, and the others stay faulty.
-    await sim.gather();
+    await sim.admitAllNodes();
+    // This heals the majority `core`. The other servers stay faulty.
     sim.settle(sim.core);
     if (plan.hidesLeader === true) hideLeader(sim);
     const endBound = sim.boundLiveness((late) => this.#tooLate(sim, load, late), {
@@ -215,7 +224,7 @@ class Run {
     if (plan.steadyLoad) await runSteadyLoad(sim, plan.steadyLoad, [sim], this.#coordination);
 
     hub.emit("phase", { phase: "settling" });
-    while (!this.#isSettled(sim)) await clock.sleep(POLL_MS);
+    while (!this.#hasConverged(sim)) await clock.sleep(POLL_MS);
     endBound();
     await this.#checkLeftOver(sim);
     if (plan.clocks !== undefined) await checkNodeClocks(sim, plan.clocks);
@@ -242,23 +251,33 @@ class Run {
     const { clock, cluster, plan } = sim;
     const machines = sim.core.servers.map((server) => cluster.machine(server));
     const hasWatches = (): boolean => machines.some(({ kv }) => kv?.status().watchers);
+
     // A watch's stream may outlive its client: the client has crashed, or a late duplicate of a request has opened the
-    // stream. The leader drops such a stream only after a timeout.
-    let streamsEndAt = hasWatches() ? clock.now() + STREAM_TIMEOUT_MS : undefined;
-    while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(POLL_MS);
+    // stream. The leader drops such a stream only after a timeout, which counts here from when a watch is first seen.
+    let streamsEndAtMs: number | undefined;
+    if (hasWatches()) {
+      streamsEndAtMs = clock.now() + STREAM_TIMEOUT_MS;
+      while (clock.now() < streamsEndAtMs && hasWatches()) await clock.sleep(POLL_MS);
+    }
+
     // Requests that a client has resent may still be queued on a slow link, and each of them will add to the log.
     const copiesMs = plan.hidesLeader === true ? forwardingMs(plan) : 0;
-    for (let covered = -1, until = 0; ;) {
-      // `covered` grows with each snapshot. The deadline then starts anew, because the previous snapshot has yet to be
-      // removed.
-      const before = covered;
-      covered = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
-      if (covered > before) until = clock.now() + LEFT_OVER_MS + cleanUpMs(plan) + copiesMs;
-      if (hasWatches()) until = Math.max(until, (streamsEndAt ??= clock.now() + STREAM_TIMEOUT_MS) + LEFT_OVER_MS);
+    let deadlineMs = 0;
+    let lastSnapshotSum = -1;
+    for (;;) {
+      // The deadline starts anew with each snapshot of any server, because the previous snapshot has yet to be removed.
+      const snapshotSum = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
+      if (snapshotSum > lastSnapshotSum) deadlineMs = clock.now() + LEFT_OVER_MS + cleanUpMs(plan) + copiesMs;
+      lastSnapshotSum = snapshotSum;
+      if (hasWatches()) {
+        streamsEndAtMs ??= clock.now() + STREAM_TIMEOUT_MS;
+        deadlineMs = Math.max(deadlineMs, streamsEndAtMs + LEFT_OVER_MS);
+      }
+
       const left = leftOver(machines, plan);
       // A late message may have added to the log again.
-      if (left === null && this.#isSettled(sim)) return;
-      if (clock.now() >= until) return sim.fail("nothingLeft", left ?? "the log still grows");
+      if (left === null && this.#hasConverged(sim)) return;
+      if (clock.now() >= deadlineMs) return sim.fail("nothingLeft", left ?? "the log still grows");
       await clock.sleep(POLL_MS);
     }
   }
@@ -266,27 +285,27 @@ class Run {
   /** Reports what the run still waits for when its time after healing is up. `late` begins the message. */
   #tooLate(sim: SimulatedCluster, load: Load, late: string): void {
     const [waiting] = load.open.values();
-    const missing = this.#coordination?.missing ?? null;
-    if (waiting === undefined && missing !== null) {
-      return sim.fail("liveness", `${late}, ${missing}`);
+    if (waiting !== undefined) {
+      const { kind, key } = waiting.operation;
+      const more = load.open.size > 1 ? `, and ${load.open.size - 1} more` : "";
+      return sim.fail("liveness", `${late}, client ${waiting.client} waits for ${kind} ${key}${more}`);
     }
-    if (waiting === undefined && sim.plan.slow !== undefined && this.#isSettled(sim)) {
+
+    const missing = this.#coordination?.missing ?? null;
+    if (missing !== null) return sim.fail("liveness", `${late}, ${missing}`);
+    if (sim.plan.slow !== undefined && this.#hasConverged(sim)) {
       return sim.fail("liveness", `${late}, a worker or the steady load has not finished`);
     }
-    if (waiting === undefined && this.#upgrades?.isDone === false) {
+    if (this.#upgrades?.isDone === false) {
       return sim.fail("convergence", `${late}, not all servers are at the newest cluster version`);
     }
-    if (waiting === undefined) {
-      const core = sim.core.servers.map((i) => sim.cluster.machine(i).kv?.raft.status());
-      const figures = core.map((status) => `${status?.id}: ${status?.appliedIndex} of ${status?.commitIndex}`);
-      return sim.fail("convergence", `${late}, applied and committed are ${figures.join(", ")}`);
-    }
-    const { kind, key } = waiting.operation;
-    const more = load.open.size > 1 ? `, and ${load.open.size - 1} more` : "";
-    sim.fail("liveness", `${late}, client ${waiting.client} waits for ${kind} ${key}${more}`);
+
+    const core = sim.core.servers.map((i) => sim.cluster.machine(i).kv?.raft.status());
+    const figures = core.map((status) => `${status?.id}: ${status?.appliedIndex} of ${status?.commitIndex}`);
+    sim.fail("convergence", `${late}, applied and committed are ${figures.join(", ")}`);
   }
 
-  #isSettled(sim: SimulatedCluster): boolean {
+  #hasConverged(sim: SimulatedCluster): boolean {
     return sim.hasConverged && this.#upgrades?.isDone !== false;
   }
 

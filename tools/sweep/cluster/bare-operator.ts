@@ -22,6 +22,9 @@ import type { KvMachine } from "./machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
 import { finalCore, LOOK_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
 
+/** The result of an attempt at a change. It is "skipped" if it does not apply, and "unsafe" if it must wait. */
+type Attempt = "made" | "skipped" | "unsafe";
+
 export class BareOperator implements Operator, ClusterObserver {
   readonly #sim: OperatedCluster;
   readonly #plan: MembersPlan;
@@ -80,43 +83,64 @@ export class BareOperator implements Operator, ClusterObserver {
 
   /** Makes a change as soon as that is safe, unless the chaos phase (the part of the run with faults) ends first. */
   #request(change: MemberChange): void {
-    if (!this.#isOver && !this.#attempt(change)) this.#sim.clock.setTimeout(() => this.#request(change), LOOK_MS);
+    if (this.#isOver) return;
+    const result = this.#attempt(change);
+    if (result === "unsafe") this.#sim.clock.setTimeout(() => this.#request(change), LOOK_MS);
   }
 
-  /**
-   * Makes a change, or skips it if it does not apply. Returns false if it must wait. A `server` of null is the leader.
-   */
-  #attempt(change: MemberChange): boolean {
+  #attempt(change: MemberChange): Attempt {
     const { cluster, hub } = this.#sim;
+    // A `server` of null means the leader.
     const machine = change.server === null ? this.#sim.leader() : cluster.machine(change.server);
-    if (machine === null || this.#isReplacing()) return false;
+    if (machine === null) return "unsafe";
+    this.#forgetReplacedDisk();
+    if (this.#destroyed !== null) return "unsafe";
+
+    const result = this.#change(machine, change);
+    if (result === "made") hub.emit("changeRequested", { change: { ...change, server: machine.number } });
+    return result;
+  }
+
+  #change(machine: KvMachine, change: MemberChange): Attempt {
     const old = this.#memberOf(machine.number);
     const others = this.#target.members.filter((member) => member !== old);
     if (change.type === "add") {
-      if (old !== undefined && (old.isVoter || !change.isVoter)) return true;
+      const isPromotion = old?.isVoter === false && change.isVoter;
+      if (old !== undefined && !isPromotion) return "skipped";
       this.#setTarget([...others, this.#enlist(machine, change.isVoter)]);
-    } else if (old === undefined) {
-      return true;
-    } else if (change.type === "remove") {
-      if (!others.some(({ isVoter }) => isVoter)) return true;
-      this.#setTarget(others);
-    } else if (change.type === "replace") {
-      if (this.#memberOf(change.by) !== undefined) return true;
-      if (change.isDead && this.#canLose(old) && !this.#destroy(machine)) return false;
-      this.#setTarget([...others, this.#enlist(cluster.machine(change.by), old.isVoter)]);
-    } else {
-      if (!this.#canLose(old)) return true;
-      if (!this.#destroy(machine)) return false;
-      this.#replaceDisk(machine, change.forMs);
+      return "made";
     }
-    hub.emit("changeRequested", { change: { ...change, server: machine.number } });
-    return true;
+
+    if (old === undefined) return "skipped";
+    switch (change.type) {
+      case "remove":
+        if (!others.some(({ isVoter }) => isVoter)) return "skipped";
+        this.#setTarget(others);
+        return "made";
+      case "replace":
+        if (this.#memberOf(change.by) !== undefined) return "skipped";
+        if (change.isDead && this.#canLose(old)) {
+          if (!this.#isAtRest(machine)) return "unsafe";
+          this.#destroy(machine);
+        }
+        this.#setTarget([...others, this.#enlist(this.#sim.cluster.machine(change.by), old.isVoter)]);
+        return "made";
+      case "wipe":
+        if (!this.#canLose(old)) return "skipped";
+        if (!this.#isAtRest(machine)) return "unsafe";
+        this.#destroy(machine);
+        this.#replaceDisk(machine, change.forMs);
+        return "made";
+    }
   }
 
   /** Returns whether a fault may remove files of this machine now. If so, the machine gets a new disk after `forMs`. */
   permitLoss(machine: KvMachine, forMs: number): boolean {
     const member = this.#memberOf(machine.number);
-    if (member === undefined || this.#isReplacing() || !this.#canLose(member) || !this.#isAtRest(machine)) return false;
+    if (member === undefined) return false;
+    this.#forgetReplacedDisk();
+    if (this.#destroyed !== null || !this.#canLose(member) || !this.#isAtRest(machine)) return false;
+
     this.#destroyed = member;
     this.#incarnations++;
     this.#replaceDisk(machine, forMs);
@@ -152,14 +176,12 @@ export class BareOperator implements Operator, ClusterObserver {
     return this.#incarnations < MOST_INCARNATIONS && (!member.isVoter || voters.length > 2);
   }
 
-  /** Shuts a member's machine down for good, or returns false if that is not safe yet. */
-  #destroy(machine: KvMachine): boolean {
-    if (!this.#isAtRest(machine)) return false;
+  /** Shuts a member's machine down for good. */
+  #destroy(machine: KvMachine): void {
     this.#destroyed = this.#memberOf(machine.number) ?? null;
     this.#incarnations++;
     machine.crash(true, "lost disk");
     machine.isRetired = true;
-    return true;
   }
 
   #replaceDisk(machine: KvMachine, afterMs: number): void {
@@ -171,14 +193,14 @@ export class BareOperator implements Operator, ClusterObserver {
     }, afterMs);
   }
 
-  /** Whether the committed members may still include the disk that was destroyed. */
-  #isReplacing(): boolean {
+  /** Clears `#destroyed` once the committed members certainly do without that disk. */
+  #forgetReplacedDisk(): void {
     const gone = this.#destroyed;
-    if (gone === null) return false;
+    if (gone === null) return;
     const list = this.#committedByRunning();
-    if (list === undefined || list.generation === 0 || list.members.some((own) => isSameDisk(own, gone))) return true;
-    this.#destroyed = null;
-    return false;
+    // Generation 0 is the list with which a server starts, before it has committed any change.
+    if (list === undefined || list.generation === 0) return;
+    if (!list.members.some((member) => isSameDisk(member, gone))) this.#destroyed = null;
   }
 
   /**
@@ -223,28 +245,40 @@ export class BareOperator implements Operator, ClusterObserver {
     const endBound = this.#sim.boundLiveness((late) => this.#tooLate(late));
     for (;;) {
       this.#stopRemoved();
-      const { members } = this.#target;
-      if (!this.#isReplacing() && this.#isTargetKnown() && members.every(({ id }) => this.#hasTarget(id))) break;
+      this.#forgetReplacedDisk();
+      if (this.#hasReachedTarget()) break;
       await clock.sleep(LOOK_MS);
     }
     endBound();
     return finalCore(this.#target.members, plan.core);
   }
 
+  #hasReachedTarget(): boolean {
+    if (this.#destroyed !== null || !this.#isTargetKnown()) return false;
+    return this.#target.members.every(({ id }) => this.#hasTarget(id));
+  }
+
   /**
-   * Without pre-vote and check-quorum, a server that has missed its removal deposes every leader (dissertation §4.2.3).
+   * Shuts down the servers that certainly are no members any more. Without pre-vote and check-quorum, a server that has
+   * missed its removal would depose every leader (dissertation §4.2.3).
    */
   #stopRemoved(): void {
     const { cluster, plan } = this.#sim;
     if (plan.raft.preVote !== false && plan.raft.checkQuorum !== false) return;
-    const newest = this.#committedByRunning()?.members ?? [];
-    const known = newest.map(({ id }) => cluster.machine(id).kv?.raft.members().committed.members);
+    const members = this.#committedByRunning()?.members ?? [];
+    if (members.length === 0) return;
+
+    // A server is still needed if the target names it, a committed list does, or any member believes it to be one.
+    const needed = [...this.#target.members, ...this.#committedEver.members, ...members];
+    for (const { id } of members) {
+      const { kv } = cluster.machine(id);
+      // A member that is down might name any server.
+      if (kv === null) return;
+      needed.push(...kv.raft.members().committed.members);
+    }
+
     for (const machine of cluster.machines) {
-      const isNamed = (members: readonly Member[] | undefined): boolean =>
-        members?.some(({ id }) => id === machine.number) ?? true;
-      if (newest.length === 0 || [this.#target.members, this.#committedEver.members, newest, ...known].some(isNamed)) {
-        continue;
-      }
+      if (needed.some(({ id }) => id === machine.number)) continue;
       machine.crash(false, "removed");
       machine.isRetired = true;
     }

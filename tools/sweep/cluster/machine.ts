@@ -30,7 +30,7 @@ import { memberOptions, reconcile, type MembersContext } from "./changing-member
 import type { CoreState } from "../observer.js";
 import type { LostPart } from "../plan/faults.js";
 import type { Program, ProgramWatch } from "./program.js";
-import { slowly, SlowChunks, Taking } from "./slow-chunks.js";
+import { slowly, SlowChunks, CheckedSnapshot } from "./slow-chunks.js";
 import { leavesGarbage } from "../plan/sales.js";
 import { maxClusterVersionAt } from "../plan/upgrades.js";
 
@@ -48,7 +48,7 @@ const DIRECTORY = "/data";
 /** The error codes with which storage refuses to open when files are missing. */
 const LOSS_CODES = ["DATA_LOST", "CORRUPT_LOG", "WRONG_DIRECTORY"];
 /** Matches the message with which a node reports that no files are missing any more. */
-const CURED = /start this node without this setting/;
+const OPTION_NOT_NEEDED = /start this node without this setting/;
 
 export interface MachineContext extends MembersContext {
   readonly runtime: SimRuntime;
@@ -103,7 +103,10 @@ export class KvMachine extends Machine {
 
   /** Whether the cluster has admitted the server, and it still has all that it acknowledged, on disk if it is down. */
   get isWhole(): boolean {
-    return !this.isRetired && !this.#lostFilesSinceStart && this.#context.program?.isLetIn(this.number) !== false;
+    if (this.isRetired || this.#lostFilesSinceStart) return false;
+    const { program } = this.#context;
+    // A bare server needs no admission.
+    return program === null || program.isLetIn(this.number);
   }
 
   /** Whether the server waits to be added, instead of beginning a cluster. */
@@ -215,23 +218,25 @@ export class KvMachine extends Machine {
     const { boot } = process;
     const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, logMemoryBytes, ...settings } = plan.kv;
     const ownLimits = limits[this.number] ?? NO_LIMITS;
+    // A server that begins the cluster takes this list as its members. A joining one learns those from the leader.
+    const servers = process.servers.slice(0, this.isJoining ? undefined : plan.members?.first);
+    // The server derives its bound on replies from `config.maxEntryBytes`, so `maxReplyBytes` is passed as that. With
+    // so low a limit the log would refuse bursts of writes, so `makeLog` restores the plan's value.
+    const config = { ...plan.raft, ...(maxReplyBytes !== undefined && { maxEntryBytes: maxReplyBytes }) };
+    const makeLog: KVServerOptions["engine"] = (options) => {
+      const { maxEntryBytes = Number.MAX_SAFE_INTEGER } = plan.raft;
+      return engineOf(plan).makeLog({ ...options, config: { ...options.config, maxEntryBytes } }, this.#watchLog(boot));
+    };
+
     const serverOptions: KVServerOptions = {
-      servers: process.servers.slice(0, this.isJoining ? undefined : plan.members?.first),
+      servers,
       me: this.number,
       ...(plan.members !== undefined && memberOptions(this.number, this.#context)),
       persister: this.#watchStorage(process, storage),
       runtime: process,
-      // The server derives its bound on replies from this setting. The log must not get it, or it would refuse bursts
-      // of writes.
-      config: { ...plan.raft, ...(maxReplyBytes !== undefined && { maxEntryBytes: maxReplyBytes }) },
+      config,
       maxClusterVersion: this.maxClusterVersion,
-      engine: (options) => {
-        const { maxEntryBytes = Number.MAX_SAFE_INTEGER } = plan.raft;
-        return engineOf(plan).makeLog(
-          { ...options, config: { ...options.config, maxEntryBytes } },
-          this.#watchLog(boot),
-        );
-      },
+      engine: makeLog,
       watch: (state) => this.#watchService(process, state),
       onFailure: (error) => this.#onFailure(boot, error),
       // The sessions of departed clients must become evictable before the other clients run out of time.
@@ -240,6 +245,7 @@ export class KvMachine extends Machine {
       growsWithState: logMemoryBytes !== undefined,
       limits: { ...ownLimits, historyBytes },
     };
+
     const kv = this.#context.startServer?.(serverOptions, this) ?? startKVServer(serverOptions);
     this.kv = kv;
     process.serve(kv.service, kv.raft.service);
@@ -285,26 +291,32 @@ export class KvMachine extends Machine {
     if (this.kv?.raft.getState().isLeader === false) this.clock.change(this.clock.rate, electionTimeoutMaxMs);
   }
 
-  /** A failed or full disk stops the server, and its supervisor restarts it. Any other failure is a violation. */
+  /**
+   * Stops a server that has failed, and acts as its supervisor would. A failure without a known cause is a violation.
+   */
   #onFailure(boot: number, error: Error): void {
     if (this.boot !== boot) return;
     const { hub, onError, program } = this.#context;
     const codes = [error, error.cause].map((one) => (one as { code?: string } | undefined)?.code);
-    // `isLoss`: the start was refused because of the removed files. `isCured`: it was refused because the option to
-    // replace them is no longer needed. `isCurable`: a whole node's error says how to recover.
-    const isLoss = this.hasLostFiles && LOSS_CODES.some((code) => codes.includes(code));
-    const isCured = this.hasLostFiles && CURED.test(error.message);
-    const isDisk = codes.includes("DISK_FAILED") || codes.includes("DISK_FULL");
-    const isCurable = isLoss && program !== null && hasLossAdvice(error);
-    if (!isDisk && !isCured && (program === null ? !isLoss : !isCurable)) return onError(this.number, error);
+    const isDiskFault = codes.includes("DISK_FAILED") || codes.includes("DISK_FULL");
+    // A server that has lost files must refuse to start, and a whole node must also say how to recover.
+    const hasLossCode = this.hasLostFiles && LOSS_CODES.some((code) => codes.includes(code));
+    const reportsLoss = hasLossCode && (program === null || hasLossAdvice(error));
+    // A node that has recovered refuses the option that replaces lost files.
+    const refusesOption = this.hasLostFiles && OPTION_NOT_NEEDED.test(error.message);
+    const isExpected = isDiskFault || reportsLoss || refusesOption;
+    if (!isExpected) return onError(this.number, error);
+
     hub.emit("failed", { server: this.number, error });
     if (this.boot !== boot) return;
-    this.crash(false, isDisk ? "disk" : "lost files");
-    if (isLoss && program === null) {
-      this.isRetired = true;
-      return;
-    }
-    if (isCurable) {
+    this.crash(false, isDiskFault ? "disk" : "lost files");
+
+    if (reportsLoss) {
+      // A bare server has no way to recover.
+      if (program === null) {
+        this.isRetired = true;
+        return;
+      }
       followLossAdvice(this.disk, error);
       this.#replacesLost = true;
     }
@@ -334,7 +346,9 @@ export class KvMachine extends Machine {
   loseFiles(what: LostPart): void {
     const paths = this.#pathsOf(what);
     for (const path of paths) this.disk.lose(path);
-    if (paths.length > 0) this.hasLostFiles = this.#lostFilesSinceStart = true;
+    if (paths.length === 0) return;
+    this.hasLostFiles = true;
+    this.#lostFilesSinceStart = true;
   }
 
   /** Gives the machine an empty disk, and starts it as a new incarnation. */
@@ -342,9 +356,12 @@ export class KvMachine extends Machine {
     this.crash(true, "lost disk");
     for (const path of this.#pathsOf("everything")) this.disk.lose(path);
     this.#context.hub.emit("wiped", { server: this.number, incarnation: this.incarnation });
-    this.incarnation = `disk-${++this.wipes}`;
+
+    this.wipes++;
+    this.incarnation = `disk-${this.wipes}`;
     this.#witness.newest = 0;
-    this.isRetired = this.hasLostFiles = false;
+    this.isRetired = false;
+    this.hasLostFiles = false;
     this.start();
   }
 
@@ -410,29 +427,34 @@ export class KvMachine extends Machine {
     return { ...watched, take: (index, pieces) => take(index, slowly(pieces, clock, snapshotPartMs)) };
   }
 
+  /** Wraps the replicated state, to report each entry that it applies, and each snapshot that it takes or restores. */
   #watchService(process: Process, state: WatchedState): Replicated<KvEntry, Results> {
     const { begunAtMs, hub, plan, runtime } = this.#context;
     const { number: server, processor } = this;
     const { boot } = process;
-    // A store's snapshot has another encoding while deleted keys await garbage collection.
-    if (leavesGarbage(plan)) state.agreedState ??= () => (state as Sessions<unknown, unknown>).canonicalSnapshot();
-    this.#service = state;
-    let index = this.storage?.load().snapshot?.index ?? 0;
-    /** The snapshot that is being taken. */
-    let taking: Taking | null = null;
     const entryMs = plan.processor?.entryMs ?? 0;
     const { snapshotPartMs = 0 } = plan.kv;
+
+    // A range delete may leave its keys in the store, as garbage that each replica collects at its own pace. Snapshots
+    // include that garbage, so the replicas are compared by a canonical snapshot instead.
+    if (leavesGarbage(plan)) state.agreedState ??= () => (state as Sessions<unknown, unknown>).canonicalSnapshot();
+    this.#service = state;
+
+    let index = this.storage?.load().snapshot?.index ?? 0;
+    let snapshotInProgress: CheckedSnapshot | null = null;
     let isApplying = false;
+
     const onApplied = (entry: KvEntry, place: LogPosition, answers: Results): void => {
-      ({ index } = place);
+      index = place.index;
       if (entryMs > 0) this.#chargeProcessor(entryMs, entry);
       if (this.boot !== boot) return;
       runtime.note(index);
       hub.emit("applied", { server, index, term: place.term, entry, answers, begunAtMs: begunAtMs.get(index) });
       if (index % HASH_EVERY === 0) hub.emit("stateHash", { server, index, hash: hashBytes(this.stateBytes()) });
     };
+
     function* applyInSteps(entry: KvEntry, place: LogPosition): Steps<Results> {
-      taking?.beforeChange();
+      snapshotInProgress?.beforeChange();
       if (plan.applySlice !== undefined) getOrMake(begunAtMs, place.index, () => runtime.clock.now());
       isApplying = true;
       const answers = yield* stepsOfEntry(state, entry, place);
@@ -440,29 +462,36 @@ export class KvMachine extends Machine {
       onApplied(entry, place, answers);
       return answers;
     }
+
+    // A snapshot is read in chunks, while further entries are applied. To prove that none of those leaks into it
+    // (`isWhole`), its bytes are compared with a reference snapshot, which `beforeChange` takes in one piece.
+    const takeSnapshot = (): CheckedSnapshot => {
+      assert(!isApplying, "a snapshot began while an entry was half applied");
+      const at = index;
+      const stateBytes = state.agreedState === undefined ? undefined : this.stateBytes();
+      const snapshot = new CheckedSnapshot(state, processor, (bytes, isWhole) => {
+        if (snapshotInProgress === snapshot) snapshotInProgress = null;
+        if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, stateBytes, isWhole });
+      });
+      // If a snapshot holds more than the agreed state, it may depend on the garbage or on the free disk space. Those
+      // change without any entry, so the reference must be taken now.
+      if (stateBytes !== undefined) snapshot.beforeChange();
+      snapshotInProgress = snapshot;
+      return snapshot;
+    };
+
     return {
       apply: (entry, place) => runToEnd(applyInSteps(entry, place)),
       [Internal.applyInSteps]: applyInSteps,
-      snapshot: () => {
-        assert(!isApplying, "a snapshot began while an entry was half applied");
-        const at = index;
-        const stateBytes = state.agreedState && this.stateBytes();
-        const begun = new Taking(state, processor, (bytes, isWhole) => {
-          if (taking === begun) taking = null;
-          if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, stateBytes, isWhole });
-        });
-        // `isWhole` compares the snapshot with a second one. If a snapshot depends on more than the state, such as the
-        // free disk space or the garbage, the second is taken at once.
-        if (stateBytes !== undefined) begun.beforeChange();
-        taking = begun;
-        return begun;
-      },
+      snapshot: takeSnapshot,
       get hasStableSnapshots() {
         return state.hasStableSnapshots ?? false;
       },
+      // The server gathers chunks until it has `pieceBytes`. With 1, it writes each chunk alone, as for a large
+      // snapshot.
       ...(snapshotPartMs > 0 && { pieceBytes: 1 }),
       restore: (parts, at) => {
-        taking?.beforeChange();
+        snapshotInProgress?.beforeChange();
         index = at;
         const bytes = concatBytes(joinChunks(parts));
         if (this.boot === boot) hub.emit("snapshotRestored", { server, index, bytes });

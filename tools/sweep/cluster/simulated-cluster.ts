@@ -227,9 +227,11 @@ export class SimulatedCluster implements ClusterState {
   }
 
   /**
-   * Heals the network and waits until all servers are admitted. This must happen before any of them fails permanently.
+   * Heals the network, and waits until the cluster has admitted every whole node. A node's first admission needs all
+   * the others, so it must happen before any of them fails permanently. Bare servers need no admission, and if the
+   * members change, the operator has already waited for them.
    */
-  async gather(): Promise<void> {
+  async admitAllNodes(): Promise<void> {
     const { cluster, program } = this;
     if (program === null || this.operator !== null) return;
     cluster.network.healAll();
@@ -266,8 +268,12 @@ export class SimulatedCluster implements ClusterState {
         continue;
       }
       machine.start();
-      // A deaf server keeps only its outgoing links, and a mute one only its incoming links.
-      cluster.cut(cluster.linksOf(server).filter(([from]) => fate !== (from === server ? "deaf" : "mute")));
+      // A deaf server can still send, and a mute one can still receive.
+      const isCut = ([from]: readonly [number, number]): boolean => {
+        const isOutgoing = from === server;
+        return isOutgoing ? fate !== "deaf" : fate !== "mute";
+      };
+      cluster.cut(cluster.linksOf(server).filter(isCut));
     }
   }
 

@@ -11,7 +11,7 @@ type Worker = Pick<Computer, "code"> | null;
 type State = Pick<Replicated<never, unknown>, "snapshot">;
 
 /** Wraps a snapshot whose chunks are taken one by one, and detects whether concurrent writes leak into it. */
-export class Taking implements Iterable<Uint8Array> {
+export class CheckedSnapshot implements Iterable<Uint8Array> {
   readonly #state: State;
   readonly #parts: Iterable<Uint8Array>;
   readonly #processor: Worker;

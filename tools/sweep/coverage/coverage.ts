@@ -2,6 +2,7 @@
 // rare state that the sweep ought to reach, such as two leaders at once. marks.ts describes each one. Subclasses add
 // the marks of Raft and Paxos.
 
+import { HeadAt } from "../../../consensus/index.js";
 import { BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
 import type { ClusterEventOf, ClusterObserver } from "../observer.js";
@@ -9,6 +10,10 @@ import { isSameMembers } from "../invariants/members.js";
 import type { Plan } from "../plan/plan.js";
 
 const LARGE = 64 << 10;
+/** Evictions are counted only in plans that allow fewer sessions than this. Most plans allow thousands. */
+const FEW_SESSIONS = 100;
+/** A session and a sequence number are packed into one map key, which assumes fewer writes per session than this. */
+const WRITES_PER_SESSION = 8192;
 
 /** What coverage remembers of one server. */
 interface Seen {
@@ -18,15 +23,15 @@ interface Seen {
   /** The last term in which the server has led since its last start. */
   led: number;
   writesInFlight: number;
-  /** The last index of the latest write of entries. It is an index, not a count. */
-  entriesInFlight: number;
+  /** The last index of the latest write of entries, whether or not that is durable yet. */
+  lastWrittenIndex: number;
   snapshotIndex: number;
   /** The number of committed voters, the generation of the latest members, and whether those are uncommitted. */
   voters: number;
   generation: number;
   isChanging: boolean;
   /** Whether the server suspects that its leader has died. */
-  hasHint: boolean;
+  suspectsLeader: boolean;
 }
 
 const newSeen = (): Seen => ({
@@ -35,12 +40,12 @@ const newSeen = (): Seen => ({
   term: 0,
   led: 0,
   writesInFlight: 0,
-  entriesInFlight: 0,
+  lastWrittenIndex: 0,
   snapshotIndex: 0,
   voters: 0,
   generation: 0,
   isChanging: false,
-  hasHint: false,
+  suspectsLeader: false,
 });
 
 type Input = { readonly type: string };
@@ -71,7 +76,7 @@ export class Coverage implements ClusterObserver {
     this.#seen = Array.from({ length: servers }, newSeen);
     this.majority = (servers >>> 1) + 1;
     this.#down = servers;
-    this.#areSessionsScarce = kv.maxSessions < 100;
+    this.#areSessionsScarce = kv.maxSessions < FEW_SESSIONS;
     this.#mayRefuse = kv.limits !== undefined;
     this.#hasProxies = proxies !== undefined;
   }
@@ -98,8 +103,10 @@ export class Coverage implements ClusterObserver {
     if (tornBytes > 0) this.mark("tornTail");
     if (stored.snapshot !== null) this.mark("recoveredSnapshot");
     if ((stored.snapshot?.index ?? 0) < before.snapshotIndex) this.mark("snapshotNotKept");
-    if (before.writesInFlight > 0) this.mark(lastIndex < before.entriesInFlight ? "lostUnsynced" : "keptUnsynced");
-    this.#seen[server] = { ...newSeen(), isOn: true, term: (stored.head?.[0] as number | undefined) ?? 0 };
+    if (before.writesInFlight > 0) this.mark(lastIndex < before.lastWrittenIndex ? "lostUnsynced" : "keptUnsynced");
+
+    const term = (stored.head?.[HeadAt.term] as number | undefined) ?? 0;
+    this.#seen[server] = { ...newSeen(), isOn: true, term };
     this.#down--;
   }
 
@@ -126,7 +133,7 @@ export class Coverage implements ClusterObserver {
   writing({ server, write }: ClusterEventOf<"writing">): void {
     const seen = this.#at(server);
     seen.writesInFlight++;
-    if (write.rows.length > 0) seen.entriesInFlight = write.firstIndex + write.rows.length - 1;
+    if (write.rows.length > 0) seen.lastWrittenIndex = write.firstIndex + write.rows.length - 1;
   }
 
   durable({ server, write }: ClusterEventOf<"durable">): void {
@@ -192,8 +199,10 @@ export class Coverage implements ClusterObserver {
     if (answers === null) return this.mark("sessionExpired");
     // An answer in bytes counts as a refusal, because the answer to a plain successful write is a number.
     if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");
+
+    // A request that appears at a second index is a retry, which the session has suppressed.
     const [, session, , firstSeq] = entry;
-    const key = session * 8192 + firstSeq;
+    const key = session * WRITES_PER_SESSION + firstSeq;
     const first = this.#requests.get(key);
     if (first === undefined) {
       this.#requests.set(key, index);
@@ -227,8 +236,10 @@ export class Coverage implements ClusterObserver {
     return this.#seen.some((other, i) => i !== server && other.isOn && other.role === role);
   }
 
-  /** Records the engine-independent marks for a server's new role or term, and returns the previous role and term. */
-  protected roleMarks(server: number, role: string, term: number, input: Input): Readonly<Seen> {
+  /**
+   * Records a server's new role or term, with the marks that both engines share. Returns the server's previous state.
+   */
+  protected changeRole(server: number, role: string, term: number, input: Input): Readonly<Seen> {
     const seen = this.#at(server);
     const before = { ...seen };
     if (role === "leader" && before.role !== "leader") {
@@ -247,10 +258,10 @@ export class Coverage implements ClusterObserver {
   }
 
   /** Records the mark for a server that has just begun to suspect that its leader has died. */
-  protected hintMarks(server: number, hasHint: boolean): void {
+  protected hintMarks(server: number, suspectsLeader: boolean): void {
     const seen = this.#at(server);
-    if (this.#hasProxies && hasHint && !seen.hasHint) this.mark("hintBehindProxy");
-    seen.hasHint = hasHint;
+    if (this.#hasProxies && suspectsLeader && !seen.suspectsLeader) this.mark("hintBehindProxy");
+    seen.suspectsLeader = suspectsLeader;
   }
 
   /** Records the marks for the outcomes of reads and of a leadership transfer. */

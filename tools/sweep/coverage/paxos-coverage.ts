@@ -131,7 +131,7 @@ export class PaxosCoverage extends Coverage {
 
   #roleMarks(acceptor: Acceptor, { server, input, state }: Stepped): void {
     const { role, term } = state;
-    const before = this.roleMarks(server, role, term, input);
+    const before = this.changeRole(server, role, term, input);
     if (role === "candidate" && term > before.term) {
       if (this.hasOther(server, "candidate")) this.mark("duelingProposers");
       // `handover` is set while a leader transfers leadership to this server.

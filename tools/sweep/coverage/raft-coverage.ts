@@ -83,7 +83,7 @@ export class RaftCoverage extends Coverage {
 
   #roleMarks(log: Log, { server, input, state }: ClusterEventOf<"stepped">): void {
     const { role, term } = state;
-    const before = this.roleMarks(server, role, term, input);
+    const before = this.changeRole(server, role, term, input);
     if (role === "candidate" && term > before.term) {
       if ((this.#candidates.get(term) ?? server) !== server) this.mark("splitVote");
       this.#candidates.set(term, server);

@@ -113,7 +113,7 @@ export class Fleet {
         logMemoryBytes: maxRaftState / 4,
         ...(verifyInterval !== undefined && { verifyInterval }),
       },
-      timeOfDay: plan.clocks && this.timeOfDay,
+      timeOfDay: plan.clocks === undefined ? undefined : this.timeOfDay,
       heapsMib: plan.heapsMib,
       loggerOf: (service) => this.#watchForDivergence(service, this.#loggerOf(nameOf(service))),
       note: (text) => this.note(text),
@@ -227,11 +227,7 @@ export class Fleet {
     const what = `"${name}" on ${site.name}`;
     let state = "it has reported nothing";
     const attempt = async (signal: AbortSignal, onStep: () => void): Promise<T> => {
-      // A new client needs the address of a present member. If an earlier attempt has replaced the only member, its
-      // successor is still listed among the joiners.
-      const haveLeft = site.members.every((member) => member.isRemoved && this.pool.machineOf(member).node === null);
-      const successors = haveLeft ? Array.from(site.joiners, ({ address }) => textOf(address)) : [];
-      const client = this.connect(site, { secret, nodes: [...site.addresses, ...successors] });
+      const client = this.connect(site, { secret, nodes: this.#addressesToTry(site) });
       const report = (progress: string): void => {
         state = progress;
         onStep();
@@ -242,34 +238,52 @@ export class Fleet {
         void client.close();
       }
     };
-    const run = async (): Promise<T> => {
-      for (; ; await this.clock.sleep(RETRY_MS)) {
+
+    const repeat = async (): Promise<T> => {
+      for (;;) {
         const beganAtMs = this.clock.now();
-        // On a slow disk, a new node takes longer to open its files than the leader waits for it.
-        const isJoinerStarting = [...site.joiners].some((joiner) => this.pool.machineOf(joiner).node === null);
+        const wasJoinerStarting = [...site.joiners].some((joiner) => this.#isDown(joiner));
         try {
           return await this.interruptions.run(what, attempt);
         } catch (error) {
-          state = `${codeOf(error)}: ${(error as Error).message}`;
+          const code = codeOf(error);
+          state = `${code}: ${(error as Error).message}`;
           this.note(`${what} fails with ${state}`);
-          const isDisturbed =
-            Math.max(this.calmAtMs, this.#stoppedAtMs, this.lookupFailsAtMs) +
-              AFTERMATH_MS +
-              AFTERMATH_SYNCS * this.slowSyncMs >
-            beganAtMs;
-          if (codeOf(error) === "BACKUP_INTERRUPTED" && this.#recalledAtMs >= beganAtMs) continue;
-          if (codeOf(error) === "NODE_UNREACHABLE" && isJoinerStarting) continue;
-          if (!isDisturbed || !TRANSIENT_CODES.includes(codeOf(error))) {
-            return this.abandon("commandsWork", `${what} has failed with ${state}`);
-          }
+          const isExcused = this.#isExcused(code, beganAtMs, wasJoinerStarting);
+          if (!isExcused) return this.abandon("commandsWork", `${what} has failed with ${state}`);
         }
+        await this.clock.sleep(RETRY_MS);
       }
     };
+
     this.note(what);
     site.commands++;
-    return this.within("commandsFinish", () => `${what} has not finished; ${state}`, run()).finally(
-      () => site.commands--,
-    );
+    const finished = this.within("commandsFinish", () => `${what} has not finished; ${state}`, repeat());
+    return finished.finally(() => site.commands--);
+  }
+
+  /** Returns the addresses at which a new client may find a member of the site. */
+  #addressesToTry(site: Site): string[] {
+    // The inventory is updated only when a command finishes. An earlier attempt may have replaced the only member, and
+    // the node that took its place is then still listed as joining.
+    const haveAllExited = site.members.every((member) => member.isRemoved && this.#isDown(member));
+    if (!haveAllExited) return site.addresses;
+    return [...site.addresses, ...Array.from(site.joiners, ({ address }) => textOf(address))];
+  }
+
+  #isDown(service: Service): boolean {
+    return this.pool.machineOf(service).node === null;
+  }
+
+  /** Whether the run explains why an attempt at a command, which began at `beganAtMs`, has failed with `code`. */
+  #isExcused(code: string, beganAtMs: number, wasJoinerStarting: boolean): boolean {
+    if (code === "BACKUP_INTERRUPTED" && this.#recalledAtMs >= beganAtMs) return true;
+    // On a slow disk, a new node takes longer to open its files than the leader waits for it.
+    if (code === "NODE_UNREACHABLE" && wasJoinerStarting) return true;
+
+    const lastDisturbedAtMs = Math.max(this.calmAtMs, this.#stoppedAtMs, this.lookupFailsAtMs);
+    const recoveredAtMs = lastDisturbedAtMs + AFTERMATH_MS + AFTERMATH_SYNCS * this.slowSyncMs;
+    return beganAtMs < recoveredAtMs && TRANSIENT_CODES.includes(code);
   }
 
   #print(text: string): void {

@@ -96,7 +96,7 @@ export abstract class LogOracle implements ClusterObserver {
   /**
    * Any data-loss alarm is false: in simulations, servers that lost files stay down, and all others have their data.
    */
-  protected checkAlarms(server: number, effects: readonly Effect[]): void {
+  protected checkNoDataLossAlarm(server: number, effects: readonly Effect[]): void {
     if (effects.some(({ type }) => type === "amnesia")) {
       this.fail("falseAlarm", `server ${server} says that a follower lacks what it had acknowledged`);
     }

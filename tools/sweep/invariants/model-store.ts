@@ -40,8 +40,8 @@ import { bytesOf, nameOf } from "./model-keys.js";
 
 type Stored = Omit<Entry, "lease">;
 
-/** What the model knows of a key at one revision: its value, versions and lease. It is immutable. */
-export interface Known extends Stored {
+/** The state of a key at one revision: its value, versions and lease. It is immutable. */
+export interface KeyState extends Stored {
   readonly lease: Int64;
   /** The version that etcd's API shows. It begins at 1, unless the key was created at cluster version 1. */
   readonly etcdVersion: number;
@@ -59,13 +59,13 @@ export interface Revision {
   readonly revision: number;
   /** The cluster version that was in force. */
   readonly rules: number;
-  readonly before: ReadonlyMap<string, Known | null>;
-  readonly after: ReadonlyMap<string, Known | null>;
+  readonly before: ReadonlyMap<string, KeyState | null>;
+  readonly after: ReadonlyMap<string, KeyState | null>;
 }
 
 /** The state that is saved for rolling back a transaction. */
 interface Copy {
-  readonly items: readonly (readonly [string, Known])[];
+  readonly items: readonly (readonly [string, KeyState])[];
   readonly leases: readonly (readonly [Int64, Lease])[];
   readonly deletedVersion: number;
 }
@@ -73,7 +73,7 @@ interface Copy {
 type Context = Pick<ApplyContext, "limits"> & { readonly rules?: number };
 
 /** The changes of the command that is being applied. They become a `Revision` unless they are empty. */
-type Draft = { before: Map<string, Known | null>; after: Map<string, Known | null> };
+type Draft = { before: Map<string, KeyState | null>; after: Map<string, KeyState | null> };
 
 /**
  * The simplest implementation of the store's documented behaviour: the model that clients' results must match. It keeps
@@ -81,7 +81,7 @@ type Draft = { before: Map<string, Known | null>; after: Map<string, Known | nul
  */
 export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   readonly followsClusterVersion = true;
-  readonly items = new Map<string, Known>();
+  readonly items = new Map<string, KeyState>();
   readonly leases = new Map<Int64, Lease>();
   /** revisions[i] is revision i + 1. */
   readonly revisions: Revision[] = [];
@@ -113,12 +113,12 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   /** Returns all keys with this prefix as of `revision`, sorted. */
-  at(revision: number, prefix: string): Known[] {
-    const items = new Map<string, Known | null>(this.items);
+  at(revision: number, prefix: string): KeyState[] {
+    const items = new Map<string, KeyState | null>(this.items);
     for (const { before } of this.revisions.slice(revision).toReversed()) {
       for (const [key, item] of before) items.set(key, item);
     }
-    const found = [...items.values()].filter((item): item is Known => item !== null && item.key.startsWith(prefix));
+    const found = [...items.values()].filter((item): item is KeyState => item !== null && item.key.startsWith(prefix));
     return found.toSorted((a, b) => (this.#precedes(a.key, b.key) ? -1 : 1));
   }
 
@@ -196,15 +196,13 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
   }
 
-  /**
-   * Counts the other waiters in a lock's queue: the keys with the prefix `line` whose remainder has no "/" and does not
-   * begin with ".".
-   */
-  #othersIn(line: string, key: string): number {
-    const inLine = [...this.items.keys()].filter(
-      (one) => one.startsWith(line) && !/^\.|\//.test(one.slice(line.length)),
-    );
-    return inLine.filter((one) => one !== key).length;
+  /** Counts the other waiters in a lock's queue, whose keys have the prefix `queue`. */
+  #othersIn(queue: string, ownKey: string): number {
+    const isWaiter = (key: string): boolean => {
+      const name = key.slice(queue.length);
+      return key.startsWith(queue) && !name.includes("/") && !name.startsWith(".");
+    };
+    return [...this.items.keys()].filter((key) => key !== ownKey && isWaiter(key)).length;
   }
 
   query(): never {
@@ -341,10 +339,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     if (typeof value !== "string" || !/^-?[0-9]{1,32}$/.test(value)) return [Refused.notInteger, index, 0];
     const sum = BigInt(value) + BigInt(by);
     if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, index, 0];
-    // The exported type of a refusal lacks this reason.
-    if (sum < (atLeast ?? sum) || sum > (atMost ?? sum)) {
+    if (sum < (atLeast ?? -Infinity) || sum > (atMost ?? Infinity)) {
+      // The casts are needed because the public type `Refusal` does not list `OUT_OF_BOUNDS` among its reasons.
       return [OUT_OF_BOUNDS as number, index, Number(BigInt(value))] as Refusal;
     }
+
     const result = this.items.has(key)
       ? this.#putLeased(key, String(sum), KEEP_LEASE)
       : this.#putLeased(key, String(sum), lease, ttlMs);
@@ -362,13 +361,14 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const item = this.items.get(key);
     const modified = this.revision + 1;
     const version = (item?.version ?? this.#deletedVersion) + 1;
-    const etcdVersion = item === undefined ? (this.rules < 2 ? version : 1) : item.etcdVersion + 1;
+    const firstEtcdVersion = this.rules < 2 ? version : 1;
+    const etcdVersion = item === undefined ? firstEtcdVersion : item.etcdVersion + 1;
     this.#set(key, { key, value, version, etcdVersion, created: item?.created ?? modified, modified, lease });
     return version;
   }
 
   /** Every change goes through here. A lease that was made for one key ends with its last key. */
-  #set(key: string, item: Known | null): void {
+  #set(key: string, item: KeyState | null): void {
     const old = this.items.get(key);
     if (!this.#draft.before.has(key)) this.#draft.before.set(key, old ?? null);
     this.#draft.after.set(key, item);
@@ -390,7 +390,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   ): WriteResult {
     const copy = this.#copy();
     const isTrue = conditions.every((condition) =>
-      condition.length === 4 ? this.#holds(condition) : this.#isUnchanged(condition),
+      isKeyCondition(condition) ? this.#holds(condition) : this.#isUnchanged(condition),
     );
     const results: (number | KeyValue | null)[] = [];
     for (const [index, step] of (isTrue ? then : otherwise).entries()) {
@@ -430,11 +430,33 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
 
   #holds([key, field, relation, operand]: Condition): boolean {
     const item = this.items.get(key);
-    const found = [item?.version ?? 0, item?.created ?? 0, item?.modified ?? 0, item?.value ?? null][field] ?? null;
-    // Field 3 is the value, which can only be equal or unequal.
-    const order = field === 3 ? (isEqual(found, operand) ? 0 : NaN) : Math.sign((found as number) - Number(operand));
-    return relation === "=" ? order === 0 : relation === "!=" ? order !== 0 : order === (relation === "<" ? -1 : 1);
+    const name = CONDITION_FIELDS[field];
+    if (name === "value") {
+      // A value can only be equal or unequal.
+      const isSame = isEqual(item?.value ?? null, operand);
+      return isSame ? relation === "=" : relation === "!=";
+    }
+
+    const found = item?.[name] ?? 0;
+    switch (relation) {
+      case "=":
+        return found === Number(operand);
+      case "!=":
+        return found !== Number(operand);
+      case "<":
+        return found < Number(operand);
+      case ">":
+        return found > Number(operand);
+    }
   }
+}
+
+/** The fields of a key that a condition can test, by their numbers in a command. */
+const CONDITION_FIELDS = ["version", "created", "modified", "value"] as const;
+
+/** A condition on one key is a tuple of four, and one on a range is longer. */
+function isKeyCondition(condition: Condition | RangeCondition): condition is Condition {
+  return condition.length === 4;
 }
 
 /** Returns the changes of a revision that a watcher of this prefix receives. Null means that the key was deleted. */
@@ -445,11 +467,11 @@ export function changesOf(
   return [...after].filter(([key, item]) => key.startsWith(prefix) && !(item === null && before.get(key) === null));
 }
 
-export function etcdRowOf({ key, value, created, modified, etcdVersion, lease }: Known): EtcdRow {
+export function etcdRowOf({ key, value, created, modified, etcdVersion, lease }: KeyState): EtcdRow {
   return [bytesOf(key), value, created, modified, etcdVersion, lease];
 }
 
-function rowOf(item: Known | undefined): KeyValue | null {
+function rowOf(item: KeyState | undefined): KeyValue | null {
   return item === undefined ? null : [item.key, item.value, item.version, item.created, item.modified];
 }
 

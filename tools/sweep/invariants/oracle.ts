@@ -53,8 +53,11 @@ const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, 
 
 /** Returns whether the candidate's log is at least as up to date as the voter's (§5.4.1), by their disks. */
 function isUpToDate(candidate: DurableState, voter: DurableState): boolean {
-  const lead = (candidate.termAt(candidate.lastIndex) ?? 0) - (voter.termAt(voter.lastIndex) ?? 0);
-  return lead > 0 || (lead === 0 && Math.max(0, candidate.lastIndex) >= voter.lastIndex);
+  const candidateTerm = candidate.termAt(candidate.lastIndex) ?? 0;
+  const voterTerm = voter.termAt(voter.lastIndex) ?? 0;
+  if (candidateTerm !== voterTerm) return candidateTerm > voterTerm;
+  // A disk that was never written has a `lastIndex` of -1, which is as good as 0.
+  return Math.max(0, candidate.lastIndex) >= voter.lastIndex;
 }
 
 /**
@@ -132,16 +135,12 @@ export class Oracle extends LogOracle {
 
   durable({ server, write }: ClusterEventOf<"durable">): void {
     const durable = this.disk(server);
-    const cutTo = Math.min(durable.lastIndex, this.maxCommitted);
-    // The committed entries on this disk that the write may replace. They must still be there afterwards.
-    const held: number[] = [];
-    for (let index = write.firstIndex || Infinity; index <= cutTo; index++) {
-      if (durable.termAt(index) === (this.committed[index - 1] as Committed).term) held.push(index);
-    }
+    // The write may replace committed entries on this disk. They must still be there afterwards.
+    const changesEntries = write.firstIndex > 0;
+    const held = changesEntries ? this.#committedOnDisk(durable, write.firstIndex) : [];
 
-    if (!durable.acknowledge(write)) {
-      this.fail("diskOrder", `server ${server}: a write became durable before an earlier one`);
-    }
+    const isInOrder = durable.acknowledge(write);
+    if (!isInOrder) this.fail("diskOrder", `server ${server}: a write became durable before an earlier one`);
 
     for (const index of held) {
       const { term, inTerm } = this.committed[index - 1] as Committed;
@@ -154,6 +153,16 @@ export class Oracle extends LogOracle {
         return;
       }
     }
+  }
+
+  /** Returns the indexes, from `firstIndex` on, at which a disk has the committed entry. */
+  #committedOnDisk(disk: DurableState, firstIndex: number): number[] {
+    const lastIndex = Math.min(disk.lastIndex, this.maxCommitted);
+    const indexes: number[] = [];
+    for (let index = firstIndex; index <= lastIndex; index++) {
+      if (disk.termAt(index) === (this.committed[index - 1] as Committed).term) indexes.push(index);
+    }
+    return indexes;
   }
 
   /** Log Matching: an index and a term identify one entry, and one sequence of entries before it. */
@@ -209,7 +218,7 @@ export class Oracle extends LogOracle {
     } else {
       boot.leads = 0;
     }
-    this.checkAlarms(server, effects);
+    this.checkNoDataLossAlarm(server, effects);
 
     const { lastIndex } = log;
     boot.lastIndex = lastIndex;
@@ -222,14 +231,25 @@ export class Oracle extends LogOracle {
    * §4.1).
    */
   #lastChange({ log }: RaftState): Change | undefined {
-    return this.#changes.findLast(
-      ({ index, term }) =>
-        term === (index > log.lastIncludedIndex ? log.termAt(index) : this.committed[index - 1]?.term),
-    );
+    return this.#changes.findLast(({ index, term }) => {
+      // An entry that a snapshot has replaced is the committed one.
+      const isInSnapshot = index <= log.lastIncludedIndex;
+      const ownTerm = isInSnapshot ? this.committedAt(index)?.term : log.termAt(index);
+      return ownTerm === term;
+    });
+  }
+
+  /** Like `#lastChange`, for the log on a disk. That still knows the term at `base`, its snapshot's last index. */
+  #lastChangeOnDisk(disk: DurableState): Change | undefined {
+    return this.#changes.findLast(({ index, term }) => {
+      const ownTerm = index < disk.base ? this.committedAt(index)?.term : disk.termAt(index);
+      return ownTerm === term;
+    });
   }
 
   #membersOf(server: number, state: RaftState): MemberList {
-    return (this.#changes.length === 0 ? undefined : this.#lastChange(state)?.list) ?? this.members.firstOf(server);
+    if (this.#changes.length === 0) return this.members.firstOf(server);
+    return this.#lastChange(state)?.list ?? this.members.firstOf(server);
   }
 
   #noteChange(server: number, { commitIndex, lastIndex }: Boot, state: RaftState): void {
@@ -250,10 +270,13 @@ export class Oracle extends LogOracle {
     boot.role = role;
     // Only a leader's message, a proposal or a restart changes a log.
     if (this.#changes.length === 0 || input === "reply" || input === "persisted") return;
-    const own = this.#lastChange(state)?.list;
+
+    const logged = this.#lastChange(state)?.list;
     const used = state.members.list;
-    if (own === undefined ? used.generation === 0 : isSameMembers(own, used)) return;
-    const expected = describeMembers(own ?? this.members.first);
+    // If the log has no change, the server must use the initial members, whose generation is 0.
+    const isRight = logged === undefined ? used.generation === 0 : isSameMembers(logged, used);
+    if (isRight) return;
+    const expected = describeMembers(logged ?? this.members.first);
     this.fail("membersKnown", `server ${server} uses ${describeMembers(used)}, but its log has ${expected}`);
   }
 
@@ -330,10 +353,7 @@ export class Oracle extends LogOracle {
     for (const server of this.#boots.keys()) {
       const own = this.disk(server);
       if (own.holds(index, last.term)) continue;
-      const change = this.#changes.findLast(
-        (each) => each.term === (each.index < own.base ? this.committed[each.index - 1]?.term : own.termAt(each.index)),
-      );
-      const members = change?.list ?? this.members.firstOf(server);
+      const members = this.#lastChangeOnDisk(own)?.list ?? this.members.firstOf(server);
       if (!members.members.some(({ id, isVoter }) => id === server && isVoter)) continue;
       let votes = 0;
       for (const [slot, other] of this.disks.entries()) if (isUpToDate(own, other)) votes |= 1 << slot;

@@ -7,7 +7,7 @@
 //   state.term, disk.term   the ballot that the server has promised
 //   disk.termAt(instance)   the ballot of the server's vote in that instance
 //   entry.term              the entry's "author": the ballot that first proposed it
-//   disk.base               the last instance that the disk's snapshot covers
+//   disk.base               the instance up to which the disk has only a snapshot
 
 import { decodeMembers, EntryType, HeadAt, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
@@ -183,9 +183,12 @@ export class PaxosOracle extends LogOracle {
       if (this.chosen[i] !== undefined) continue;
       this.fail("stopSign", `ballot ${ballot} proposes members in instance ${instance} before ${i} is chosen`);
     }
-    if (entry.term === ballot) {
-      this.members.checkChange(proposerOf(ballot), led.members, decodeMembers(entry.data), true);
-    }
+
+    // A change that an earlier ballot has authored was checked then.
+    if (entry.term !== ballot) return;
+    // Raft's rule that a change waits for the previous one is met by the checks above.
+    const isSettled = true;
+    this.members.checkChange(proposerOf(ballot), led.members, decodeMembers(entry.data), isSettled);
   }
 
   /** Whether members are chosen in an instance after `from` and before `to`. */
@@ -199,8 +202,10 @@ export class PaxosOracle extends LogOracle {
     const proposal = this.#propose(vote, `server ${server} has voted for`);
     proposal.voters |= this.members.bit(server);
     if (!this.members.isQuorum(this.members.committedAt(instance - 1), proposal.voters)) return;
-    // A ballot chooses nothing beyond a stop sign, because the later instances belong to other members.
-    if (this.#hasStopBetween(this.#ballots.get(ballot)?.from ?? instance, instance)) return;
+    // A ballot chooses nothing beyond a stop sign, because the later instances belong to other members. If no
+    // server has led in the ballot, it has no members of its own, and there is nothing to check.
+    const led = this.#ballots.get(ballot);
+    if (led !== undefined && this.#hasStopBetween(led.from, instance)) return;
 
     const known = this.chosen[instance];
     if (known !== undefined && !isSame(known.entry, entry)) {
@@ -258,7 +263,7 @@ export class PaxosOracle extends LogOracle {
     const { term, commitIndex, role } = state;
     if (term < boot.term) this.fail("promisesGrow", `server ${server} goes from promise ${boot.term} to ${term}`);
     boot.term = term;
-    this.checkAlarms(server, effects);
+    this.checkNoDataLossAlarm(server, effects);
     if (input.type === "request") this.#checkReplyEffects(server, input.request, input.message, effects);
 
     if (role !== "leader") {
@@ -425,9 +430,14 @@ export class PaxosOracle extends LogOracle {
       return;
     }
     const isPromise = message.type === "prepareReply" && message.granted && !message.probe;
-    this.checkSaid(server, message.type, Math.max(message.ballot, isPromise ? message.requestBallot : 0));
+    // Every reply carries the server's promised ballot, and a new promise also binds it to the request's ballot.
+    const promised = isPromise ? Math.max(message.ballot, message.requestBallot) : message.ballot;
+    this.checkSaid(server, message.type, promised);
     if ("commitIndex" in message) this.#checkAnnouncedCommit(server, message.commitIndex);
-    if (message.type !== "acceptReply" || this.#accepted[server]?.delete(request) !== true) return;
+
+    if (message.type !== "acceptReply") return;
+    const wasAccepted = this.#accepted[server]?.delete(request) === true;
+    if (!wasAccepted) return;
     for (let i = message.first; i < message.first + message.count; i++) {
       // A server that knows what is chosen need not vote for it once more.
       if (this.chosen[i] !== undefined || this.#hasVoted(server, i, message.ballot)) continue;

@@ -5,7 +5,7 @@
 import type { Int64 } from "../../../kvraft/internal.js";
 import { supports } from "../../../service/internal.js";
 import { ACCOUNTS, type SaleStep } from "../plan/workers.js";
-import type { Known, ModelStore, Revision } from "./model-store.js";
+import type { KeyState, ModelStore, Revision } from "./model-store.js";
 
 /** The prefix under which each sale puts a key of its own. */
 const ORDERS = `${ACCOUNTS}orders/`;
@@ -137,7 +137,7 @@ function wrongRefusal(sale: Sale, store: ModelStore): string | null {
   return `was refused because ${key} was ${value}, which no revision from ${began} to ${ended} explains`;
 }
 
-function effectOf({ steps, seen }: Sale, items: ReadonlyMap<string, Known>): Effect {
+function effectOf({ steps, seen }: Sale, items: ReadonlyMap<string, KeyState>): Effect {
   const effect: Effect = { writes: new Map(), bounds: [] };
   const { writes, bounds } = effect;
   for (const [i, step] of steps.entries()) {
@@ -178,7 +178,7 @@ function effectOf({ steps, seen }: Sale, items: ReadonlyMap<string, Known>): Eff
   return effect;
 }
 
-function itemsAt(store: ModelStore, revision: number): Map<string, Known> {
+function itemsAt(store: ModelStore, revision: number): Map<string, KeyState> {
   return new Map(store.at(revision, ACCOUNTS).map((item) => [item.key, item]));
 }
 

@@ -163,6 +163,12 @@ const WEIGHTED_HOOKS: readonly HookName[] = [
   ...(["appendReached", "appendReached", "snapshot", "write"] as const),
 ];
 
+/** Generates a hook's `count`: a number of followers for "appendReached", and otherwise of disk operations. */
+function generateHookCount(random: Random, { servers }: FaultContext, hook: HookName): number {
+  if (hook === "appendReached") return random.int(1, Math.max(1, servers - 1));
+  return random.int(0, hook === "snapshot" ? 8 : 2);
+}
+
 /** Only full nodes have an identity and parent directories. Bare servers lose their log directory instead. */
 export const LOST_PARTS = ["segment", "snapshot", "directory", "identity", "everything"] as const;
 const lostPart = oneOf(LOST_PARTS);
@@ -347,8 +353,7 @@ export const FAULTS = {
     { most: 5, forMs: [0, 500] },
     (r, context, when) => {
       const hook = pick(r, WEIGHTED_HOOKS);
-      const count =
-        hook === "appendReached" ? r.int(1, Math.max(1, context.servers - 1)) : r.int(0, hook === "snapshot" ? 8 : 2);
+      const count = generateHookCount(r, context, hook);
       return {
         hook,
         count,

@@ -8,7 +8,7 @@
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
-import { generateFaults } from "./faults.js";
+import { generateFaults, type Fault } from "./faults.js";
 import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
 import { generateMembers, LEAST_POOL } from "./members.js";
 import { withPauses } from "./pauses.js";
@@ -43,8 +43,13 @@ const ETCD_STREAM = "etcd load 30";
  */
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
-  const revised = withRevisions(forkRandom(root, "revisions"), generateVariant(root, seed, scenario));
-  const plan = withPauses(withUpgrades(root, scenario === "general" ? revised : withSales(root, revised)));
+  const revisionsStream = forkRandom(root, "revisions");
+  let plan = generateVariant(root, seed, scenario);
+  plan = withRevisions(revisionsStream, plan);
+  if (scenario !== "general") plan = withSales(root, plan);
+  plan = withUpgrades(root, plan);
+  plan = withPauses(plan);
+
   if (name === "raft") return plan;
   const { limits, raft } = plan;
   if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };
@@ -52,36 +57,48 @@ export function generatePlan(seed: number, name: EngineName = "raft", scenario?:
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
+/** Generates the ordinary plan, and may add a scenario, membership changes and the etcd load. */
 function generateVariant(root: Random, seed: number, scenario: ScenarioName | "general" | undefined): Plan {
-  const random = forkRandom(root, "members");
+  const membersStream = forkRandom(root, "members");
   const ordinary = generateOrdinary(root, seed);
-  const kind = scenario === "changing" || scenario === "etcd" ? ordinary : withScenario(root, ordinary, scenario);
-  const plan = withMembers(random, ordinary, kind, scenario);
-  const etcd = forkRandom(root, ETCD_STREAM);
-  const isChosen = chance(etcd, ETCD_SHARE) && scenario === undefined && kind === ordinary;
-  return isChosen || scenario === "etcd" ? withEtcdLoad(etcd, plan) : plan;
+  // The scenarios "changing" and "etcd" are an ordinary plan with one of the additions below.
+  let plan = scenario === "changing" || scenario === "etcd" ? ordinary : withScenario(root, ordinary, scenario);
+  const isOrdinary = plan === ordinary;
+
+  // Unless another scenario was requested, the members change in a third of the plans that suit it.
+  const seedDecides = scenario === undefined || scenario === "general" || scenario === "etcd";
+  const drawsChanges = seedDecides && suitsMemberChanges(plan, ordinary) && chance(membersStream, 1 / 3);
+  if (drawsChanges || scenario === "changing") plan = withMemberChanges(membersStream, ordinary, plan);
+
+  const etcdStream = forkRandom(root, ETCD_STREAM);
+  const drawsEtcd = chance(etcdStream, ETCD_SHARE) && scenario === undefined && isOrdinary;
+  return drawsEtcd || scenario === "etcd" ? withEtcdLoad(etcdStream, plan) : plan;
 }
 
-/**
- * In a third of the ordinary and long plans, and of those with a further load, the servers become a pool in which the
- * members change.
- */
-function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: ScenarioName | "general" | undefined): Plan {
-  // The scenario "changing" always changes the members. With these others, the seed decides.
-  const isOpen = scenario === undefined || scenario === "general" || scenario === "etcd";
+/** The members may change in an ordinary plan, a long one, and one with workers, watchers or a scale load. */
+function suitsMemberChanges(plan: Plan, ordinary: Plan): boolean {
+  // A plan does not name its scenario. "long" shows in having at least four rounds, and the ordinary plan's core.
   const isLong = plan.chaosMs >= 4 * ordinary.chaosMs && plan.core === ordinary.core;
-  const isSuited = plan === ordinary || isLong || hasCoordination(plan);
-  if (scenario !== "changing" && !(isOpen && isSuited && chance(random, 1 / 3))) return plan;
+  return plan === ordinary || isLong || hasCoordination(plan);
+}
+
+/** Turns the servers into a pool of machines in which the members change, and generates new faults for that pool. */
+function withMemberChanges(random: Random, ordinary: Plan, plan: Plan): Plan {
   const servers = Math.max(plan.servers, LEAST_POOL);
   const { chaosMs, limits, raft } = plan;
   const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum === true && raft.preVote === true);
+
+  // Any server may lose its files (is `spare`), because the operator replaces it.
   const context = { ...faultContextOf({ ...ordinary, servers }), spare: [...Array(servers).keys()] };
-  const faults = Array.from({ length: Math.round(chaosMs / ordinary.chaosMs) }, (_, round) =>
-    generateFaults(forkRandom(random, `faults ${round}`), context).map((fault) => ({
-      ...fault,
-      atMs: fault.atMs + round * ordinary.chaosMs,
-    })),
-  ).flat();
+  const rounds = Math.round(chaosMs / ordinary.chaosMs);
+  const faults: Fault[] = [];
+  for (let round = 0; round < rounds; round++) {
+    const more = generateFaults(forkRandom(random, `faults ${round}`), context);
+    faults.push(...more.map((fault) => ({ ...fault, atMs: fault.atMs + round * ordinary.chaosMs })));
+  }
+
+  // The final members may be so few that every vote is needed.
+  const needsEveryVote = true;
   return {
     ...withRightClocks(plan),
     servers,
@@ -91,8 +108,9 @@ function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: Scena
     limits: {
       ...limits,
       eventsPerSecond: 20_000 + 5000 * servers,
-      // The final members may be so few that every vote is needed.
-      ...(limits.firstAnswerMs !== undefined && { firstAnswerMs: firstAnswerMs(raft as Settings, core, true) }),
+      ...(limits.firstAnswerMs !== undefined && {
+        firstAnswerMs: firstAnswerMs(raft as Settings, core, needsEveryVote),
+      }),
     },
   };
 }
@@ -115,7 +133,7 @@ function withScenario(
 function withRevisions(random: Random, plan: Plan): Plan {
   if (chance(random, 0.5)) return plan;
   const { lagMs, leastBytesPerMs } = plan.limits;
-  const isMeasured = (lagMs ?? leastBytesPerMs) !== undefined;
+  const isMeasured = lagMs !== undefined || leastBytesPerMs !== undefined;
   const clients = isMeasured ? plan.clients : withRevisedKinds(random, plan.clients);
   return { ...plan, clients, hasRevisions: true };
 }
@@ -130,6 +148,8 @@ function generateOrdinary(root: Random, seed: number): Plan {
   const clients = generateClients(forkRandom(root, "load"), chaosMs);
   const kv = generateKv(forkRandom(root, "kv"));
   const core = generateCore(forkRandom(root, "core"), servers, raft.checkQuorum && raft.preVote);
+  const isBareMajority = core.servers.length === core.others.length + 1;
+
   return {
     seed,
     servers,
@@ -146,7 +166,7 @@ function generateOrdinary(root: Random, seed: number): Plan {
       livenessMs: livenessMs(clients, { kv, raft }),
       eventsPerSecond: 20_000 + 5000 * servers,
       // If sessions are scarce, clients wait for one another.
-      ...(kv.maxSessions > MOST_CLIENTS && { firstAnswerMs: firstAnswerMs(raft, core) }),
+      ...(kv.maxSessions > MOST_CLIENTS && { firstAnswerMs: firstAnswerMs(raft, core, isBareMajority) }),
     },
     interventions: [],
   };
@@ -160,10 +180,10 @@ function generateOrdinary(root: Random, seed: number): Plan {
  */
 function firstAnswerMs(
   { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: Settings,
-  { servers, others }: CorePlan,
-  isEachNeeded = servers.length === others.length + 1,
+  { others }: CorePlan,
+  needsEveryVote: boolean,
 ): number {
-  const collisionsMs = isEachNeeded && electionTimeoutMaxMs - electionTimeoutMinMs < CLOSE_MS ? FIRST_ANSWER_MS : 0;
+  const collisionsMs = needsEveryVote && electionTimeoutMaxMs - electionTimeoutMinMs < CLOSE_MS ? FIRST_ANSWER_MS : 0;
   // Some elections fail, and the next one comes an election timeout later.
   const enough = Math.max(FIRST_ANSWER_MS, 4 * electionTimeoutMaxMs) + collisionsMs;
   if (!checkQuorum) return enough + (others.some(({ fate }) => fate !== "dead") ? CLIENT_TIMEOUT_MS : 0);
@@ -198,6 +218,7 @@ function generateKv(random: Random): Plan["kv"] {
   const maxRaftState = pick(random, [-1, 200, 400, 800, 2000]);
   return {
     maxRaftState,
+    // One plan in five keeps hardly any of its log in memory, and reads it back from the disk.
     ...(maxRaftState === 800 && { logMemoryBytes: 64 }),
     maxSessions: chance(random, 0.15) ? 3 : 10_000,
     readMode: chance(random, 0.2) ? "log" : "barrier",
@@ -251,11 +272,9 @@ export function generateNetwork(random: Random): Plan["network"] {
 export function generateCore(random: Random, servers: number, mayBeDeaf: boolean): CorePlan {
   const order = shuffled(random, servers);
   const size = random.int((servers >>> 1) + 1, servers);
-  const others = order.slice(size).map((left) => {
-    // A server that can send but not receive blocks the others forever: as leader without check-quorum (§6.2), and as
-    // candidate without pre-vote (§9.6).
-    const generated = pick<Fate>(random, mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"]);
-    return { server: left, fate: generated };
-  });
+  // A server that can send but not receive blocks the others forever: as leader without check-quorum (§6.2), and as
+  // candidate without pre-vote (§9.6).
+  const fates: Fate[] = mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"];
+  const others = order.slice(size).map((server) => ({ server, fate: pick(random, fates) }));
   return { servers: order.slice(0, size).sort((a, b) => a - b), others };
 }

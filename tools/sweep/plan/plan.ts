@@ -264,19 +264,37 @@ export type Plan = Of<typeof plan>;
 export function checkPlan(value: unknown): Plan {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("it is not an object");
   const checked = plan(value, "");
+  checkServerNumbers(checked);
+  checkInterventions(checked);
+  if (checked.shards !== undefined) checkShards(checked, checked.shards);
+  checkLoads(checked);
+  checkCore(checked, "core");
+  return checked;
+}
+
+function checkServerNumbers(checked: Plan): void {
   const { core: healed, electionTimeouts, far, faults, interventions, members, proxies, servers, upgrades } = checked;
   const parts = { core: healed, electionTimeouts, far, faults, interventions, members, proxies, upgrades };
   checkServers(parts, "", integer(0, servers - 1));
   if (members !== undefined) integer(1, servers)(members.first, "members.first");
+}
+
+function checkInterventions({ clients, interventions, members }: Plan): void {
   for (const [i, { action }] of interventions.entries()) {
-    if (action.type === "operation") checkOperation(action, `interventions[${i}].action`, checked.clients.length);
+    if (action.type === "operation") checkOperation(action, `interventions[${i}].action`, clients.length);
     if ((action.type === "addServer" || action.type === "removeServer") && members === undefined) {
       throw new InvalidArgumentError(`interventions[${i}] changes the members; give the plan a field \`members\``);
     }
   }
-  if (checked.shards !== undefined) checkShards(checked, checked.shards);
+}
+
+const KINDS_NEEDING_REVISIONS: readonly OperationKind[] = REVISED_KINDS;
+
+/** Rejects clients that cannot run, or cannot be checked, with the plan's other settings. */
+function checkLoads(checked: Plan): void {
   const groups = [checked, ...(checked.shards?.groups ?? [])];
-  if (groups.some((each) => each.kv.limits !== undefined) && hasCoordination(checked)) {
+  const hasFurtherClients = hasCoordination(checked);
+  if (hasFurtherClients && groups.some((each) => each.kv.limits !== undefined)) {
     throw new InvalidArgumentError(
       "kv.limits cannot be checked together with workers, watchers or scale loads; remove one of them",
     );
@@ -284,16 +302,13 @@ export function checkPlan(value: unknown): Plan {
   if (checked.nodes === true && checked.etcdLoad !== undefined) {
     throw new InvalidArgumentError("etcdLoad runs on bare servers only; remove it, or remove nodes");
   }
-  const needy = checked.clients
-    .flatMap(({ operations }) => operations)
-    .find(({ kind }) => NEED_REVISIONS.includes(kind));
-  if (needy !== undefined && checked.hasRevisions !== true) {
-    throw new InvalidArgumentError(
-      `a client's ${needy.kind} can be checked only with revisions; set hasRevisions to true`,
-    );
+
+  if (checked.hasRevisions === true) return;
+  for (const { kind } of checked.clients.flatMap(({ operations }) => operations)) {
+    if (KINDS_NEEDING_REVISIONS.includes(kind)) {
+      throw new InvalidArgumentError(`a client's ${kind} can be checked only with revisions; set hasRevisions to true`);
+    }
   }
-  checkCore(checked, "core");
-  return checked;
 }
 
 /** Progress is guaranteed only to a majority, and a server cannot be both healed and left faulty. */
@@ -311,7 +326,7 @@ const NOT_SHARDED = ["nodes", "members", "clocks", "far", "electionTimeouts", "e
 function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNullable<Plan["shards"]>): void {
   const other = NOT_SHARDED.find((name) => name in whole);
   if (other !== undefined) throw new InvalidArgumentError(`${other} cannot be used with shards; remove one of them`);
-  if ((whole.expiryLoad?.downtime ?? whole.expiryLoad?.leaderMs) !== undefined) {
+  if (whole.expiryLoad?.downtime !== undefined || whole.expiryLoad?.leaderMs !== undefined) {
     throw new InvalidArgumentError("with shards, expiryLoad can have only bursts; remove its other fields");
   }
   if (whole.upgrades?.length !== 0) {
@@ -334,7 +349,6 @@ function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNul
   }
 }
 
-const NEED_REVISIONS: readonly OperationKind[] = REVISED_KINDS;
 /** The fields whose numbers are servers. `groups` are the sides of a partition, and `by` is a member's replacement. */
 const HOLDS_SERVERS = /^(server|servers|groups|links|by)$/;
 

@@ -48,9 +48,16 @@ export function isScaleScenario(name: string | undefined): name is ScaleScenario
 /** Adds the named load to an ordinary plan. Without a name, most plans stay as they are. */
 export function withScaleLoad(root: Random, plan: Plan, name?: ScaleScenarioName): Plan {
   const random = forkRandom(root, "scale loads");
+  const chosen = name ?? generateName(random);
+  return chosen === null ? plan : SCALE_SCENARIOS[chosen](forkRandom(random, chosen), withCapacity(plan));
+}
+
+/** One random number decides both whether a plan gets a load, and which. */
+function generateName(random: Random): ScaleScenarioName | null {
+  const roll = random.next();
+  if (roll >= SHARE) return null;
   const names = Object.keys(SCALE_SCENARIOS) as ScaleScenarioName[];
-  const chosen = name ?? names[Math.floor((random.next() / SHARE) * names.length)];
-  return chosen === undefined ? plan : SCALE_SCENARIOS[chosen](forkRandom(random, chosen), withCapacity(plan));
+  return names[Math.floor((roll / SHARE) * names.length)] ?? null;
 }
 
 /**
@@ -200,45 +207,8 @@ function addWatchLoad(random: Random, plan: Plan): Plan {
 
   const historyBytes = pick(random, [8, 40, 1000]) * KB;
   // Small replies make a watch catch up in several pages. The largest revision still fits into one.
-  const replies = chance(random, 0.5) && { maxReplyBytes: 8 * KB };
-  return { ...plan, kv: { ...plan.kv, historyBytes, ...replies }, watchLoad: { writes, watches } };
-}
-
-const ETCD_CALLS = [
-  ...(["write", "write", "write", "write", "write", "write", "read", "read"] as const),
-  ...(["clerk", "clerk", "clerk", "grant", "grant", "revoke", "compact"] as const),
-];
-
-/** Adds clients of etcd's API to a plan, whose members may change. */
-export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
-  const plan = withCapacity(ordinary);
-  const { chaosMs, kv } = plan;
-  const timed = () => ({ atMs: random.int(0, chaosMs), seed: random.int(0, 1e9) });
-  const calls = Array.from({ length: random.int(40, 100) }, (): EtcdCall => ({
-    ...timed(),
-    kind: pick(random, ETCD_CALLS),
-  }));
-  const watches = Array.from({ length: random.int(2, 5) }, timed);
-  const keepsAll = chance(random, 0.7);
-  const context = { servers: plan.servers, chaosMs, leaseReads: false, spare: [] };
-  // These faults withhold new entries from a follower, which must not serve stale reads meanwhile.
-  const followerFaults = generateFaults(random, context, FOLLOWER_READ_FAULTS);
-  const watcher = { prefix: SHARED_KEYS, hearsProgress: true, paceMs: 0, isFromStart: true, breaks: [] };
-  return {
-    ...plan,
-    kv: {
-      ...kv,
-      historyBytes: keepsAll ? WHOLE_HISTORY_BYTES : 4 * KB,
-      maxRaftState: ordinary.kv.maxRaftState,
-      // Reads and watches must wait while a snapshot is being restored.
-      ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),
-    },
-    faults: [...ordinary.faults, ...followerFaults].sort((a, b) => a.atMs - b.atMs),
-    // In some runs an etcd command is the first to reach the empty store.
-    ...(chance(random, 0.3) && { clients: [] }),
-    ...(keepsAll && { watchers: [watcher] }),
-    etcdLoad: { calls, watches },
-  };
+  const replyLimit = chance(random, 0.5) ? { maxReplyBytes: 8 * KB } : {};
+  return { ...plan, kv: { ...plan.kv, historyBytes, ...replyLimit }, watchLoad: { writes, watches } };
 }
 
 /** Adds clients that overlap reads and writes of a single key. */
@@ -284,4 +254,43 @@ function addJobLoad(random: Random, plan: Plan): Plan {
   }));
   const times = { periodMs, offsetMs: random.int(0, periodMs), ttlMs: random.int(500, 2000) };
   return { ...plan, jobLoad: { ...times, runners, clockErrors } };
+}
+
+// ---- the etcd load, which generate.ts adds separately ---------------------------------------------------------------
+
+const ETCD_CALLS = [
+  ...(["write", "write", "write", "write", "write", "write", "read", "read"] as const),
+  ...(["clerk", "clerk", "clerk", "grant", "grant", "revoke", "compact"] as const),
+];
+
+/** Adds clients of etcd's API to a plan, whose members may change. */
+export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
+  const plan = withCapacity(ordinary);
+  const { chaosMs, kv } = plan;
+  const timed = () => ({ atMs: random.int(0, chaosMs), seed: random.int(0, 1e9) });
+  const calls = Array.from({ length: random.int(40, 100) }, (): EtcdCall => ({
+    ...timed(),
+    kind: pick(random, ETCD_CALLS),
+  }));
+  const watches = Array.from({ length: random.int(2, 5) }, timed);
+  const keepsAll = chance(random, 0.7);
+  const context = { servers: plan.servers, chaosMs, leaseReads: false, spare: [] };
+  // These faults withhold new entries from a follower, which must not serve stale reads meanwhile.
+  const followerFaults = generateFaults(random, context, FOLLOWER_READ_FAULTS);
+  const watcher = { prefix: SHARED_KEYS, hearsProgress: true, paceMs: 0, isFromStart: true, breaks: [] };
+  return {
+    ...plan,
+    kv: {
+      ...kv,
+      historyBytes: keepsAll ? WHOLE_HISTORY_BYTES : 4 * KB,
+      maxRaftState: ordinary.kv.maxRaftState,
+      // Reads and watches must wait while a snapshot is being restored.
+      ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),
+    },
+    faults: [...ordinary.faults, ...followerFaults].sort((a, b) => a.atMs - b.atMs),
+    // In some runs an etcd command is the first to reach the empty store.
+    ...(chance(random, 0.3) && { clients: [] }),
+    ...(keepsAll && { watchers: [watcher] }),
+    etcdLoad: { calls, watches },
+  };
 }

@@ -1,9 +1,9 @@
 // A scenario is a variant of a plan that aims at one kind of bug: a long run, a fault-free one with limits on latency,
 // an overloaded one, and so on. generate.ts makes the ordinary plan from which each is derived.
 //
-// Faults strike during
-// the chaos phase, which lasts `chaosMs`. Then the servers in `core` are healed. A plan's `limits` are bounds that the
-// run must keep, such as `elections: 0`, whereas `kv.limits` bound the size of the store. plan.ts describes each field.
+// Faults strike during the chaos phase, which lasts `chaosMs`. Then the servers in `core` are healed. A plan's `limits`
+// are bounds that the run must keep, such as `elections: 0`, whereas `kv.limits` bound the size of the store. plan.ts
+// describes each field.
 
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
@@ -46,9 +46,12 @@ export function generateScenario(random: Random, plan: Plan, name = generateName
 }
 
 function generateName(random: Random): GeneralScenarioName | null {
-  let left = random.next();
-  const names = Object.keys(SCENARIOS) as GeneralScenarioName[];
-  return names.find((name) => (left -= SCENARIOS[name].share) < 0) ?? null;
+  let roll = random.next();
+  for (const name of Object.keys(SCENARIOS) as GeneralScenarioName[]) {
+    roll -= SCENARIOS[name].share;
+    if (roll < 0) return name;
+  }
+  return null;
 }
 
 /**

@@ -1,5 +1,8 @@
-// Turns a seed into a plan for `kvraft sweep --shards`. Strikes are faults aimed at a step of a move. "Ordinary" means
-// unsharded. plan/shards.ts has the format.
+// Turns a seed into a plan for `kvraft sweep --shards`. plan/shards.ts has the format. "Ordinary" means unsharded.
+//
+// Group 0 keeps the shard map, and the other groups join, leave and exchange shards. Movers are the processes that copy
+// a shard, in parts. Strikes are faults that are aimed at a step of a move. A key's folder, such as "f0/", decides its
+// shard. Beside the ordinary clients there may be workers, whose tasks use locks, leases and transactions.
 
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { firstConfig, joinGroups, leaveGroups, moveShard } from "../../../shards/internal.js";
@@ -89,12 +92,15 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const shape = forkRandom(root, "shape");
   const size = chance(shape, LARGE_SHARE) ? LARGE : SMALL;
   const chaosMs = shape.int(...size.chaosMs);
-  const count = pick(shape, size.shards);
-  const others = pick(shape, size.groups);
-  // Group 0 keeps the shard map: in an unsharded store ("plain"), as its only shard ("own"), or beside data ("member").
+  const shardCount = pick(shape, size.shards);
+  const otherGroupCount = pick(shape, size.groups);
+  // How group 0 keeps the map:
+  //   plain    in an unsharded store
+  //   own      in a shard, which is its only one
+  //   member   in a shard, and it may own data shards too
   const map = pick(shape, ["plain", "own", "own", "member"] as const);
   // "coordinated" adds workers and watchers to the clients. "full" gives the groups tiny size limits.
-  const load = pick(shape, ["plain", "plain", "plain", "coordinated", "coordinated", "full"] as const);
+  const load = pick(shape, ["ordinary", "ordinary", "ordinary", "coordinated", "coordinated", "full"] as const);
   const setting = {
     size,
     chaosMs,
@@ -103,18 +109,21 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
     hasLimits: load === "full",
     historyBytes: pick(shape, [undefined, undefined, undefined, 3000, 1 << 20]),
   };
+
+  const mayOwnShards = (number: number): boolean => number > 0 || map === "member";
   const groupOf = (number: number): GroupPlan =>
-    generateGroup(forkRandom(root, groupName(number)), setting, number > 0 || map === "member");
-  const groups = Array.from({ length: others }, (_, i) => groupOf(i + 1));
-  const members = Array.from({ length: others + 1 }, (_, i) => i).slice(map === "member" ? 0 : 1);
-  const first = shuffled(shape, members.length)
-    .slice(0, shape.int(1, 2))
-    .map((i) => members[i] as number);
+    generateGroup(forkRandom(root, groupName(number)), setting, mayOwnShards(number));
+  const groups = Array.from({ length: otherGroupCount }, (_, i) => groupOf(i + 1));
+  const candidates = [...Array(otherGroupCount + 1).keys()].filter(mayOwnShards);
+  // One or two of the candidates own all shards at the start.
+  const order = shuffled(shape, candidates.length).map((i) => candidates[i] as number);
+  const firstOwners = order.slice(0, shape.int(1, 2));
+
   const folders = Array.from({ length: shape.int(1, 4) }, (_, i) => `f${i}/`);
   const movers = forkRandom(root, "movers");
-  const changes = generateChanges(forkRandom(root, "changes"), setting, count, members, first);
+  const changes = generateChanges(forkRandom(root, "changes"), setting, shardCount, candidates, firstOwners);
   const clients = generateLoad(forkRandom(root, "load"), setting, folders);
-  const plan = withSales(root, {
+  const plan: Plan = {
     seed,
     ...(engine !== "raft" && { engine }),
     ...groupOf(0),
@@ -126,19 +135,20 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
     clients: [...clients, generateBursts(forkRandom(root, "bursts"), clients.length, changes, folders)],
     ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), setting, folders)),
     shards: {
-      count,
+      count: shardCount,
       map,
-      first,
+      first: firstOwners,
       groups,
       changes,
       movers: Array.from({ length: pick(movers, size.movers) }, () => generateMover(movers)),
       strikes: generateStrikes(forkRandom(root, "strikes")),
       scans: Array.from({ length: shape.int(0, 2) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
       inDoubtMs: pick(shape, [0, 0, 300, 2000]),
-      ...generateDisasters(forkRandom(root, "disasters"), others, chaosMs),
+      ...generateDisasters(forkRandom(root, "disasters"), otherGroupCount, chaosMs),
     },
-  });
-  return withPauses(plan);
+  };
+  // Some plans also get transactions that increment counters ("sales"), and pauses within entries.
+  return withPauses(withSales(root, plan));
 }
 
 function generateGroup(random: Random, setting: Setting, holdsShards: boolean): GroupPlan {
@@ -158,13 +168,15 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
     readMode: chance(random, 0.15) ? "log" : "barrier",
     ...(chance(random, 0.2) && { snapshotPartMs: pick(random, [1, 10]) }),
     ...(historyBytes !== undefined && { historyBytes }),
-    // A shard is copied in parts of half this size, so a small limit gives many parts.
+    // A shard is copied in parts of half `maxReplyBytes`, so a small limit gives many parts.
     ...(holdsShards && chance(random, 0.7) && { maxReplyBytes: pick(random, [100, 200, 600]) }),
     ...(holdsShards && hasLimits && { limits }),
   };
-  const faults = generateFaults(forkRandom(random, "faults"), faultContextOf({ servers, chaosMs, raft, core })).filter(
-    ({ kind }) => chance(random, faultRate) && (hasClockFaults || (kind !== "clockRate" && kind !== "clockJump")),
-  );
+
+  const allFaults = generateFaults(forkRandom(random, "faults"), faultContextOf({ servers, chaosMs, raft, core }));
+  const faults = allFaults
+    .filter(() => chance(random, faultRate))
+    .filter(({ kind }) => hasClockFaults || (kind !== "clockRate" && kind !== "clockJump"));
   const network = generateNetwork(forkRandom(random, "network"));
   return {
     servers,
@@ -183,10 +195,7 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
   };
 }
 
-/**
- * Generates the ordinary sweep's clients, and gives each operation a folder. An operation often keeps the folder of the
- * previous one, so that pipelined operations share a shard.
- */
+/** Generates the ordinary sweep's clients, with their keys spread over the folders. */
 function generateLoad(random: Random, { chaosMs, size }: Setting, folders: readonly string[]): ClientPlan[] {
   const count = pick(random, [1, 2, 2]);
   const settings = {
@@ -202,14 +211,25 @@ function generateLoad(random: Random, { chaosMs, size }: Setting, folders: reado
   const clients = Array.from({ length: count }, (_, c) =>
     generateClient(forkRandom(random, `client ${c}`), c, settings),
   );
-  return (chance(random, 0.6) ? withRevisedKinds(random, clients) : clients).map(({ operations }) => {
-    let folder = pick(random, folders);
+  const mixed = chance(random, 0.6) ? withRevisedKinds(random, clients) : clients;
+  return mixed.map(({ operations }) => ({ operations: spreadOverFolders(random, operations, folders) }));
+}
+
+/**
+ * Moves each operation into a folder, and enlarges a few values. An operation often keeps the folder of the previous
+ * one, so that pipelined operations share a shard.
+ */
+function spreadOverFolders(random: Random, operations: readonly Operation[], folders: readonly string[]): Operation[] {
+  let folder = pick(random, folders);
+  // `to` (a transaction's destination) and `before` (the end of a range) are keys too.
+  return operations.map(({ key, to, before, ...rest }) => {
+    if (chance(random, 0.5)) folder = pick(random, folders);
     return {
-      operations: operations.map(({ key, to, before, ...rest }) => {
-        if (chance(random, 0.5)) folder = pick(random, folders);
-        const more = { ...(to && { to: folder + to }), ...(before && { before: folder + before }) };
-        return { ...rest, key: folder + key, ...more, ...(chance(random, 0.03) && { bytes: random.int(20, 300) }) };
-      }),
+      ...rest,
+      key: folder + key,
+      ...(to && { to: folder + to }),
+      ...(before && { before: folder + before }),
+      ...(chance(random, 0.03) && { bytes: random.int(20, 300) }),
     };
   });
 }
@@ -256,9 +276,10 @@ function generateCoordination(
   return {
     workers: generateWorkers(random, chaosMs)
       .slice(0, size.workers)
-      .map(({ rate, errands }) => ({
+      .map(({ rate, errands: tasks }) => ({
         rate,
-        errands: errands
+        // A plan stores a worker's tasks under this name.
+        errands: tasks
           .slice(0, size.tasks)
           .map((task) => (task.kind === "list" ? { ...task, prefix: pick(random, prefixes) } : task)),
       })),
@@ -268,63 +289,82 @@ function generateCoordination(
   };
 }
 
+/** A configuration says which groups have joined, and which of them owns each shard. */
+type Config = ReturnType<typeof firstConfig>;
+
+/**
+ * Generates joins, leaves and moves among the `candidates`. It follows the configuration, so that each change applies.
+ */
 function generateChanges(
   random: Random,
   { chaosMs, size }: Setting,
-  count: number,
-  members: readonly number[],
-  first: readonly number[],
+  shardCount: number,
+  candidates: readonly number[],
+  firstOwners: readonly number[],
 ): ShardChange[] {
-  const groupOf = (number: number): { name: string; servers: string[] } => ({
-    name: groupName(number),
-    servers: [groupName(number)],
-  });
-  let config = joinGroups(firstConfig(count), first.map(groupOf));
+  const times = Array.from({ length: random.int(...size.changes) }, () => random.int(200, chaosMs));
+  times.sort((a, b) => a - b);
+
+  let config = joinGroups(firstConfig(shardCount), firstOwners.map(configGroupOf));
   let previous = config;
-  const times = Array.from({ length: random.int(...size.changes) }, () => random.int(200, chaosMs)).sort(
-    (a, b) => a - b,
-  );
-  const generateChange = (atMs: number): ShardChange => {
-    const before = config;
-    const inside = members.filter((number) => before.groups.some(({ name }) => name === groupName(number)));
-    const outside = members.filter((number) => !inside.includes(number));
-    // A shard that the previous change has moved, and that can move back, or -1.
-    const back = previous.shards.findIndex(
-      (name, shard) => name !== before.shards[shard] && inside.some((number) => groupName(number) === name),
-    );
-    const roll = random.next();
-    let change: ShardChange;
-    if (inside.length === 1 || (outside.length > 0 && roll < 0.2)) {
-      change = { type: "join", atMs, group: pick(random, outside) };
-      config = joinGroups(before, [groupOf(change.group)]);
-    } else if (roll < 0.5) {
-      change = { type: "leave", atMs, group: pick(random, inside), switchesOff: chance(random, 0.6) };
-      config = leaveGroups(before, [groupName(change.group)]);
-    } else {
-      const isBack = back >= 0 && roll < 0.75;
-      const shard = isBack ? back : random.int(0, count - 1);
-      const fits = (name: string): boolean =>
-        isBack ? name === previous.shards[shard] : name !== before.shards[shard];
-      change = {
-        type: "move",
-        atMs,
-        shard,
-        group: pick(
-          random,
-          inside.filter((number) => fits(groupName(number))),
-        ),
-      };
-      config = moveShard(before, shard, groupName(change.group));
+  const changes: ShardChange[] = [];
+  for (const atMs of times) {
+    // A join or a leave that moves no shard is followed at once by a further change, up to three in all.
+    for (let i = 0; i < 3; i++) {
+      const change = generateChange(random, atMs, candidates, config, previous);
+      changes.push(change);
+      previous = config;
+      config = applyChange(config, change);
+      const hasMovedShards = config.shards.join() !== previous.shards.join();
+      if (hasMovedShards) break;
     }
-    previous = before;
-    return change;
-  };
-  // A join or a leave that moves no shard is followed at once by a further change.
-  return times.flatMap((atMs) => {
-    const changes = [generateChange(atMs)];
-    while (changes.length < 3 && config.shards.join() === previous.shards.join()) changes.push(generateChange(atMs));
-    return changes;
-  });
+  }
+  return changes;
+}
+
+/** Generates a change of `config`. `previous` is the configuration before the last change. */
+function generateChange(
+  random: Random,
+  atMs: number,
+  candidates: readonly number[],
+  config: Config,
+  previous: Config,
+): ShardChange {
+  const joined = candidates.filter((number) => config.groups.some(({ name }) => name === groupName(number)));
+  const absent = candidates.filter((number) => !joined.includes(number));
+  const roll = random.next();
+  if (joined.length === 1 || (absent.length > 0 && roll < 0.2)) {
+    return { type: "join", atMs, group: pick(random, absent) };
+  }
+  if (roll < 0.5) return { type: "leave", atMs, group: pick(random, joined), switchesOff: chance(random, 0.6) };
+
+  // Half of the moves try to return a shard to the group that the last change took it from.
+  if (roll < 0.75) {
+    for (const [shard, formerOwner] of previous.shards.entries()) {
+      const targets = joined.filter((number) => groupName(number) === formerOwner);
+      const canMoveBack = formerOwner !== config.shards[shard] && targets.length > 0;
+      if (canMoveBack) return { type: "move", atMs, shard, group: pick(random, targets) };
+    }
+  }
+
+  const shard = random.int(0, config.shards.length - 1);
+  const targets = joined.filter((number) => groupName(number) !== config.shards[shard]);
+  return { type: "move", atMs, shard, group: pick(random, targets) };
+}
+
+function applyChange(config: Config, change: ShardChange): Config {
+  switch (change.type) {
+    case "join":
+      return joinGroups(config, [configGroupOf(change.group)]);
+    case "leave":
+      return leaveGroups(config, [groupName(change.group)]);
+    case "move":
+      return moveShard(config, change.shard, groupName(change.group));
+  }
+}
+
+function configGroupOf(number: number): { name: string; servers: string[] } {
+  return { name: groupName(number), servers: [groupName(number)] };
 }
 
 function generateMover(random: Random): MoverPlan {
@@ -361,15 +401,16 @@ function generateStrikes(random: Random): Strike[] {
 }
 
 /**
- * Generates the groups that stay at cluster version 2 (`holds`), the bit flips in parts of a copy (`damages`), and the
- * permanent loss of a move's target (`destruction`).
+ * Generates three rarer hardships. `holds` keep a group at cluster version 2, so that it moves shards as release 0.2.0
+ * does. `damages` flip bits in parts of a copy. A `destruction` is the permanent loss of a move's target; with `waits`,
+ * the operator removes that group only after the movers have cancelled its moves.
  */
 function generateDisasters(
   random: Random,
-  others: number,
+  otherGroupCount: number,
   chaosMs: number,
 ): Pick<ShardsPlan<GroupPlan>, "holds" | "damages" | "destruction"> {
-  const generateHold = () => ({ group: random.int(0, others), untilMs: pick(random, [chaosMs / 2, MOST_MS]) });
+  const generateHold = () => ({ group: random.int(0, otherGroupCount), untilMs: pick(random, [chaosMs / 2, MOST_MS]) });
   const generateDamage = () => ({ on: pick(random, ["export", "install"] as const), nth: random.int(1, 20) });
   const at = pick(random, ["recorded", "frozen", "frozen", "part"] as const);
   return {

@@ -10,11 +10,11 @@
 //
 // A shard's epoch is 1 at its first owner, and rises with each move, even a cancelled one.
 //
-// The oracle checks committed state. A group's committed state is that of the first replica
-// to apply each entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows
-// each command of those entries, so it needs no scan. Every other replica must reach the same slots at the same index,
-// whether by applying entries, by installing a snapshot or by restarting. So an invariant of the committed state also
-// holds for whichever replica leads next.
+// The oracle checks committed state. A group's committed state is that of the first replica to apply each entry, and
+// the engine's oracle proves that such an entry is durable on a majority. This oracle follows each command of those
+// entries, so it needs no scan. Every other replica must reach the same slots at the same index, whether by applying
+// entries, by installing a snapshot or by restarting. So an invariant of the committed state also holds for whichever
+// replica leads next.
 
 import { decode } from "../../../runtime/index.js";
 import type { KvStore, WriteOp, WriteResult } from "../../../kvraft/internal.js";
@@ -49,6 +49,9 @@ export interface OracleContext extends ModelContext {
   hasDamagedParts(): boolean;
 }
 
+/** The epoch at which a shard is created. A shard reaches a group at any later epoch by a move. */
+const FIRST_EPOCH = 1;
+
 /** A shard's committed state in one group. */
 export interface Copy {
   readonly epoch: number;
@@ -65,9 +68,9 @@ class Ledger {
   readonly summaries = new Map<number, string>();
   /**
    * How many bytes of earlier revisions the first replica kept of each frozen shard, by shard and epoch. Other replicas
-   * may keep more or fewer.
+   * may keep more or fewer, and then it becomes "differed", so that this is counted once.
    */
-  readonly histories = new Map<string, number>();
+  readonly histories = new Map<string, number | "differed">();
   lastApplied = 0;
   /** How many commands of the next entry the furthest replica has executed. */
   commands = 0;
@@ -192,25 +195,27 @@ export class ShardOracle {
     const copy = this.copiesOf(group).get(shard);
     const isServing = copy?.state === "serving" && copy.epoch === epoch;
     const name = groupName(group);
-    // A string result means that the group has refused the write.
-    if (isServing === (typeof result === "string")) {
-      const what = isServing ? `answers "${String(result)}" to` : "applies";
-      return this.#failOwner(shard, `${name} ${what} a write at epoch ${epoch}`);
+    const isRefused = typeof result === "string";
+    if (isServing && isRefused) {
+      return this.#failOwner(shard, `${name} answers "${result}" to a write at epoch ${epoch}`);
     }
+    if (!isServing && !isRefused) return this.#failOwner(shard, `${name} applies a write at epoch ${epoch}`);
     if (!isServing) return this.#context.mark("writeMoved");
     if (this.#groupWith(shard, epoch + 1, "arriving") >= 0) this.#context.mark("writeDuringCopy");
 
     const model = this.models[shard] as ShardModel;
     const keysBefore = model.store.items.size;
     model.onWrite(name, op, context, result as WriteResult, store.slots.get(shard)?.store as KvStore);
-    if (model.store.items.size <= keysBefore) return;
+    const hasAddedKeys = model.store.items.size > keysBefore;
+    if (hasAddedKeys) this.#checkKeyLimit(name, store, shard, context.limits.keys);
+  }
+
+  /** The limit on the number of keys applies to all data shards of a group together. */
+  #checkKeyLimit(name: string, { slots }: GroupStore, shard: number, limit: number): void {
     let total = 0;
-    for (const [each, slot] of store.slots) if (each !== MAP_SHARD) total += slot.store?.size ?? 0;
-    if (total > context.limits.keys) {
-      this.#context.fail(
-        "shardLimits",
-        `a write to shard ${shard} gives ${name} ${total} keys; its limit is ${context.limits.keys}`,
-      );
+    for (const [each, slot] of slots) if (each !== MAP_SHARD) total += slot.store?.size ?? 0;
+    if (total > limit) {
+      this.#context.fail("shardLimits", `a write to shard ${shard} gives ${name} ${total} keys; its limit is ${limit}`);
     }
   }
 
@@ -225,7 +230,7 @@ export class ShardOracle {
       }
     } else if (copy !== undefined && copy.epoch >= epoch && copy.state !== "arriving") {
       this.#context.mark("lateInstall");
-    } else if (result === end && epoch > 1) {
+    } else if (result === end && epoch > FIRST_EPOCH) {
       if (copy?.state === "arriving") copy.parts++;
       this.#context.onStep("part", this.#groupWith(shard, epoch - 1, "serving", "frozen"), group);
     }
@@ -234,40 +239,65 @@ export class ShardOracle {
   /** Records the slots that a command has changed, and checks their shards. */
   #followSlots(group: number, { slots }: GroupStore): void {
     const { copies } = this.#ledger(group);
-    const name = groupName(group);
-    for (const [shard, model] of this.models.entries()) {
-      const known = copies.get(shard);
+    for (const shard of this.models.keys()) {
+      const before = copies.get(shard);
       const slot = slots.get(shard);
-      const attempt = slot?.arrival?.attempt ?? 0;
-      if (known?.epoch === slot?.epoch && known?.state === slot?.state && attempt === (known?.attempt ?? 0)) continue;
-      if (slot === undefined) return this.#failOwner(shard, `${name} has forgotten its epoch`);
-      const { epoch, state, store } = slot;
-      // The group already had the current epoch. If it begins to serve again, a move was cancelled.
-      const wasOwner = known?.epoch === model.epoch;
-      copies.set(shard, { epoch, state, attempt, parts: 1 });
-      this.#context.note(
-        `shard ${shard} is ${state} in ${name} at epoch ${epoch}${attempt > 0 ? `, attempt ${attempt}` : ""}`,
-      );
-      if (state === "arriving" && known?.state === "arriving") this.#context.mark("attemptReplaced");
-      if (state === "frozen") this.#context.onStep("frozen", group, this.#targetOf(shard, epoch));
-      if (state === "gone" && known?.state === "installed") this.#context.mark("installedDropped");
-      if (epoch > 1 && known?.state !== "installed" && (state === "installed" || (state === "serving" && !wasOwner))) {
-        this.#onInstalled(group, shard, epoch, known);
+      if (slot === undefined) {
+        if (before === undefined) continue;
+        return this.#failOwner(shard, `${groupName(group)} has forgotten its epoch`);
       }
-      if (state === "serving") {
-        if (epoch !== (wasOwner ? resumedEpoch(model.epoch) : model.epoch + 1)) {
-          this.#failOwner(shard, `${name} begins to serve epoch ${epoch} after epoch ${model.epoch}`);
-        }
-        this.#decisions.onServing(name, shard, model.epoch, wasOwner);
-        model.onInstalled(name, epoch, store as KvStore);
-        if (wasOwner) {
-          this.#onResumed(known);
-        } else if (epoch > 1) {
-          this.#onMoved(group, shard, epoch, known);
-        }
-      }
+
+      const { epoch, state } = slot;
+      const attempt = slot.arrival?.attempt ?? 0;
+      const isUnchanged = before?.epoch === epoch && before.state === state && before.attempt === attempt;
+      if (isUnchanged) continue;
+
+      const copy = { epoch, state, attempt, parts: 1 };
+      copies.set(shard, copy);
+      this.#onTransition(group, shard, before, copy);
+      if (state === "serving") this.#onServing(group, shard, before, epoch, slot.store as KvStore);
       this.#checkOwner(shard);
     }
+  }
+
+  /** Reports a slot's new state to the run's log, to its coverage, and to the faults that wait for a step of a move. */
+  #onTransition(group: number, shard: number, before: Copy | undefined, { epoch, state, attempt }: Copy): void {
+    const context = this.#context;
+    const attemptText = attempt > 0 ? `, attempt ${attempt}` : "";
+    context.note(`shard ${shard} is ${state} in ${groupName(group)} at epoch ${epoch}${attemptText}`);
+    if (state === "arriving" && before?.state === "arriving") context.mark("attemptReplaced");
+    if (state === "frozen") context.onStep("frozen", group, this.#targetOf(shard, epoch));
+    if (state === "gone" && before?.state === "installed") context.mark("installedDropped");
+
+    // A new owner may skip "installed", and serve the shard as soon as its copy is whole.
+    const isNewOwner = state === "serving" && !this.#isCurrent(shard, before);
+    const hasBecomeWhole = before?.state !== "installed" && (state === "installed" || isNewOwner);
+    if (hasBecomeWhole && epoch > FIRST_EPOCH) this.#onInstalled(group, shard, epoch, before);
+  }
+
+  /** Checks a group that begins to serve a shard: its new owner, or the old one after a cancelled move. */
+  #onServing(group: number, shard: number, before: Copy | undefined, epoch: number, store: KvStore): void {
+    const name = groupName(group);
+    const model = this.models[shard] as ShardModel;
+    const isResumed = this.#isCurrent(shard, before);
+    // A move's target gets the next epoch. If the move is cancelled, the old owner resumes above that one.
+    const expectedEpoch = isResumed ? resumedEpoch(model.epoch) : model.epoch + 1;
+    if (epoch !== expectedEpoch) {
+      this.#failOwner(shard, `${name} begins to serve epoch ${epoch} after epoch ${model.epoch}`);
+    }
+
+    this.#decisions.onServing(name, shard, model.epoch, isResumed);
+    model.onInstalled(name, epoch, store);
+    if (isResumed) {
+      this.#onResumed(before as Copy);
+    } else if (epoch > FIRST_EPOCH) {
+      this.#onMoved(group, shard, epoch, before);
+    }
+  }
+
+  /** Whether a copy has the epoch at which the shard was last served, so that its group is the owner. */
+  #isCurrent(shard: number, copy: Copy | undefined): boolean {
+    return copy?.epoch === (this.models[shard] as ShardModel).epoch;
   }
 
   #onMoved(group: number, shard: number, epoch: number, before: Copy | undefined): void {
@@ -346,17 +376,28 @@ export class ShardOracle {
   // ---- coverage -----------------------------------------------------------------------------------------------------
 
   /** Marks a retried write that gets its first result from the session, although the shard no longer serves here. */
-  #markRetries({ copies }: Ledger, entry: Entry<unknown>, results: Results): void {
+  #markRetries(ledger: Ledger, entry: Entry<unknown>, results: Results): void {
+    // An entry is one client's batch of commands, or a bundle of several batches.
     for (const [b, batch] of batchesIn(entry as Entry<ShardCommand>).entries()) {
-      const own = entry[0] === EntryKind.bundle ? (results?.[b] as Results) : results;
-      for (const [i, op] of batch[BatchAt.slots].entries()) {
-        if (op?.[0] !== ShardKind.routed || op[RoutedAt.shard] === MAP_SHARD || this.#executed.has(op)) continue;
-        const copy = copies.get(op[RoutedAt.shard]);
-        const result = own?.[i] ?? null;
-        if (result === null || (copy?.state === "serving" && copy.epoch === op[RoutedAt.epoch])) continue;
-        if (!(result instanceof Uint8Array) || decode(result) !== Outcome.moved) this.#context.mark("retryAfterFreeze");
+      const batchResults = entry[0] === EntryKind.bundle ? (results?.[b] as Results) : results;
+      const commands = batch[BatchAt.slots];
+      for (const [i, op] of commands.entries()) {
+        if (this.#isRetryAfterFreeze(ledger, op, batchResults?.[i] ?? null)) this.#context.mark("retryAfterFreeze");
       }
     }
+  }
+
+  #isRetryAfterFreeze({ copies }: Ledger, op: ShardCommand | null, result: unknown): boolean {
+    const isDataWrite = op?.[0] === ShardKind.routed && op[RoutedAt.shard] !== MAP_SHARD;
+    if (!isDataWrite) return false;
+    const isAnsweredBySession = !this.#executed.has(op) && result !== null;
+    if (!isAnsweredBySession) return false;
+
+    const copy = copies.get(op[RoutedAt.shard]);
+    const isStillServing = copy?.state === "serving" && copy.epoch === op[RoutedAt.epoch];
+    if (isStillServing) return false;
+    const wasRefused = result instanceof Uint8Array && decode(result) === Outcome.moved;
+    return !wasRefused;
   }
 
   #markHistories({ histories }: Ledger, { slots }: GroupStore): void {
@@ -364,10 +405,13 @@ export class ShardOracle {
       if (state !== "frozen") continue;
       const key = `${shard} ${epoch}`;
       const bytes = store?.historyBytes ?? 0;
-      const first = histories.get(key) ?? bytes;
-      if (first >= 0 && first !== bytes) this.#context.mark("historyDiffered");
-      // A negative number keeps the same difference from being counted again.
-      histories.set(key, first === bytes ? first : -1);
+      const first = histories.get(key);
+      if (first === undefined) {
+        histories.set(key, bytes);
+      } else if (first !== "differed" && first !== bytes) {
+        this.#context.mark("historyDiffered");
+        histories.set(key, "differed");
+      }
     }
   }
 }
@@ -376,11 +420,12 @@ export class ShardOracle {
 function summarize({ slots }: GroupStore): string {
   const parts: string[] = [];
   for (const [shard, { epoch, state, store, arrival }] of slots) {
-    const content = store
-      ? `, revision ${store.revision}, ${store.size} keys`
-      : arrival
-        ? `, ${arrival.received} bytes of attempt ${arrival.attempt}`
-        : "";
+    let content = "";
+    if (store) {
+      content = `, revision ${store.revision}, ${store.size} keys`;
+    } else if (arrival) {
+      content = `, ${arrival.received} bytes of attempt ${arrival.attempt}`;
+    }
     parts.push(`shard ${shard} ${state} at epoch ${epoch}${content}`);
   }
   return parts.sort().join("; ");

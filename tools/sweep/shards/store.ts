@@ -5,16 +5,16 @@
 // A client has a host in each network. Its host in group 0 stands for the process: if that host crashes or pauses, so
 // do the client's other hosts.
 
-import { forkRandom, Internal, type Runtime } from "../../../runtime/index.js";
+import { forkRandom, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
-import type { KVServer, KVServerOptions, WriteContext, WriteOp } from "../../../kvraft/internal.js";
-import { NO_LIMITS, stepsOfEntry, type ApplyContext, type Sessions } from "../../../service/internal.js";
-import { GroupLeftError, isShardCall, makeMapClerk, makeRouter, startShardServer } from "../../../shards/internal.js";
-import type { ShardCommand, ShardOptions, ShardServer } from "../../../shards/internal.js";
+import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
+import { NO_LIMITS } from "../../../service/internal.js";
+import { GroupLeftError, makeMapClerk, makeRouter, startShardServer } from "../../../shards/internal.js";
+import type { ShardOptions } from "../../../shards/internal.js";
 import type { Link, SimRuntime } from "../../../sim/internal.js";
 import { engineOf } from "../cluster/engine.js";
-import type { KvMachine, WatchedState } from "../cluster/machine.js";
+import type { KvMachine } from "../cluster/machine.js";
 import { Nemesis } from "../cluster/nemesis.js";
 import type { ClusterObserver } from "../observer.js";
 import type { ClerkMaker } from "../cluster/program.js";
@@ -23,11 +23,12 @@ import type { Coverage } from "../coverage/coverage.js";
 import type { Invariant } from "../invariant-list.js";
 import { FastClocks } from "../invariants/reference-model.js";
 import type { Mark } from "../marks.js";
-import { describeFault } from "../plan/faults.js";
+import { describeFault, type Fault } from "../plan/faults.js";
 import type { GroupPlan, Plan } from "../plan/plan.js";
 import { Values } from "../values.js";
 import { BitFlipper } from "./bit-flipper.js";
 import { ShardOracle } from "./oracle.js";
+import { ReplicaReporter } from "./replica-reporter.js";
 import { groupName, type ShardsPlan, type Strike } from "../plan/shards.js";
 
 export interface Group {
@@ -170,22 +171,30 @@ export class ShardedStore {
 
   #endsOf(group: number, client: number, boot: number, tap: Tap = (send) => send()): ClientEnd[] {
     const process = this.home.cluster.client(client);
-    // A reply reaches only the run of the process (the boot) that asked, and waits at its `gate` during a pause.
-    const deliver = (act: () => void): void => {
-      if (process.boot === boot) (process.gate ?? ((now) => now()))(act);
+    // A reply reaches only the run of the process (the boot) that asked. While the process is paused, its `gate` holds
+    // the reply back.
+    const deliver = (settle: () => void): void => {
+      if (process.boot !== boot) return;
+      if (process.gate) {
+        process.gate(settle);
+      } else {
+        settle();
+      }
     };
-    return this.group(group)
-      .sim.cluster.clientEnds(client)
-      .map((end): ClientEnd => ({
-        call: (method, args, hint) =>
-          new Promise((resolve, reject) => {
-            if (process.boot !== boot) return;
-            tap(() => this.#bitFlipper.call(args, (sent) => end.call(method, sent, hint))).then(
-              (reply) => deliver(() => resolve(reply as never)),
-              (error: unknown) => deliver(() => reject(error)),
-            );
-          }),
-      }));
+
+    const wrap = (end: ClientEnd): ClientEnd => ({
+      call: (method, args, hint) =>
+        new Promise((resolve, reject) => {
+          if (process.boot !== boot) return;
+          // The bit flipper may damage a part of a shard, in the request or in its reply.
+          const send = () => this.#bitFlipper.call(args, (sent) => end.call(method, sent, hint));
+          tap(send).then(
+            (reply) => deliver(() => resolve(reply as never)),
+            (error: unknown) => deliver(() => reject(error)),
+          );
+        }),
+    });
+    return this.group(group).sim.cluster.clientEnds(client).map(wrap);
   }
 
   #clientLinks(client: number): Link[] {
@@ -240,105 +249,78 @@ export class ShardedStore {
 
   /** Starts a shard server whose commands, entries and restores the oracle sees. */
   #startServer(group: number, options: KVServerOptions, machine: KvMachine): KVServer {
-    const { oracle } = this;
-    const { boot, number } = machine;
     const { historyBytes, limits: planned } = this.group(group).sim.plan.kv;
-    const limits = (this.#isCalm ? undefined : planned?.[number]) ?? NO_LIMITS;
+    const limits = (this.#isCalm ? undefined : planned?.[machine.number]) ?? NO_LIMITS;
     const { valueBytes, stateBytes, keys } = limits;
     const nowMs = this.home.clock.now();
     // A hold keeps the group at cluster version 2, so that it moves shards as release 0.2.0 does.
     const isHeld = this.plan.holds?.some((hold) => hold.group === group && nowMs < hold.untilMs) === true;
-    let server: ShardServer | undefined;
-    /** The index of a snapshot that was restored before `startShardServer` returned. */
-    let restoredAt: number | undefined;
-    const onRestored = (index: number): void => {
-      if (server === undefined) {
-        restoredAt = index;
-      } else if (machine.boot === boot) {
-        oracle.onRestored(group, number, server.group, index);
-      }
-    };
-    /** The commands of the present entry that this server has executed. */
-    let commands = 0;
-    const started = (server = startShardServer({
+
+    const reporter = new ReplicaReporter(this.oracle, group, machine);
+    const watchOnMachine = options.watch as NonNullable<KVServerOptions["watch"]>;
+    const server = startShardServer({
       ...options,
       ...(isHeld && { maxClusterVersion: 2 }),
       // Without `historyBytes`, a snapshot keeps only part of the history, so a server that has restored one has less
       // than the others.
       limits: { valueBytes, stateBytes, keys, ...(historyBytes !== undefined && { historyBytes }) },
-      watch: (state) =>
-        (options.watch as NonNullable<KVServerOptions["watch"]>)({
-          hasStableSnapshots: state.hasStableSnapshots ?? false,
-          snapshot: () => state.snapshot(),
-          // The shards share one limit on their histories, so replicas may keep different parts of those.
-          agreedState: () => (state as Sessions<unknown, unknown>).canonicalSnapshot(),
-          apply: (entry, place) => state.apply(entry, place),
-          *[Internal.applyInSteps](entry, place) {
-            commands = 0;
-            const results = yield* stepsOfEntry(state, entry, place);
-            if (machine.boot === boot) oracle.onEntry(group, number, started.group, place.index, entry, results);
-            return results;
-          },
-          restore: (chunks, index) => {
-            const restoring = state.restore(chunks, index);
-            return restoring instanceof Promise ? restoring.then(() => onRestored(index)) : onRestored(index);
-          },
-        } as WatchedState),
-    }));
-    if (restoredAt !== undefined) onRestored(restoredAt);
-    const store = started.group;
-    store[Internal.stepsOf] = function* (op: WriteOp | ShardCommand, context: WriteContext) {
-      const result = yield* store[Internal.applyInSteps](op, context);
-      if (machine.boot !== boot || !oracle.isFirst(group, (context as ApplyContext).index, ++commands)) return result;
-      if (group === 0) oracle.onMapWrite(store, op, context as ApplyContext);
-      if (isShardCall(op)) oracle.onCommand(group, store, op, context as ApplyContext, result);
-      return result;
-    };
-    let ledTerm = 0;
-    started.raft.onStateChange(() => {
-      const { isLeader, term } = started.raft.getState();
-      if (!isLeader || term === ledTerm || machine.boot !== boot) return;
-      ledTerm = term;
-      oracle.onLeader(group);
+      // The state is wrapped twice: for the shard oracle, and for the machine's own reports.
+      watch: (state) => watchOnMachine(reporter.wrap(state)),
     });
-    return started;
+    reporter.attach(server);
+    return server;
   }
 
   // ---- faults that are aimed at moves -------------------------------------------------------------------------------
 
-  /** Injects the faults that wait for this step of a move. */
+  /**
+   * Injects the faults that wait for this step of a move. `source` and `target` are the numbers of its groups, or -1 if
+   * they are unknown.
+   */
   strike(step: Strike["at"], source: number, target: number): void {
-    const nth = ++this.#steps[step];
+    this.#steps[step]++;
+    const nth = this.#steps[step];
     const { destruction } = this.plan;
     if (destruction?.at === step && destruction.nth === nth) this.home.clock.setTimeout(() => this.#destroy(target), 0);
-    for (const { fault, side, snapshots, ...when } of this.plan.strikes) {
-      const group = this.groups[side === "source" ? source : target];
-      if (when.at !== step || when.nth !== nth || group === undefined) continue;
+
+    for (const strike of this.plan.strikes) {
+      const group = this.groups[strike.side === "source" ? source : target];
+      if (strike.at !== step || strike.nth !== nth || group === undefined) continue;
       const { nemesis, sim } = group;
-      const all = sim.cluster.machines.map(({ number }) => number);
-      const named = [
-        ...("server" in fault ? [fault.server ?? 0] : []),
-        ...("links" in fault ? fault.links.flat() : []),
-        ...("groups" in fault ? fault.groups.flat() : []),
-      ];
-      if (named.some((server) => !all.includes(server))) continue;
-      const aimed =
-        "servers" in fault ? { ...fault, servers: fault.servers.filter((one) => all.includes(one)) } : fault;
+      const servers = sim.cluster.machines.map(({ number }) => number);
+      const fault = fitFault(strike.fault, servers);
+      if (fault === null) continue;
+
       // The timers keep the faults from interrupting the entry that is being applied.
-      for (const server of snapshots ? all : []) {
+      for (const server of strike.snapshots ? servers : []) {
         sim.clock.setTimeout(() => nemesis.inject({ kind: "snapshot", atMs: 0, forMs: 0, server }), 0);
       }
-      sim.clock.setTimeout(() => nemesis.inject(aimed), fault.atMs);
+      sim.clock.setTimeout(() => nemesis.inject(fault), fault.atMs);
     }
   }
 
-  /** Switches a move's target off for good, unless it is group 0, which has the map, or it has a whole shard. */
+  /** Switches a move's target off for good, unless it is unknown (-1), keeps the map (0), or has a whole shard. */
   #destroy(number: number): void {
-    const copies = number > 0 ? [...this.oracle.copiesOf(number).values()] : [];
     if (number <= 0 || this.group(number).isOff) return;
+    const copies = [...this.oracle.copiesOf(number).values()];
     if (copies.some(({ state }) => state !== "arriving" && state !== "gone")) return;
     this.note(`${groupName(number)} is destroyed`);
     this.destroyed = number;
     this.setOff(number, true);
   }
+}
+
+/**
+ * A plan cannot know which group a strike will hit, so its fault may name servers that the group lacks. Those are
+ * dropped from a list of victims. If the fault needs one of them in any other way, the result is null.
+ */
+function fitFault(fault: Fault, servers: readonly number[]): Fault | null {
+  const needed = [
+    ...("server" in fault ? [fault.server ?? 0] : []),
+    ...("links" in fault ? fault.links.flat() : []),
+    ...("groups" in fault ? fault.groups.flat() : []),
+  ];
+  if (needed.some((server) => !servers.includes(server))) return null;
+  if (!("servers" in fault)) return fault;
+  return { ...fault, servers: fault.servers.filter((server) => servers.includes(server)) };
 }

@@ -5,7 +5,7 @@
 // The clients also check their errors. The invariant "errorFate" is that an error tells the truth about its call.
 
 import { AbortError, forkRandom, hashString, TimeoutError, type Clock, type Random } from "../../../runtime/index.js";
-import type { KvraftError } from "../../../runtime/index.js";
+import type { KvraftError, Runtime } from "../../../runtime/index.js";
 import { EntryKind } from "../../../service/internal.js";
 import { Clerks, SessionExpiredError, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
 import type { Clerk, Transaction } from "../../../kvraft/internal.js";
@@ -184,11 +184,17 @@ class Client {
   }
 
   #makeClerks(): void {
-    const { cluster, program, sharding } = this.#load.sim;
     const runtime = { clock: this.#clock, random: forkRandom(this.#random, "clerk") };
-    const sharing = (): ClerkMaker => new Clerks(cluster.clientEnds(this.#number), { runtime });
-    this.#maker = sharding?.makeClerks(this.#number, runtime) ?? program?.makeClerks(this.#host, runtime) ?? sharing();
+    this.#maker = this.#newClerkMaker(runtime);
     this.#clerks = Array.from({ length: CLERKS }, () => this.#maker.make());
+  }
+
+  /** A sharded store, whole nodes and bare servers each have their own kind of client. */
+  #newClerkMaker(runtime: Runtime): ClerkMaker {
+    const { cluster, program, sharding } = this.#load.sim;
+    if (sharding !== null) return sharding.makeClerks(this.#number, runtime);
+    if (program !== null) return program.makeClerks(this.#host, runtime);
+    return new Clerks(cluster.clientEnds(this.#number), { runtime });
   }
 
   #clerkOf({ key, to = key }: Operation): Clerk {
@@ -252,8 +258,9 @@ class Client {
     const f = HISTORY_NAMES[operation.kind];
     const token = load.history.invoke(process, f, f === "txn" ? "" : key, inputOf(operation, version));
     const atMs = load.sim.clock.now();
+    load.operations++;
     const call: InFlight = {
-      id: ++load.operations,
+      id: load.operations,
       client: this.#number,
       process,
       token,
@@ -274,12 +281,11 @@ class Client {
     }
   }
 
-  /** Makes an operation's call. A `timeoutMs` of 0 means no limit. With `byAbort`, a signal enforces the limit. */
   async #call(call: InFlight, version: number, clock: Clock): Promise<HistoryValue | undefined> {
     const { operation } = call;
-    const { kind, key, timeoutMs, byAbort, before = "", ttlMs = 0 } = operation;
+    const { kind, key, before = "", ttlMs = 0 } = operation;
     const clerk = this.#clerkOf(operation);
-    const timeLimit = timeoutMs === 0 ? undefined : byAbort ? { signal: abortAfter(clock, timeoutMs) } : { timeoutMs };
+    const timeLimit = timeLimitOf(operation, clock);
     const onRevision = (revision: number): void => void (call.revision = revision);
     const options = this.#load.sim.plan.hasRevisions === true ? { ...timeLimit, onRevision } : timeLimit;
 
@@ -334,11 +340,17 @@ class Client {
     if (call.steps !== undefined) this.#load.allowLocks();
     call.steps = [];
     const read = async (one: string): Promise<HistoryStep> => ["r", one, this.#check(one, await tx.get(one)) || null];
-    const reads = [await read(key), ...(to === key ? [] : [await read(to)])];
-    const isMove = to !== key && reads[0]?.[HistoryStepAt.value] !== null;
+    const source = await read(key);
+    const reads = to === key ? [source] : [source, await read(to)];
+
+    const sourceExists = source[HistoryStepAt.value] !== null;
+    const writes: HistoryStep[] = [["w", to, value]];
     tx.put(to, valueOf(call.operation));
-    if (isMove) tx.delete(key);
-    call.steps = [...reads, ["w", to, value], ...(isMove ? [["w", key, null] as const] : [])];
+    if (to !== key && sourceExists) {
+      writes.push(["w", key, null]);
+      tx.delete(key);
+    }
+    call.steps = [...reads, ...writes];
     return call.steps;
   }
 
@@ -395,7 +407,8 @@ class Client {
 function inputOf({ kind, value, ttlMs = 0, before }: Operation, version: number): HistoryValue | undefined {
   if (kind === "putIf") return { value, version };
   if (kind === "putFor") return { value, ttlMs };
-  return kind === "put" || kind === "append" ? value : before === undefined ? undefined : { before };
+  if (kind === "put" || kind === "append") return value;
+  return before === undefined ? undefined : { before };
 }
 
 /** The operations that a full disk may refuse. Reads and deletes must go on. */
@@ -418,13 +431,25 @@ export function brokenByExpiry(error: Error, wasFull: boolean): Invariant | null
 export function limitProblem(operation: Operation, tookMs: number, maybeApplied: boolean): string | null {
   const { kind, timeoutMs } = operation;
   const isRead = kind === "get" || kind === "read" || kind === "list";
-  if (timeoutMs > 0 && Math.abs(tookMs - timeoutMs) < 1 && !(isRead && maybeApplied)) return null;
+  const isOnTime = timeoutMs > 0 && Math.abs(tookMs - timeoutMs) < 1;
+  const claimsReadHadEffect = isRead && maybeApplied;
+  if (isOnTime && !claimsReadHadEffect) return null;
+
   const outcome = maybeApplied ? "may have happened" : "has not happened";
   return `${kind} with a timeout of ${timeoutMs} ms ended after ${tookMs} ms; it ${outcome}`;
 }
 
-function abortAfter(clock: Clock, ms: number): AbortSignal {
+/**
+ * Returns the options that limit a call's time. A `timeoutMs` of 0 means no limit. With `byAbort`, a signal enforces
+ * it.
+ */
+function timeLimitOf(
+  { timeoutMs, byAbort }: Operation,
+  clock: Clock,
+): { timeoutMs: number } | { signal: AbortSignal } | undefined {
+  if (timeoutMs === 0) return undefined;
+  if (!byAbort) return { timeoutMs };
   const controller = new AbortController();
-  clock.setTimeout(() => controller.abort(), ms);
-  return controller.signal;
+  clock.setTimeout(() => controller.abort(), timeoutMs);
+  return { signal: controller.signal };
 }

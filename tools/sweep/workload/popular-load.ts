@@ -13,7 +13,7 @@ import {
   type Clerk,
   type KvCallOptions,
 } from "../../../kvraft/internal.js";
-import type { Known } from "../invariants/model-store.js";
+import type { KeyState } from "../invariants/model-store.js";
 import type { StoreModel } from "../invariants/reference-model.js";
 import { POPULAR_KEY as KEY, type PopularCall, type PopularPlan } from "../plan/scale.js";
 import type { ClientProcess } from "./client-process.js";
@@ -27,7 +27,7 @@ const VALUE_STEP = 1000;
 interface Read {
   readonly found: unknown;
   /** Returns what the read finds if the key is in this state. */
-  readonly expected: (item: Known | undefined) => unknown;
+  readonly expected: (item: KeyState | undefined) => unknown;
 }
 
 interface Write {
@@ -188,7 +188,7 @@ const READS: Partial<Record<PopularCall["kind"], (clerk: Clerk, options: KvCallO
   },
 };
 
-function valueAndVersion(item: Pick<Known, "value" | "version"> | null | undefined): unknown {
+function valueAndVersion(item: Pick<KeyState, "value" | "version"> | null | undefined): unknown {
   return item ? { value: item.value, version: item.version } : null;
 }
 
