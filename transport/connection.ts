@@ -63,7 +63,7 @@ export class SentRequest {
   }
 }
 
-/** The listener that is notified when a connection becomes ready or is lost. */
+/** The listener to which a connection passes on the events of its dials: that it has become ready, or is lost. */
 export interface ConnectionOwner {
   onReady(welcome: Welcome, called: CalledNode): void;
   onLost(error: Error): void;
@@ -227,9 +227,10 @@ export class Connection implements DialOwner {
         ? new Dial(this.#target, credential as Credential, this)
         : new NamedDial(names, this.#target, credential as Credential, this);
 
-    // If a credential is withdrawn, close the connection, because the server may be an impostor that has used it.
-    this.#unsubscribeFromKeyring = this.#target.keyring.onChange((isWithdrawn) => {
-      if (isWithdrawn) {
+    // If a secret is withdrawn, close the connection, because the server may be an impostor that has used it. Any other
+    // change may have withdrawn a certificate authority, which the dial checks.
+    this.#unsubscribeFromKeyring = this.#target.keyring.onChange((isSecretWithdrawn) => {
+      if (isSecretWithdrawn) {
         this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
       } else {
         this.#dial?.checkAuthority();
@@ -237,6 +238,7 @@ export class Connection implements DialOwner {
     });
   }
 
+  /** Called by the dial when its handshake has succeeded. */
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
     this.status = "ready";
     this.#channel = channel;
@@ -257,6 +259,7 @@ export class Connection implements DialOwner {
     this.#owner.onReady(welcome, called);
   }
 
+  /** Called by the dial when its attempt has failed, or its connection has ended. */
   onLost(error: Error): void {
     const wasReady = this.#channel !== null;
     this.#dial = null;
@@ -311,11 +314,10 @@ export class Connection implements DialOwner {
   /** Logs a connection failure, but not the same error again for each further attempt. */
   #logFailure(error: Error, wasReady: boolean): void {
     // A host name often appears in DNS only once its machine has started. Until then resolvers alternate between the
-    // two errors of `DNS_FAILURE`, so those count as one kind.
+    // two codes of `DNS_FAILURE`. So those count as one kind, whether the code is the error's cause, or is only quoted
+    // in its message.
     const code = (error.cause as NodeJS.ErrnoException | undefined)?.code ?? "";
     const isUnresolved = DNS_FAILURE.test(code);
-    // An error with another cause may still quote one of the two codes, as in "the DNS lookup fails (EAI_AGAIN), and so
-    // does its last known address". The code is left out of the comparison there too.
     const kind = isUnresolved ? "unresolved" : error.message.replace(DNS_FAILURE, "");
     if (!wasReady && this.#lastLoggedFailure === kind) return;
     this.#lastLoggedFailure = kind;

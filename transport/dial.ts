@@ -1,9 +1,11 @@
 // The caller's side of the handshake (handshake.ts), over TCP or TLS. connection.ts makes a new `Dial` for each attempt
 // to connect, and session.ts is the server's side.
 //
-// The caller checks three ids of the server's cluster. `clusterId` is its configured name. The identity is a random id
-// from its first start, which tells apart clusters of the same name. The instance id tells a cluster that was restored
-// from a backup from the original (instance.ts).
+// The caller checks three ids of the server's cluster (instance.ts):
+//
+//   clusterId         its configured name
+//   clusterIdentity   a random id from its first start, which tells apart clusters of the same name
+//   instanceId        an id that changes with each restore from a backup, which tells the copy from the original
 //
 // A failed attempt may show a vacancy: no process serves the address, because the port has refused the connection, or a
 // proxy in front of it has hung up. A node takes that as a hint that its peer has crashed (vacancy.ts).
@@ -55,7 +57,10 @@ export interface DialTarget extends Endpoint {
   readonly isUntimed?: ((method: string) => boolean) | undefined;
   /** See `ConnectOptions.backgroundMethod`. */
   readonly backgroundMethod?: string | undefined;
-  /** Whether any connection to this server has completed a handshake. All of them share this object. */
+  /**
+   * The history that all connections to this server share. The first `Dial` that completes a handshake sets
+   * `hasHandshaken`, and later ones read it to explain their failures.
+   */
   readonly past?: { hasHandshaken: boolean };
 }
 
@@ -79,7 +84,7 @@ const TLS_CODE = /^ERR_(TLS|SSL)|^(CERT|SELF_SIGNED|UNABLE_TO|DEPTH_ZERO|INVALID
 
 function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error {
   if (cause instanceof RefusedError) return cause;
-  // If a user's sockets have tried several addresses, the AggregateError has an empty message.
+  // A custom `sockets` option may try several addresses, and fail with an AggregateError, whose message is empty.
   const what = cause.message === "" ? (cause.code ?? cause.name) : cause.message;
   if (TLS_CODE.test(cause.code ?? "")) {
     return new RefusedError("auth", `TLS: ${what}; both sides need certificates signed by ca`);
@@ -319,7 +324,7 @@ export class Dial implements ChannelOwner {
     const called = this.#called.clusterIdentity;
     const own = clusterIdentity();
     // A restore normally keeps the cluster's identity. But if the backup holds none, the restored cluster gets a new
-    // identity, and only its name links it to the original (`isNamedRestore`). A client must not refuse it here.
+    // identity, and has only its `clusterId` in common with the original. A client must not refuse it here.
     if (called === own || (role === "client" && isNamedRestore(this.#called.instanceId))) return null;
     return identityRefusal(called, own, addressText({ host, port }));
   }

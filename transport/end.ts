@@ -117,9 +117,10 @@ export interface NodeEnd extends TcpEnd {
    */
   readonly bootId: string;
   /**
-   * The server's instance id from the last handshake of the main connection. It tells a cluster that was restored from
-   * a backup from the original, whose id is null. It is undefined before the first handshake, and if the server has no
-   * data and has yet to join a cluster.
+   * The server's instance id, from the last handshake of the main connection:
+   * - a string if its cluster was restored from a backup;
+   * - null if its cluster was never restored;
+   * - undefined if that is unknown, because there was no handshake yet, or the server has yet to join a cluster.
    */
   readonly instanceId: InstanceId | undefined;
   /** The random id of the server's cluster, from the same handshake, or null if the server has sent none. */
@@ -132,8 +133,8 @@ export interface NodeEnd extends TcpEnd {
   connectFor(caller: ClaimedCaller, useReserve?: boolean): Connection;
   /**
    * Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. A client
-   * does this if the node behind the address is of no use to it. The reported error always names one such case: that
-   * the node does not reach the leader.
+   * does this if the node behind the address is of no use to it. Whatever the client's reason, the connection error
+   * says that the node does not reach the leader.
    */
   reconnect(): void;
   /**
@@ -220,6 +221,8 @@ class MultiConnectionEnd implements NodeEnd {
     this.#main = new Connection(target, /* isEager */ true, this);
     this.#urgent = new Connection(target, /* isEager */ false, NO_OWNER);
 
+    // The connection for long polls carries nothing else, so their limit is its limit. The first poll opens it, and so
+    // may wait for a whole handshake.
     const { limits, runtime } = target;
     const pollLimits = { ...limits, maxInFlight: limits.maxLongPolls, connectWaitMs: limits.handshakeMs };
     const polls = new Connection({ ...target, limits: pollLimits }, /* isEager */ false, NO_OWNER);
@@ -232,11 +235,17 @@ class MultiConnectionEnd implements NodeEnd {
   }
 
   connectFor(onBehalfOf: ClaimedCaller, useReserve = false): Connection {
+    // This one connection carries both the client's ordinary requests and its long polls. The first request opens it,
+    // and so may wait for a whole handshake.
     const own = this.#target.limits;
     const limits = { ...own, maxInFlight: own.maxInFlight + own.maxLongPolls, connectWaitMs: own.handshakeMs };
     // The main connection reports a peer's failure once. A forwarding connection would repeat that report for every
     // client, so it logs nothing.
-    return new Connection({ ...this.#target, limits, onBehalfOf, useReserve, logger: silentLogger }, false, NO_OWNER);
+    return new Connection(
+      { ...this.#target, limits, onBehalfOf, useReserve, logger: silentLogger },
+      /* isEager */ false,
+      NO_OWNER,
+    );
   }
 
   reconnect(): void {
@@ -271,6 +280,7 @@ class MultiConnectionEnd implements NodeEnd {
       if (hint === "urgent") {
         this.#forUrgent().send(new SentRequest(route.bytes, payload, resolve, reject, null));
       } else if (hint !== undefined) {
+        // The only other kind of hint is a `LongPoll`.
         this.#longPolls.send({ route: route.bytes, payload, resolve, reject, poll: hint });
       } else if (route.bulk === 0 && payload.length <= this.#target.limits.bulkBytes) {
         this.#main.send(new SentRequest(route.bytes, payload, resolve, reject, null));

@@ -37,9 +37,8 @@ interface ForwardedClient {
   /** Whether the client may use the connections that a full node reserves for operators. */
   readonly mayUseReserve: boolean;
   /**
-   * Whether this node can vouch for `claim` at the moment. A client's certificate may hold several names, of which only
-   * one may be a user's. The other node is told only that user, so it cannot check the remaining names. This node can,
-   * but not while its list of users may be stale.
+   * Whether this node can vouch for `claim` at the moment. It cannot if the claim rests on a check that the other node
+   * is unable to repeat, and this node's list of users may be stale. session.ts has the details.
    */
   readonly canVouch: () => boolean;
 }

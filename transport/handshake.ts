@@ -93,8 +93,8 @@ export interface Hello {
 }
 
 /**
- * The frame id of a hello that asks for the operators' reserve of connections. Others have 0. Older nodes ignore the
- * id.
+ * A server at its connection limit keeps a few more connections in reserve for operators. A hello asks for one of them
+ * with this frame id, in place of the usual 0. Older nodes ignore the id.
  */
 export const RESERVE_HELLO_ID = 1;
 

@@ -27,10 +27,7 @@ const nothing: LogMethod = () => {};
 /** The default logger, which discards everything. */
 export const silentLogger: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
 
-// The rate limit applies to each kind of line: a group of similar lines about the same user of the cluster, such as
-// "a connection was refused" for the reason "auth". A line names its user in `details.user`.
-
-/** Maximum log lines per kind and minute. The rest are counted. */
+/** Maximum log lines per `Kind` and minute. The rest are counted. */
 const MAX_LINES = 10;
 const MINUTE_MS = 60_000;
 /**
@@ -41,7 +38,11 @@ const MAX_KINDS = 32;
 /** Maximum length of a logged message or error, which has its own text around the strings that it quotes. */
 const MAX_MESSAGE_LENGTH = 400;
 
-/** A rate-limit bucket: lines with the same level, text before the first quote, user, error code and error reason. */
+/**
+ * A rate-limit bucket of similar lines, such as "a connection was refused" for the reason "auth". They have the same
+ * level, user (`details.user`), error code and error reason. Their messages are the same up to the first quotation
+ * mark, after which a message may quote what a caller has sent.
+ */
 interface Kind {
   readonly log: LogMethod;
   readonly text: string;
@@ -85,15 +86,18 @@ export class RateLimitedLogger implements Logger {
 
   #add(level: keyof Logger, details: object, wholeMessage: string): void {
     const nowMs = this.#clock.now();
+    // Free the memory of unused kinds, at most once a minute.
     if (nowMs - this.#forgotAtMs >= MINUTE_MS) this.#forgetExpired(nowMs);
 
     const message = clip(wholeMessage, MAX_MESSAGE_LENGTH);
     const kind = this.#kindOf(level, details, message);
+    // Each kind has its own minute, which may have ended since then.
     if (nowMs - kind.sinceMs >= MINUTE_MS) {
       logSuppressed(kind);
       kind.sinceMs = nowMs;
       kind.lines = 0;
     }
+
     if (++kind.lines <= MAX_LINES) {
       kind.log(shortened(details), message);
     } else {

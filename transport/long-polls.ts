@@ -10,9 +10,9 @@ import type { TransportLimits } from "./limits/limits.js";
  * Long polls may use this fraction of the main connection's `maxInFlight`, so most clients never need a second
  * connection.
  */
-const SHARED_FRACTION = 1 / 4;
+const MAIN_FRACTION = 1 / 4;
 /** A long poll above this size never uses the main connection, whose send budget it would occupy for seconds. */
-const MAX_SHARED_BYTES = 1024;
+const MAX_BYTES_ON_MAIN = 1024;
 /** The most queued long polls that are sent or dropped in one tick of the event loop. */
 const SLICE = 256;
 
@@ -37,8 +37,8 @@ export class LongPolls {
   readonly #main: Connection;
   readonly #dedicated: Connection;
   readonly #queue = new Queue<Queued>();
-  #onMain = 0;
-  #onDedicated = 0;
+  #mainInFlight = 0;
+  #dedicatedInFlight = 0;
 
   constructor(clock: Clock, limits: TransportLimits, main: Connection, dedicated: Connection) {
     this.#slicer = new TimeSlicer(SLICE, turnsOf(clock));
@@ -49,7 +49,7 @@ export class LongPolls {
 
   /** The long polls in flight on the main connection. */
   get onMain(): number {
-    return this.#onMain;
+    return this.#mainInFlight;
   }
 
   send(call: Queued): void {
@@ -65,26 +65,26 @@ export class LongPolls {
   }
 
   get #hasCapacity(): boolean {
-    return this.#onMain + this.#onDedicated < this.#limits.maxLongPolls;
+    return this.#mainInFlight + this.#dedicatedInFlight < this.#limits.maxLongPolls;
   }
 
   #transmit({ route, payload, resolve, reject }: Queued): void {
-    if (this.#onMain + 1 <= this.#limits.maxInFlight * SHARED_FRACTION && payload.length <= MAX_SHARED_BYTES) {
-      this.#onMain++;
+    if (this.#mainInFlight + 1 <= this.#limits.maxInFlight * MAIN_FRACTION && payload.length <= MAX_BYTES_ON_MAIN) {
+      this.#mainInFlight++;
       this.#main.send(new SentRequest(route, payload, resolve, reject, this.#onMainSettled));
     } else {
-      this.#onDedicated++;
+      this.#dedicatedInFlight++;
       this.#dedicated.send(new SentRequest(route, payload, resolve, reject, this.#onDedicatedSettled));
     }
   }
 
   readonly #onMainSettled = (): void => {
-    this.#onMain--;
+    this.#mainInFlight--;
     this.#schedule();
   };
 
   readonly #onDedicatedSettled = (): void => {
-    this.#onDedicated--;
+    this.#dedicatedInFlight--;
     this.#schedule();
   };
 

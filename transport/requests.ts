@@ -30,8 +30,8 @@ const VALUE_BYTES = 64;
 let lastRoute = "";
 
 /**
- * Reads a request's route, which is its method name. It lies between the two bytes of its length and `end`. It usually
- * equals the previous route, and reusing that string makes the lookup of the handler faster.
+ * Reads a request's route, which is its method name, from the bytes 2 to `end` of its body. A route usually equals the
+ * previous one, and reusing that string makes the lookup of the handler faster.
  */
 function readRoute(body: Buffer, end: number): string {
   // Compare the bytes with the characters of the previous route. That is valid only for ASCII, which is below 0x80.
@@ -158,6 +158,7 @@ export class Requests {
     this.#host = host;
     this.#channel = channel;
     this.#sender = sender;
+    // Callers without a name are charged memory per host, but the fair queue treats those of one role as one user.
     this.#flow = role === "node" ? null : host.fairQueue.addFlow(`${role} ${name}`);
     this.#waitingCharge = new Held(host.endpoint.memory);
   }
@@ -333,7 +334,8 @@ export class Requests {
       this.#end(request, reply instanceof RemoteError ? 0 : reply.length);
       this.#host.onCompleted();
     };
-    const isAsync = carryOut(request.handler, request.route, args, nodeId, onReply, request);
+    // Run the handler. `onReply` gets its encoded result or its error, at once or later.
+    const isAsync = carryOut(request.handler, request.route, args, nodeId, onReply, /* caller */ request);
     if (isAsync && flow !== null) fairQueue.markAsync(flow);
   }
 

@@ -46,7 +46,7 @@ export interface ListenOptions extends EndpointOptions {
   anyNodeId?: boolean;
   /** @internal Called with the id and the address of each peer that has authenticated. */
   onPeer?: (nodeId: string, advertised: string) => void;
-  /** @internal Like `onPeer`, for a peer that is refused because it belongs to another cluster. */
+  /** @internal Like `onPeer`, for a node that has authenticated, but is refused because it is of another cluster. */
   onStranger?: (nodeId: string, advertised: string) => void;
   /** @internal Called when the last connection from a peer has closed. */
   onPeerGone?: (nodeId: string) => void;
@@ -132,7 +132,7 @@ class TcpServer implements TransportServer, SessionHost {
   readonly services: Readonly<Record<Role, Services>>;
   readonly fairQueue: FairQueue;
   readonly forwarding: SessionHost["forwarding"];
-  /** The budget that the node's ports share, if any. The connections that forward requests count against it. */
+  /** The budget that all ports of the node share, if any. Outgoing connections that forward requests count in it. */
   readonly connectionBudget: ConnectionBudget | undefined;
   isClosing = false;
   address = { host: "", port: 0 };
@@ -143,8 +143,8 @@ class TcpServer implements TransportServer, SessionHost {
   /** Tracks the sockets that have not finished their handshake. */
   readonly #handshakes: HandshakeLimiter;
   /**
-   * Its `budget` counts this port's clients. That is `connectionBudget`, unless there is none or `options.limits` sets
-   * a connection limit, in which case the port has a budget of its own.
+   * The limits on this port's incoming connections. Its clients count in `#limits.budget`, which `portLimitsOf` makes
+   * either the shared `connectionBudget` or one for this port alone.
    */
   readonly #limits: PortLimits;
   readonly #logger: RateLimitedLogger;
@@ -202,9 +202,9 @@ class TcpServer implements TransportServer, SessionHost {
     return infos;
   }
 
-  dismiss(isOver: (caller: Caller, names: readonly string[]) => boolean): void {
+  dismiss(isLoginInvalid: (caller: Caller, names: readonly string[]) => boolean): void {
     for (const session of this.#sessions) {
-      if (session.caller !== undefined && isOver(session.caller, session.userNames)) session.finish(DISMISSED);
+      if (session.caller !== undefined && isLoginInvalid(session.caller, session.userNames)) session.finish(DISMISSED);
     }
   }
 

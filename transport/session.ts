@@ -2,9 +2,11 @@
 // checks the caller's cluster and credentials, and then hands each request to requests.ts. It is unrelated to the
 // client sessions with which a service recognizes retries.
 //
-// The handshake compares three ids of the cluster. `clusterId` is its configured name. The identity is a random id from
-// its first start, which tells apart clusters of the same name. The instance id tells a cluster that was restored from
-// a backup from the original (instance.ts).
+// The handshake compares three ids of the cluster (instance.ts):
+//
+//   clusterId         its configured name
+//   clusterIdentity   a random id from its first start, which tells apart clusters of the same name
+//   instanceId        an id that changes with each restore from a backup, which tells the copy from the original
 
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/internal.js";
@@ -67,6 +69,7 @@ export class Session implements ChannelOwner, CountedConnection {
   readonly sinceMs: number;
   /**
    * The caller's first message, once it has passed its checks. Its `proving` says which kind of secret the caller has.
+   * A node that forwards for a client (`onBehalfOf`) has the role "peer" until it has authenticated, and then "client".
    */
   hello: Hello | null = null;
   isReady = false;
@@ -121,7 +124,7 @@ export class Session implements ChannelOwner, CountedConnection {
   }
 
   /**
-   * Clients must send at a minimum rate, because a slow frame holds memory. Nodes are exempt: their links are known.
+   * Clients must send at a minimum rate, because a slow frame holds memory. Nodes are trusted, and so exempt.
    */
   get hasMinReadRate(): boolean {
     return this.role === "client";
@@ -300,9 +303,8 @@ export class Session implements ChannelOwner, CountedConnection {
     const isOldClient = role === "client" && protocol < IDENTITY_VERSION;
     if (isOldClient) return trialRefusal(endpoint.instanceId());
 
-    // A restore normally keeps the cluster's identity. But if the backup holds none, the restored cluster gets a new
-    // identity, and only its name links it to the original (`isNamedRestore`). The client then decides whether to use
-    // it.
+    // A cluster that was restored from a backup without an identity has a new one, which its old clients cannot know.
+    // So it lets them in, and each client decides whether to use it.
     if (role === "client" && onBehalfOf === undefined && isNamedRestore(endpoint.instanceId())) return null;
     return identityRefusal(own, clusterIdentity, addressText(advertised));
   }

@@ -24,8 +24,8 @@ export interface EndpointOptions {
    */
   engine?: string | undefined;
   /**
-   * @internal Returns the id that tells a restored cluster from the original, whose id is null, the default. A node
-   * without data returns `ANY_INSTANCE` until it joins a cluster, and that is the only change; see instance.ts.
+   * @internal Returns the id that tells a restored cluster from the original; see instance.ts. By default it is null,
+   * which means never restored. It changes at most once: a node without data returns `ANY_INSTANCE` until it joins.
    */
   instanceId?: (() => InstanceId) | undefined;
   /**
@@ -54,7 +54,10 @@ export interface Endpoint {
   readonly engine: string;
   readonly instanceId: () => InstanceId;
   readonly clusterIdentity: () => string | null;
-  /** Whether this side belongs to one cluster, even if it has yet to learn that cluster's identity. */
+  /**
+   * Whether the option `clusterIdentity` was given. This side then refuses other clusters, as soon as it has learned
+   * the identity of its own.
+   */
   readonly checksIdentity: boolean;
   readonly keyring: Keyring;
   readonly limits: TransportLimits;

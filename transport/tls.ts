@@ -22,6 +22,7 @@ import type { Keyring, TransportTls } from "./auth/keyring.js";
  * Only the etcd port may have an empty `ca`. It then asks callers for no certificate, and trusts no authority.
  */
 export function serverTls({ ca, cert, key, trustsIntermediates }: TransportTls): TlsOptions {
+  // OpenSSL accepts only a chain that ends in a root, unless an intermediate authority is marked as a trust anchor.
   const anchors = trustsIntermediates === true ? asTrustAnchors(ca) : ca;
   return {
     // An empty list trusts nobody. Without any `ca`, Node would trust the public authorities.
@@ -48,9 +49,10 @@ export function clientTls(tls: TransportTls, calledHost: string, expectNodeId: s
 
   // Node calls this once it has verified the certificate's chain. Returning undefined accepts the server.
   options.checkServerIdentity = (host, peer) => {
-    // Node's own check of the server name is enough, unless `nodeName` demands a certain form of name.
-    const mismatch = process.getBuiltinModule("node:tls").checkServerIdentity(host, peer);
-    if (mismatch === undefined && nodeName === undefined) return undefined;
+    // Node's own check of the server name is enough, unless `nodeName` is set. That is a pattern, such as
+    // "kvraft-{id}.example.com", which every node's certificate must match.
+    const hostError = process.getBuiltinModule("node:tls").checkServerIdentity(host, peer);
+    if (hostError === undefined && nodeName === undefined) return undefined;
 
     // Accept a certificate that names the expected node. This is needed even without `nodeName`, because the check of
     // Node 26 fails for an id such as "1", which it takes for an IP address.
@@ -58,10 +60,13 @@ export function clientTls(tls: TransportTls, calledHost: string, expectNodeId: s
     if (expectNodeId !== "" && namesNode(certificate, expectNodeId, nodeName)) return undefined;
 
     // Refuse a certificate that is not a node's at all.
-    const what = `TLS: the called node's certificate names ${peer.subjectaltname ?? String(peer.subject?.CN)}`;
+    const finding = `TLS: the called node's certificate names ${peer.subjectaltname ?? String(peer.subject?.CN)}`;
     if (!namesAnyNode(certificate, nodeName)) {
-      if (nodeName === undefined) return mismatch;
-      return new RefusedError("auth", `${what}, but tls.nodeName is "${nodeName}"; issue a certificate with that name`);
+      if (nodeName === undefined) return hostError;
+      return new RefusedError(
+        "auth",
+        `${finding}, but tls.nodeName is "${nodeName}"; issue a certificate with that name`,
+      );
     }
 
     // The certificate is some node's. Accept it if the caller expects no particular node: any node may answer behind a
@@ -71,7 +76,7 @@ export function clientTls(tls: TransportTls, calledHost: string, expectNodeId: s
     // A genuine node has answered, but the wrong one. So the reason is "node", as it would be without TLS, and not
     // "auth".
     const advice = "check the address, and which certificate that node was given";
-    return new RefusedError("node", `${what}, not node "${expectNodeId}"; ${advice}`);
+    return new RefusedError("node", `${finding}, not node "${expectNodeId}"; ${advice}`);
   };
   return options;
 }

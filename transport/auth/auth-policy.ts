@@ -46,11 +46,12 @@ export interface Users {
    * Whether a user of this name has been removed, and not added again. Its certificates are refused. Default: false.
    */
   isRemoved?(name: string): boolean;
-  /** Returns false while `find` may be stale, in which case the server tells users to retry. Default: true. */
+  /** Returns false while `find` may be stale. A caller that is refused meanwhile is told to retry. Default: true. */
   isCurrent?(): boolean;
   /**
-   * @internal Whether `isCurrent` has been true at some time since the node started. From then on, the server accepts a
-   * known user even while the list may be stale, and the services must check `isCurrent` themselves. Default: false.
+   * @internal Whether `isCurrent` has been true at some time since the node started. Until then, a stale list admits
+   * no user. From then on, it admits the users that it knows, and the services must check `isCurrent` themselves.
+   * Default: false.
    */
   [Internal.wasCurrent]?(): boolean;
   /**
@@ -128,7 +129,7 @@ export function authMethodsFor(
 
   // The caller says that it will prove a user's own secret, and not a shared one.
   if (proving === "user" && secret !== undefined) {
-    if (!isFreshEnough(authPolicy.users)) throw notCurrent();
+    if (!hasBeenCurrent(authPolicy.users)) throw notCurrent();
     const user = authPolicy.users?.find(name);
     if (user?.verifier) {
       // The node checks the user's proof with the user's verifier. It signs its own proof with the key that the user
@@ -185,7 +186,7 @@ function identifyClient(
   { users = DEFAULT_USERS }: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod["caller"] {
-  if (!isFreshEnough(users)) return notCurrent();
+  if (!hasBeenCurrent(users)) return notCurrent();
   const client = clientOf(users, clientNamesOf(certificate));
   return typeof client === "string" ? refusalBy(users, client) : { role: client.user.role, name: client.name };
 }
@@ -220,7 +221,10 @@ export function clientOf<U extends User>(
   return user ? { name, user } : "this cluster accepts only named users; ask an operator for a user secret";
 }
 
-/** Returns the identity that a node claims when it forwards for a caller that it has just authenticated. */
+// A node that forwards a client's requests (forwarder.ts) names that client in its hello. It makes this claim with
+// `claimFor`, and the node that it calls checks the claim with `checkForwardedClient`.
+
+/** Returns the claim for a caller that this node has just authenticated, or null if the caller is a node. */
 export function claimFor({ role, name, address = "" }: Caller, { users }: AuthPolicy): ClaimedCaller | null {
   return role === "node" ? null : { role, name, address, verifier: users?.find(name)?.verifier ?? null };
 }
@@ -232,7 +236,7 @@ function checkForwardedClient(
 ): AuthMethod["caller"] {
   // The owner has no name, and is not in the list of users.
   if (name === "") return { role, name };
-  if (!isFreshEnough(users)) return notCurrent();
+  if (!hasBeenCurrent(users)) return notCurrent();
 
   const user = users.find(name);
   const none = new Uint8Array(0);
@@ -241,10 +245,10 @@ function checkForwardedClient(
 }
 
 /**
- * Whether this node may authenticate callers by its list of users: the list is current, or was at some time since the
- * node started. A list without `isCurrent` always counts as current.
+ * Whether the list of users is current, or was at some time since the node started. Only then may the node authenticate
+ * callers by it. A list without `isCurrent` always counts as current.
  */
-function isFreshEnough(users: Users | undefined): boolean {
+function hasBeenCurrent(users: Users | undefined): boolean {
   return users?.[Internal.wasCurrent]?.() === true || users?.isCurrent?.() !== false;
 }
 

@@ -79,10 +79,7 @@ function keyPair(own: () => KeyObject, theirs: KeyObject): Credential {
 
 /** The size of a seed, which is the raw form of a private key. */
 const SEED_BYTES = 32;
-/**
- * The DER prefix that turns a raw 32-byte key into PKCS #8. Node reads a private JWK only together with its public
- * half.
- */
+/** The DER prefix that turns a seed into PKCS #8, a format that Node can import without knowing the public key. */
 const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex");
 
 const privateKey = (seed: Uint8Array): KeyObject =>
@@ -189,13 +186,12 @@ function misreadings(text: string): string[] {
 
 // ---- users' secrets -------------------------------------------------------------------------------------------------
 
-/**
- * A user's secret: the name, the seed of the user's private key, and the nodes' public key, with which the user
- * verifies that a server is a real node.
- */
+/** The parts of a user's secret. */
 export interface UserSecret {
   readonly name: string;
+  /** The seed of the user's private key. */
   readonly seed: Uint8Array;
+  /** The nodes' public key, with which the user verifies that a server is a real node. */
   readonly nodes: Uint8Array;
 }
 
@@ -255,7 +251,10 @@ export const userCredential = ({ name, seed, nodes }: UserSecret): Credential =>
 export const credentialForUser = (signingKey: () => KeyObject, verifier: Uint8Array): Credential =>
   keyPair(signingKey, publicKey(verifier));
 
-/** Signs a statement with a user's secret. The prefix keeps the signature from passing for the proof of a handshake. */
+/**
+ * Signs any text with a user's secret. The etcd port makes its login tokens this way. The prefix keeps the signature
+ * from passing for the proof of a handshake.
+ */
 export const signStatement = (seed: Uint8Array, text: string): Buffer =>
   sign(null, Buffer.from(`statement\n${text}`), privateKey(seed));
 

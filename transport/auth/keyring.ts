@@ -115,6 +115,7 @@ export class Keyring {
    * earlier secrets. The keyring must have a secret.
    */
   signingKeys(sealed = NO_SEALED_KEYS): SigningKeys {
+    // A change replaces either array, so the cached keys are valid while they hold the same two arrays.
     if (this.#signingKeys?.secrets !== this.#secrets || this.#signingKeys.sealed !== sealed) {
       this.#signingKeys = new SigningKeys(this.#secrets, sealed);
     }

@@ -32,7 +32,7 @@ const sealingKeyOf = (secret: Secret): Buffer => deriveKey(secret, "sealing reti
 
 /**
  * An immutable view of the signing keys. Deriving a key takes a millisecond, so each is derived on demand. Most users
- * need only `publicKey`, the key of the current secret as it is spelled here.
+ * need only `publicKey`, the key of the current secret exactly as this node was given it.
  */
 export class SigningKeys {
   /** The accepted secrets, the current one first. */
@@ -92,10 +92,10 @@ export class SigningKeys {
     // No record is needed if both secrets have the same sealing key, or if the stored records already lead from the
     // current sealing key to the previous one.
     const key = sealingKeyOf(this.#secret);
-    const retiredKey = sealingKeyOf(previous);
-    const isRetiredKey = (known: Uint8Array): boolean => Buffer.compare(known, retiredKey) === 0;
-    if (isRetiredKey(key) || openAll(this.sealed, [key]).some(([known]) => isRetiredKey(known))) return null;
-    return seal(key, [retiredKey, pairsOf(previous)]);
+    const previousKey = sealingKeyOf(previous);
+    const isPreviousKey = (known: Uint8Array): boolean => Buffer.compare(known, previousKey) === 0;
+    if (isPreviousKey(key) || openAll(this.sealed, [key]).some(([known]) => isPreviousKey(known))) return null;
+    return seal(key, [previousKey, pairsOf(previous)]);
   }
 
   get #secret(): Secret {

@@ -55,6 +55,7 @@ export class AddressRace {
 
   #dialNext(): void {
     const owner = this.#owner;
+    // A `Dial` reports no event during its constructor, so these callbacks can refer to `dial`, below.
     const events: DialOwner = {
       get isUnused() {
         return owner.isUnused === true;
@@ -98,6 +99,7 @@ export class AddressRace {
   #endRace(error: Error, winner?: Dial): void {
     this.#stopTimer();
     this.#untried.length = 0;
+    // If the winner's connection is lost later, `#onLost` must report that error, and not a loser's.
     this.#error = undefined;
     for (const dial of this.#dials) {
       if (dial === winner) continue;

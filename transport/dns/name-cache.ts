@@ -33,9 +33,9 @@ export interface WatchedName {
   /** Says that the name's lookups fail or are slow, or returns null. */
   trouble(): string | null;
   /**
-   * For how long the name has been usable, so that a client can restart its connect timeout after a slow first lookup.
-   * It is 0 while the first lookup is pending, and then the time since its answer. If that lookup was quick or has
-   * failed, it is Infinity, which grants no extra time.
+   * Returns the time since a slow first lookup has succeeded, or 0 while the first lookup is pending. A client restarts
+   * its connect timeout from that moment. A first lookup that was quick, or has failed, earns the client no extra time,
+   * so the result is then Infinity.
    */
   usableForMs(): number;
   /** Requests a lookup, unless one is pending or the name is backing off. */
@@ -89,6 +89,7 @@ export class NameCache {
   watch(name: string, onAnswer?: () => void): WatchedName {
     this.#evict();
     const entry = getOrMake(this.#entries, name, () => new Entry(name));
+    // Each watcher needs its own function in the set, even if it has no `onAnswer`.
     const watcher = (): void => onAnswer?.();
     entry.watchers.add(watcher);
     this.#unused.delete(entry);

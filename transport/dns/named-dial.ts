@@ -3,9 +3,11 @@
 //
 // The risk of a cached address is that it may have passed to a *wrong server*: another node, or a node of another
 // cluster. A client that knows its cluster's identity notices that in the handshake. A *new client* does not know it
-// yet, and would adopt the first cluster that it meets, so it gets extra checks here.
+// yet, and would adopt the first cluster that it meets. So it gets three safeguards here:
 //
-// If a program passes its own `sockets` without TLS, they get the unresolved name.
+// - If no identity is known for the name at all, it waits longer for the lookup (`#headStartMs`).
+// - At a cached address, it refuses another cluster than the one that answered last time (`#isOtherCluster`).
+// - After a slow lookup, it blames DNS for the first wrong server, and tries again (`#excuseFirstWrongServer`).
 
 import { pausesOf, type TimerHandle } from "../../runtime/index.js";
 import { AddressRace } from "./address-race.js";
@@ -25,9 +27,8 @@ const HEAD_START_MS = 50;
 const CAUTIOUS_HEAD_START_MS = 1000;
 
 /**
- * For each connection, the addresses at which it has already met a wrong server after a slow lookup. The first such
- * meeting is blamed on DNS, and only a second one is reported as a refusal. Each attempt has a new `NamedDial`, so this
- * is kept outside the class.
+ * For each connection, the addresses for which `#excuseFirstWrongServer` has already made its excuse. They must outlast
+ * a `NamedDial`, which makes only one attempt.
  */
 const doubtedAddresses = new WeakMap<DialOwner, readonly string[]>();
 
@@ -40,12 +41,12 @@ export class NamedDial implements DialOwner {
   readonly #target: DialTarget;
   readonly #credential: Credential;
   readonly #owner: DialOwner;
-  readonly #name: WatchedName;
+  readonly #watchedName: WatchedName;
   /** Ends the wait for the lookup. */
-  readonly #timer: TimerHandle;
+  readonly #headStartTimer: TimerHandle;
   readonly #startedAtMs: number;
-  /** It is null while this attempt waits for the lookup, and after the race has been lost or abandoned. */
-  #dial: AddressRace | null = null;
+  /** The race among the addresses, or the connection that has won it. It is null while nothing is being dialled. */
+  #race: AddressRace | null = null;
   #dialledAddresses: readonly string[] = [];
   /** Whether a lookup has finished during this attempt, successfully or not. */
   #hasAnswer = false;
@@ -57,16 +58,15 @@ export class NamedDial implements DialOwner {
     this.#credential = credential;
     this.#owner = owner;
     this.#startedAtMs = target.runtime.clock.now();
-    this.#name = names.watch(target.host, () => this.#onAnswer());
-    this.#name.refresh();
+    this.#watchedName = names.watch(target.host, () => this.#onAnswer());
+    this.#watchedName.refresh();
 
     // A name's first lookup leaves nothing to fall back on, so it gets as long as a handshake. If it takes longer, this
     // attempt fails, but the lookup goes on, and a later attempt gets its answer.
-    const isFirstLookup = this.#name.addresses().length === 0 && this.#name.error() === null;
+    const isFirstLookup = this.#watchedName.addresses().length === 0 && this.#watchedName.error() === null;
     const waitMs = isFirstLookup ? target.limits.handshakeMs : this.#headStartMs();
-    // This clock keeps ordinary time. It only lets the pause detector see from a late timer that the process was
-    // paused.
-    this.#timer = pausesOf(target.runtime.clock).clock.setTimeout(() => this.#connect(), waitMs);
+    // This is an ordinary timer, except that `pausesOf` records a pause of the process if it fires late.
+    this.#headStartTimer = pausesOf(target.runtime.clock).clock.setTimeout(() => this.#connect(), waitMs);
   }
 
   get isUnused(): boolean {
@@ -75,20 +75,20 @@ export class NamedDial implements DialOwner {
 
   close(error: Error): void {
     this.#stopWaiting();
-    this.#abandonDial(error);
+    this.#abandonRace(error);
     this.#owner.onLost(error);
   }
 
   checkAuthority(): void {
-    this.#dial?.checkAuthority();
+    this.#race?.checkAuthority();
   }
 
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
     if (this.#isOtherCluster(called)) {
-      return this.#dial?.close(new RefusedError("cluster", "another cluster answers there"));
+      return this.#race?.close(new RefusedError("cluster", "another cluster answers there"));
     }
 
-    this.#name.clusters.set(this.#target.port, called.clusterIdentity);
+    this.#watchedName.clusters.set(this.#target.port, called.clusterIdentity);
     doubtedAddresses.delete(this.#owner);
     this.#isReady = true;
     this.#stopWaiting();
@@ -100,16 +100,16 @@ export class NamedDial implements DialOwner {
   }
 
   onLost(error: Error): void {
-    // `#abandonDial` clears `#dial` before it closes the race, so that the loss is ignored here.
-    if (this.#dial === null) return;
-    this.#dial = null;
+    // `#abandonRace` clears `#race` before it closes the race, so that the loss is ignored here.
+    if (this.#race === null) return;
+    this.#race = null;
     if (this.#isReady) return this.#owner.onLost(error);
 
     // A refusal at a cached address may come from another machine that has taken the address over. A refusal can fail a
     // client's calls, so it is not reported while the lookup is pending. `#onAnswer` then dials again.
     const isRefusal = error instanceof RefusedError && error.reason !== "busy";
-    if (isRefusal && !this.#hasAnswer && this.#name.error() === null) return;
-    this.close(this.#explain(error));
+    if (isRefusal && !this.#hasAnswer && this.#watchedName.error() === null) return;
+    this.close(this.#withLookupFailure(error));
   }
 
   /**
@@ -117,9 +117,9 @@ export class NamedDial implements DialOwner {
    * cluster checks that in the handshake, but a new client accepts the first one that it meets.
    */
   #isOtherCluster(called: CalledNode): boolean {
-    const isConfirmed = this.#hasAnswer && this.#name.error() === null;
+    const isConfirmed = this.#hasAnswer && this.#watchedName.error() === null;
     if (isConfirmed || this.#target.clusterIdentity() !== null) return false;
-    const last = this.#name.clusters.get(this.#target.port) ?? null;
+    const last = this.#watchedName.clusters.get(this.#target.port) ?? null;
     return last !== null && last !== called.clusterIdentity;
   }
 
@@ -130,41 +130,42 @@ export class NamedDial implements DialOwner {
    */
   #headStartMs(): number {
     const { checksIdentity, port, role } = this.#target;
-    const knownIdentity = this.#target.clusterIdentity() ?? this.#name.clusters.get(port) ?? null;
-    const isCautious = role === "client" && checksIdentity && knownIdentity === null && this.#name.trouble() === null;
+    const knownIdentity = this.#target.clusterIdentity() ?? this.#watchedName.clusters.get(port) ?? null;
+    const isCautious =
+      role === "client" && checksIdentity && knownIdentity === null && this.#watchedName.trouble() === null;
     return isCautious ? CAUTIOUS_HEAD_START_MS : HEAD_START_MS;
   }
 
   #onAnswer(): void {
     this.#hasAnswer = true;
     const waitedMs = this.#target.runtime.clock.now() - this.#startedAtMs;
-    this.#wasLookupSlow = waitedMs > HEAD_START_MS || this.#name.trouble() !== null;
+    this.#wasLookupSlow = waitedMs > HEAD_START_MS || this.#watchedName.trouble() !== null;
     this.#stopWaiting();
 
     // Let a race go on if the answer still lists one of its addresses. Otherwise dial the addresses of the answer.
-    const isStillListed = this.#name.addresses().some((address) => this.#dialledAddresses.includes(address));
-    if (this.#dial !== null && isStillListed) return;
-    this.#abandonDial(new DisconnectedError("the address has changed"));
+    const isStillListed = this.#watchedName.addresses().some((address) => this.#dialledAddresses.includes(address));
+    if (this.#race !== null && isStillListed) return;
+    this.#abandonRace(new DisconnectedError("the address has changed"));
     this.#connect();
   }
 
   #connect(): void {
-    this.#dialledAddresses = this.#name.addresses();
+    this.#dialledAddresses = this.#watchedName.addresses();
     if (this.#dialledAddresses.length > 0) {
-      this.#dial = new AddressRace(this.#target, this.#credential, this, this.#dialledAddresses);
+      this.#race = new AddressRace(this.#target, this.#credential, this, this.#dialledAddresses);
       return;
     }
 
-    const trouble = this.#name.trouble() ?? `the DNS lookup of ${this.#target.host} has no answer yet`;
-    this.close(new DisconnectedError(`cannot connect: ${trouble}`, { cause: this.#name.error() ?? undefined }));
+    const trouble = this.#watchedName.trouble() ?? `the DNS lookup of ${this.#target.host} has no answer yet`;
+    this.close(new DisconnectedError(`cannot connect: ${trouble}`, { cause: this.#watchedName.error() ?? undefined }));
   }
 
   /** Adds the failure of the lookup to an error that an outdated address may have caused. */
-  #explain(error: Error): Error {
-    if (this.#name.error() === null) return this.#excuseFirstWrongServer(error);
+  #withLookupFailure(error: Error): Error {
+    if (this.#watchedName.error() === null) return this.#excuseFirstWrongServer(error);
     if (!(error instanceof DisconnectedError || isWrongServer(error))) return error;
     // This reads "the DNS lookup of HOST fails (CODE), and so does its last known address: ...".
-    const message = `${this.#name.trouble()}, and so does its last known address: ${error.message}`;
+    const message = `${this.#watchedName.trouble()}, and so does its last known address: ${error.message}`;
     return new DisconnectedError(message, { cause: error });
   }
 
@@ -185,14 +186,14 @@ export class NamedDial implements DialOwner {
   }
 
   #stopWaiting(): void {
-    pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#timer);
-    this.#name.close();
+    pausesOf(this.#target.runtime.clock).clock.clearTimeout(this.#headStartTimer);
+    this.#watchedName.close();
   }
 
   /** Closes the socket without telling the owner. */
-  #abandonDial(error: Error): void {
-    const dial = this.#dial;
-    this.#dial = null;
-    dial?.close(error);
+  #abandonRace(error: Error): void {
+    const race = this.#race;
+    this.#race = null;
+    race?.close(error);
   }
 }

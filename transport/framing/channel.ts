@@ -17,9 +17,9 @@ const LINGER_MS = 1000;
 /** After reading this many bytes, a connection yields to other connections and timers. Node alone would read 2 MB. */
 const YIELD_BYTES = 256 << 10;
 
-/** If the runtime has no `atTurnEnd`, a microtask stands in for the end of the event-loop tick. */
-const SETTLED = Promise.resolve();
-const inMicrotask = (fn: () => void): void => void SETTLED.then(fn);
+/** `Runtime.atTurnEnd` runs a function at the end of the event-loop tick. If it is missing, a microtask stands in. */
+const RESOLVED = Promise.resolve();
+const inMicrotask = (fn: () => void): void => void RESOLVED.then(fn);
 
 /** The frame id of a ping and of its pong. An unsolicited pong has id 0. */
 const PING = 1;
@@ -33,8 +33,8 @@ const GRANT_DORMANT = 3;
 /** A dormant client wakes and pings again after this many ping intervals. */
 const DORMANT_PINGS = 20;
 /**
- * A dormant server wakes after this many idle timeouts. It must not wake before the client does, and a client pings at
- * least three times per idle timeout. So 20 ping intervals take at most 7 idle timeouts.
+ * A dormant server wakes after this many idle timeouts, which is no earlier than its client, because a ping interval is
+ * at most a third of the idle timeout.
  */
 const DORMANT_IDLE_TIMEOUTS = Math.ceil(DORMANT_PINGS / 3);
 /** The largest factor by which one ping can raise the estimated round-trip time. */
@@ -143,7 +143,10 @@ export class Channel {
     this.#queueCharge = new Held(memory);
   }
 
-  /** Returns the eviction score of this channel: its buffered bytes multiplied by their age in milliseconds. */
+  /**
+   * Returns this channel's eviction score: its buffered bytes times their age in milliseconds. A server that is out of
+   * memory disconnects the clients with the highest scores.
+   */
   costAt(nowMs: number): number {
     return this.#frameCharge.costAt(nowMs) + this.#queueCharge.costAt(nowMs);
   }

@@ -56,10 +56,10 @@ export class Outbox {
     const bodyStartLength = bodyStart === null ? 0 : bodyStart.length;
     const payloadLength = payload === null ? 0 : payload.length;
     const isLarge = payloadLength > LARGE_BYTES;
-    const slabBytes = PREFIX_BYTES + bodyStartLength + (isLarge ? 0 : payloadLength);
+    const copiedBytes = PREFIX_BYTES + bodyStartLength + (isLarge ? 0 : payloadLength);
 
     // Write the length, the kind and the id, and then as much of the body as is copied.
-    const slab = this.#reserve(slabBytes);
+    const slab = this.#reserve(copiedBytes);
     let at = slab.writeUInt32BE(HEAD_BYTES + bodyStartLength + payloadLength, this.#slabEnd);
     slab[at++] = kind;
     at = slab.writeUInt32BE(id, at);
@@ -72,7 +72,7 @@ export class Outbox {
       at += payloadLength;
     }
     this.#slabEnd = at;
-    this.#bytes += slabBytes;
+    this.#bytes += copiedBytes;
 
     if (payload !== null && isLarge) this.#addLarge(payload);
     this.#schedule();

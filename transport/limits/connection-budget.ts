@@ -83,7 +83,7 @@ export class ConnectionBudget {
     return this.#clients.size;
   }
 
-  /** Whether some of the room for clients is taken neither by them nor by unauthenticated connections. */
+  /** Whether the clients and the unauthenticated connections together are below the limit on clients. */
   get hasFreeRoom(): boolean {
     return this.used + this.#unauthenticated.size < this.limits.clients;
   }

@@ -129,9 +129,10 @@ export class Flow {
  * Admission control with start-time fair queuing across users, then across each user's connections (flows).
  *
  * A node executes admitted requests in log order, so a heavy client can only be held back before admission. While a
- * light client is active, the work in progress is capped by a window, of which every flow may always use an equal
- * share. Requests beyond the window are queued, and the user and then the flow with the lowest virtual time goes next.
- * If all clients have about the same demand, or there is only one, requests are queued only in a flood.
+ * light client is active, the work in progress is capped by a window. A flow may always use its fair share of the
+ * smallest window, `MIN_WINDOW`. Other requests beyond the window are queued, and the user and then the flow with the
+ * lowest virtual time goes next. If all clients have about the same demand, or there is only one, requests are queued
+ * only in a flood.
  *
  * Costs are in bytes. Work in transit between nodes keeps no node busy, so the window grows by the bandwidth-delay
  * product.
@@ -249,8 +250,8 @@ export class FairQueue {
   }
 
   /**
-   * Whether the request fits in its flow's fair share. That share is `MIN_WINDOW`, divided by the number of active
-   * users and then by the number of this user's active flows. The test multiplies instead of dividing.
+   * Whether the request fits in its flow's fair share. That share is the smallest window, divided by the number of
+   * active users and then by the number of this user's active flows. The test multiplies instead of dividing.
    */
   #isWithinShare({ user, load }: Flow, { cost }: QueuedRequest): boolean {
     return (load.cost + cost) * this.#activeUsers * user.active <= MIN_WINDOW;

@@ -31,13 +31,13 @@ export const transportLimits = {
   maxQueuedBytes: size(32 << 20),
   /**
    * Maximum bytes buffered by all connections of a node: incomplete frames, requests and outgoing data. Beyond it, the
-   * node disconnects a client of the user that has held the most for longest, and the requests of busy users resolve
-   * with null. The default is lowered to half of a small heap.
+   * node disconnects a client of the user whose buffers are the largest and oldest. New requests then resolve with
+   * null, unless their user has little in progress. The default is lowered to half of a small heap.
    */
   maxBufferedBytes: size(256 << 20),
   /**
    * Maximum connections to a server, from nodes and clients together. If neither this nor `maxClientConnections` is
-   * set, a node derives both from its own top-level setting `maxConnections`.
+   * set, a node derives both from its setting `maxConnections` outside `limits`, which covers all of its ports.
    */
   maxConnections: limit(1024),
   /**
@@ -66,13 +66,13 @@ export const transportLimits = {
   /** How long a call waits for a connection attempt in progress before it resolves with null. */
   connectWaitMs: duration(100),
   /**
-   * A call resolves to null if no reply arrives within this time. It exceeds the Clerk's longest attempt timeout (16
-   * s).
+   * A call resolves to null if no reply arrives within this time. It exceeds the 16 seconds that the key/value client
+   * waits at most before it retries.
    */
   rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "<ms>", /* help */ "", /* deprecatedName */ "patienceMs"),
   /**
    * The interval between keep-alive pings. A client's connection that has had no call for `idleMs` pings 20 times less
-   * often.
+   * often, and both sides suspend the idle timeout in between.
    */
   pingMs: duration(1000),
   /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */
@@ -123,8 +123,8 @@ export interface PortLimits extends Pick<TransportLimits, "maxConnections" | "ma
   /** Counts the port's client connections. */
   readonly budget: ConnectionBudget;
   /**
-   * If set, handshakes beyond `maxHandshakes` may go on while this budget has unused room for clients. It is undefined
-   * if the program has set `maxHandshakes`, or if the port has a budget of its own.
+   * The budget whose unused room the handshakes beyond `maxHandshakes` may borrow. Only the node's shared budget lends
+   * room, and only if the program has not set `maxHandshakes`.
    */
   readonly handshakeOverflow?: ConnectionBudget | undefined;
 }

@@ -80,11 +80,11 @@ export class Memory {
 
   /**
    * Whether a caller may add `bytes` to the buffers. If they are full, a light caller still may, and the server then
-   * evicts another caller. Buffers are not counted per holder, so a caller is judged by the heap of its decoded
-   * requests.
+   * evicts another caller.
    */
   hasRoom(holder: string, bytes: number): boolean {
     if (this.bytes + bytes <= this.maxBytes) return true;
+    // Buffers are not counted per holder. So the holder's decoded requests, which are, show whether it is light.
     return this.requests.heldBy(holder) + bytes <= this.maxBytes * LIGHT_FRACTION;
   }
 
@@ -175,6 +175,7 @@ export class Reservation {
       this.bytes = charge;
       onReserved();
     });
+    // Free the old bytes only after joining the queue, because freeing them is what lets the pool serve its waiters.
     if (held > 0) this.#shares.change(this.#holder, -held);
   }
 
