@@ -1,9 +1,13 @@
 // The layer between a socket and the RPC code, on both sides of a connection: dial.ts and session.ts each own a
 // `Channel`. It joins the frame decoder (frames.ts) and the send queue (outbox.ts), and detects a dead connection with
-// pings. A client's unused connection becomes dormant, which means that it pings far less often.
+// pings.
 //
 // Only the calling side sends pings, and the serving side answers them. Both sides run a periodic check (`watch`) that
-// closes the connection after the idle timeout.
+// closes the connection after the idle timeout. A channel is in one of these states:
+//
+//   active  -> dormant   A client's connection is unused, and the server has agreed to suspend the pings and checks.
+//   dormant -> active    It sends or receives something, or it has been dormant for the longest time allowed.
+//   either  -> closed    This state is final.
 
 import type { Clock, Runtime, Socket, TimerHandle } from "../../runtime/index.js";
 import { DisconnectedError, FrameError } from "../errors.js";
@@ -43,6 +47,8 @@ const ROUND_TRIP_RISE = 1.05;
 /** The unlimited memory budget of channels whose buffers are not accounted for. */
 const UNCOUNTED = new Memory(Infinity);
 
+type State = "active" | "dormant" | "closed";
+
 /** Receives the frames and the close event of a channel. */
 export interface ChannelOwner {
   /** Whether the remote side must send its frames at a minimum rate. See slow-frames.ts. */
@@ -66,7 +72,8 @@ export class Channel {
   readonly #outbox: Outbox;
   readonly #clock: Clock;
   readonly #atTickEnd: (fn: () => void) => void;
-  #isClosed = false;
+  #state: State = "active";
+  /** Whether backpressure has paused reading. */
   #isPaused = false;
   /** Bytes read since this channel last yielded to the event loop. */
   #bytesSinceYield = 0;
@@ -86,7 +93,6 @@ export class Channel {
   #idleMs = Infinity;
   /** The ping interval. It is null on the serving side, which sends no pings, and until `watch` is called. */
   #pingMs: number | null = null;
-  #isDormant = false;
   /** When the last ping was sent, or 0 if no ping awaits its pong. */
   #pingedAtMs = 0;
   /**
@@ -125,7 +131,7 @@ export class Channel {
   }
 
   get isClosed(): boolean {
-    return this.#isClosed;
+    return this.#state === "closed";
   }
 
   get queuedBytes(): number {
@@ -152,7 +158,7 @@ export class Channel {
   }
 
   send(kind: number, id: number, head: Uint8Array | null, payload: Uint8Array | null): void {
-    if (this.#isDormant) this.#wake();
+    if (this.#state === "dormant") this.#wake();
     this.#outbox.add(kind, id, head, payload);
     if (this.#outbox.isBlocked) this.#updateQueueCharge();
   }
@@ -229,17 +235,16 @@ export class Channel {
   }
 
   #sleep(ms: number): void {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     this.#clock.clearTimeout(this.#checkTimer as TimerHandle);
-    this.#isDormant = true;
+    this.#state = "dormant";
     this.#outbox.shrink();
     this.#checkTimer = this.#clock.setTimeout(() => this.#wake(), ms);
   }
 
   /** Resumes the keep-alive. The immediate ping shows within one interval whether the server has died meanwhile. */
   #wake(): void {
-    this.#isDormant = false;
-    if (this.#isClosed) return;
+    this.#state = "active";
     this.#clock.clearTimeout(this.#checkTimer as TimerHandle);
     this.#hasReceived = false;
     this.#receivedAtMs = this.#drainedAtMs = this.#clock.now();
@@ -270,7 +275,7 @@ export class Channel {
    * arrives.
    */
   finish(error: Error): void {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     this.#outbox.flush();
     this.#close(error);
     this.#socket.end();
@@ -280,12 +285,12 @@ export class Channel {
   }
 
   destroy(error: Error): void {
-    if (!this.#isClosed) this.#close(error);
+    if (!this.isClosed) this.#close(error);
     this.#socket.destroy();
   }
 
   #close(error: Error): void {
-    this.#isClosed = true;
+    this.#state = "closed";
     this.#outbox.close();
     this.#frameCharge.set(0);
     this.#queueCharge.set(0);
@@ -294,8 +299,8 @@ export class Channel {
   }
 
   readonly #onData = (chunk: Uint8Array): void => {
-    if (this.#isClosed) return;
-    if (this.#isDormant) this.#wake();
+    if (this.isClosed) return;
+    if (this.#state === "dormant") this.#wake();
     this.#hasReceived = true;
     this.missedPings = 0;
     try {
@@ -307,7 +312,7 @@ export class Channel {
 
     // A ping or pong in this chunk may have made the channel dormant. If the start of another frame follows it, the
     // other side is awake again.
-    if (this.#isDormant && this.#decoder.pendingBytes > 0) this.#wake();
+    if (this.#state === "dormant" && this.#decoder.pendingBytes > 0) this.#wake();
 
     // Update the charge if another frame is now the incomplete one, or if its buffer has changed size.
     if (this.#decoder.unfinished !== this.#chargedFrameNumber || this.#decoder.heldBytes !== this.#frameCharge.bytes) {
@@ -316,7 +321,7 @@ export class Channel {
 
     // Backpressure: stop reading requests while too many replies are queued. `#onFlushed` resumes at half the
     // threshold.
-    if (this.#outbox.queuedBytes >= this.#pauseAtBytes && !this.#isPaused && !this.#isClosed) {
+    if (this.#outbox.queuedBytes >= this.#pauseAtBytes && !this.#isPaused && !this.isClosed) {
       this.#isPaused = true;
       this.#socket.pause();
     }
@@ -326,7 +331,7 @@ export class Channel {
   };
 
   #updateFrameCharge(): void {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     const { unfinished: frameNumber, heldBytes } = this.#decoder;
     // The age of the charge, which is part of the eviction score, starts anew with each frame.
     const isNew = frameNumber !== this.#chargedFrameNumber;
@@ -337,7 +342,7 @@ export class Channel {
   /** Charges the outgoing queue to the memory budget. Bytes that the socket takes at once are never charged. */
   #updateQueueCharge(): void {
     const { isBlocked, queuedBytes } = this.#outbox;
-    const bytes = isBlocked && !this.#isClosed ? queuedBytes : 0;
+    const bytes = isBlocked && !this.isClosed ? queuedBytes : 0;
     const before = this.#queueCharge.bytes;
     if (bytes === before) return;
 
@@ -360,7 +365,7 @@ export class Channel {
 
   readonly #onFrame = (kind: number, id: number, body: Buffer): boolean => {
     // A frame in the same chunk as the grant of dormancy shows that the other side is awake again.
-    if (this.#isDormant) this.#wake();
+    if (this.#state === "dormant") this.#wake();
     // The reassembly buffer passes to the frame's handler, so stop charging it to this channel.
     if (this.#frameCharge.bytes > 0) this.#updateFrameCharge();
     if (kind === FrameKind.ping) {
@@ -370,7 +375,7 @@ export class Channel {
     } else {
       this.#owner.onFrame(kind, id, body);
     }
-    return !this.#isClosed;
+    return !this.isClosed;
   };
 
   readonly #onDrain = (): void => {
