@@ -79,17 +79,49 @@ export interface DialOwner extends Pick<ChannelOwner, "isUnused"> {
   onLost(error: Error): void;
 }
 
+/** The socket is connecting, which includes the TLS handshake. */
+interface Connecting {
+  readonly name: "connecting";
+}
+
+/** The hello has been sent. */
+interface AwaitingChallenge {
+  readonly name: "awaitingChallenge";
+  readonly channel: Channel;
+  readonly helloBytes: Uint8Array;
+}
+
+/** The server's challenge has passed its checks, and the proof has been sent. */
+interface AwaitingWelcome {
+  readonly name: "awaitingWelcome";
+  readonly channel: Channel;
+  readonly called: CalledNode;
+  /** The handshake bytes that both sides sign or HMAC. */
+  readonly signedBytes: Uint8Array;
+}
+
+/** The handshake has succeeded, and frames go to the owner. */
+interface Ready {
+  readonly name: "ready";
+  readonly channel: Channel;
+  readonly called: CalledNode;
+}
+
+/** A dial passes these stages in order. A closed dial stays in its last stage, which helps to explain its failure. */
+type Stage = Connecting | AwaitingChallenge | AwaitingWelcome | Ready;
+
 /** Matches the error codes with which OpenSSL and Node report a rejected certificate. */
 const TLS_CODE = /^ERR_(TLS|SSL)|^(CERT|SELF_SIGNED|UNABLE_TO|DEPTH_ZERO|INVALID_CA)|_CERT|CERT_/;
 
-function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error {
+function connectionError(cause: NodeJS.ErrnoException, stage: Stage): Error {
   if (cause instanceof RefusedError) return cause;
   // A custom `sockets` option may try several addresses, and fail with an AggregateError, whose message is empty.
   const what = cause.message === "" ? (cause.code ?? cause.name) : cause.message;
   if (TLS_CODE.test(cause.code ?? "")) {
     return new RefusedError("auth", `TLS: ${what}; both sides need certificates signed by ca`);
   }
-  return new DisconnectedError(wasReady ? `the connection failed: ${what}` : `cannot connect: ${what}`, { cause });
+  const message = stage.name === "ready" ? `the connection failed: ${what}` : `cannot connect: ${what}`;
+  return new DisconnectedError(message, { cause });
 }
 
 /** The client side of one connection attempt: connects, performs the handshake, and then forwards frames. */
@@ -98,14 +130,9 @@ export class Dial implements ChannelOwner {
   readonly #credential: Credential;
   readonly #owner: DialOwner;
   readonly #socket: Socket;
-  #channel: Channel | null = null;
+  #stage: Stage = { name: "connecting" };
   /** The server's certificate chain. It is empty without TLS. */
   #chain: Chain = [];
-  #helloBytes: Uint8Array = new Uint8Array(0);
-  /** The handshake bytes that both sides sign or HMAC, or null until the server's challenge arrives. */
-  #transcript: Uint8Array | null = null;
-  #called: CalledNode = { nodeId: "", instanceId: null, clusterIdentity: null };
-  #isReady = false;
   #isClosed = false;
   #hasServerHungUp = false;
   /** The vacancy that the socket's error has shown, if any. */
@@ -145,17 +172,17 @@ export class Dial implements ChannelOwner {
     this.#socket.once("end", () => (this.#hasServerHungUp = true));
     this.#socket.once("error", (cause: NodeJS.ErrnoException) => {
       this.#socketVacancy = vacancyOfSocketError(cause);
-      this.close(connectionError(cause, this.#isReady));
+      this.close(connectionError(cause, this.#stage));
     });
     this.#socket.once("close", () => this.close(new DisconnectedError("the connection ended")));
   }
 
   /** Aborts the connection at any stage. `onLost` receives the error, unless it has been called already. */
   close(error: Error): void {
-    if (this.#channel !== null) {
-      this.#channel.destroy(error);
-    } else {
+    if (this.#stage.name === "connecting") {
       this.#socket.destroy();
+    } else {
+      this.#stage.channel.destroy(error);
     }
     this.onClose(error);
   }
@@ -187,15 +214,14 @@ export class Dial implements ChannelOwner {
     // If an earlier handshake with this server has succeeded, the TLS settings are probably right, so give no hint
     // about them: a hang-up more likely comes from a proxy whose node is down. The exception is a connection that has
     // completed TLS. Only the node itself can complete it, and the node may now reject a certificate that has expired.
-    const hasCompletedTls = this.#target.keyring.tls !== undefined && this.#channel !== null;
+    const hasCompletedTls = this.#target.keyring.tls !== undefined && this.#stage.name !== "connecting";
     if (this.#target.past?.hasHandshaken === true && !hasCompletedTls) {
       if (vacancy !== "hung up") return error;
       const message = "cannot connect: the other side hung up before the server identified itself";
       return new DisconnectedError(message, { cause: error });
     }
 
-    const hasEndedBeforeChallenge =
-      this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
+    const hasEndedBeforeChallenge = this.#stage.name === "awaitingChallenge" && error instanceof DisconnectedError;
     // A timeout gets no hint, because a server that rejects a client hangs up. A silent server is only busy.
     if (!hasEndedBeforeChallenge || this.#hasTimedOut) return error;
 
@@ -218,7 +244,7 @@ export class Dial implements ChannelOwner {
 
   /** Whether the server has answered the hello. */
   get hasChallenge(): boolean {
-    return this.#transcript !== null;
+    return this.#stage.name === "awaitingWelcome" || this.#stage.name === "ready";
   }
 
   #onConnect(): void {
@@ -228,8 +254,8 @@ export class Dial implements ChannelOwner {
 
     const { runtime, clusterId, role, name, expectNodeId, engine, limits, coalesce } = this.#target;
     const credential = this.#credential;
-    this.#channel = new Channel(this.#socket, this, runtime, limits.maxFrameBytes, coalesce);
-    this.#helloBytes = encodeHello({
+    const channel = new Channel(this.#socket, this, runtime, limits.maxFrameBytes, coalesce);
+    const helloBytes = encodeHello({
       clusterId,
       role,
       name: role === "client" ? (credential.name ?? "") : name,
@@ -244,37 +270,38 @@ export class Dial implements ChannelOwner {
       clusterIdentity: this.#target.clusterIdentity(),
       advertised: this.#target.advertised,
     });
-    this.#channel.send(
-      FrameKind.hello,
-      this.#target.useReserve === true ? RESERVE_HELLO_ID : 0,
-      null,
-      this.#helloBytes,
-    );
+
+    this.#stage = { name: "awaitingChallenge", channel, helloBytes };
+    const id = this.#target.useReserve === true ? RESERVE_HELLO_ID : 0;
+    channel.send(FrameKind.hello, id, null, helloBytes);
   }
 
   onFrame(kind: number, id: number, body: Buffer): void {
-    if (this.#isReady) {
-      // At the handshake, this side may not have known its cluster's instance id and identity yet. An empty node learns
-      // them when it joins, and a new client when it chooses a cluster. So compare them again for each frame.
-      const refusal = this.#instanceRefusal() ?? this.#identityRefusal();
-      if (refusal === null) {
-        this.#owner.onFrame(kind, id, body);
-      } else {
-        this.close(refusal);
-      }
-      return;
-    }
+    // Frames come from the channel, which exists only once the socket has connected.
+    const stage = this.#stage as Exclude<Stage, Connecting>;
+    if (stage.name !== "ready") return this.#onHandshakeFrame(stage, kind, body);
 
-    const channel = this.#channel as Channel;
+    // At the handshake, this side may not have known its cluster's instance id and identity yet. An empty node learns
+    // them when it joins, and a new client when it chooses a cluster. So compare them again for each frame.
+    const refusal = this.#instanceRefusal(stage.called) ?? this.#identityRefusal(stage.called);
+    if (refusal === null) {
+      this.#owner.onFrame(kind, id, body);
+    } else {
+      this.close(refusal);
+    }
+  }
+
+  #onHandshakeFrame(stage: AwaitingChallenge | AwaitingWelcome, kind: number, body: Buffer): void {
+    const { channel } = stage;
     if (kind === FrameKind.refused) {
       channel.destroy(decodeRefusal(body, "the called node"));
       return;
     }
     try {
-      if (kind === FrameKind.challenge && this.#transcript === null) {
-        this.#onChallenge(channel, body);
-      } else if (kind === FrameKind.welcome && this.#transcript !== null) {
-        this.#onWelcome(channel, body);
+      if (kind === FrameKind.challenge && stage.name === "awaitingChallenge") {
+        this.#onChallenge(stage, body);
+      } else if (kind === FrameKind.welcome && stage.name === "awaitingWelcome") {
+        this.#onWelcome(stage, body);
       } else {
         throw new FrameError(`unexpected frame of kind ${kind} during the handshake`);
       }
@@ -286,7 +313,7 @@ export class Dial implements ChannelOwner {
     }
   }
 
-  #onChallenge(channel: Channel, body: Buffer): void {
+  #onChallenge({ channel, helloBytes }: AwaitingChallenge, body: Buffer): void {
     const { clusterId, expectNodeId } = this.#target;
     const credential = this.#credential;
     const challenge = decodeChallenge(body);
@@ -306,40 +333,42 @@ export class Dial implements ChannelOwner {
     }
 
     const { nodeId, instanceId = null, clusterIdentity = null } = challenge;
-    this.#called = { nodeId, instanceId, clusterIdentity };
-    const refusal = this.#instanceRefusal();
+    const called = { nodeId, instanceId, clusterIdentity };
+    const refusal = this.#instanceRefusal(called);
     if (refusal !== null) throw refusal;
 
-    this.#transcript = transcript(this.#helloBytes, body);
-    channel.send(FrameKind.proof, 0, null, credential.prove("caller", this.#transcript));
+    const signedBytes = transcript(helloBytes, body);
+    this.#stage = { name: "awaitingWelcome", channel, called, signedBytes };
+    channel.send(FrameKind.proof, 0, null, credential.prove("caller", signedBytes));
   }
 
-  #instanceRefusal(): RefusedError | null {
+  #instanceRefusal(called: CalledNode): RefusedError | null {
     const { role, instanceId } = this.#target;
-    return role === "peer" ? instanceRefusal(this.#called.instanceId, instanceId()) : null;
+    return role === "peer" ? instanceRefusal(called.instanceId, instanceId()) : null;
   }
 
-  #identityRefusal(): RefusedError | null {
+  #identityRefusal(called: CalledNode): RefusedError | null {
     const { role, clusterIdentity, host, port } = this.#target;
-    const called = this.#called.clusterIdentity;
     const own = clusterIdentity();
+    if (called.clusterIdentity === own) return null;
+
     // A restore normally keeps the cluster's identity. But if the backup holds none, the restored cluster gets a new
     // identity, and has only its `clusterId` in common with the original. A client must not refuse it here.
-    if (called === own || (role === "client" && isNamedRestore(this.#called.instanceId))) return null;
-    return identityRefusal(called, own, addressText({ host, port }));
+    if (role === "client" && isNamedRestore(called.instanceId)) return null;
+    return identityRefusal(called.clusterIdentity, own, addressText({ host, port }));
   }
 
-  #onWelcome(channel: Channel, body: Buffer): void {
+  #onWelcome({ channel, called, signedBytes }: AwaitingWelcome, body: Buffer): void {
     const { limits, runtime } = this.#target;
     const credential = this.#credential;
     const welcome = decodeWelcome(body);
-    if (!credential.check("called", this.#transcript as Uint8Array, welcome.proof)) {
+    if (!credential.check("called", signedBytes, welcome.proof)) {
       throw new RefusedError("auth", "the called node does not know the secret; it may not be what it claims to be");
     }
-    const refusal = this.#identityRefusal();
+    const refusal = this.#identityRefusal(called);
     if (refusal !== null) throw refusal;
 
-    this.#isReady = true;
+    this.#stage = { name: "ready", channel, called };
     if (this.#target.past !== undefined) this.#target.past.hasHandshaken = true;
     pausesOf(runtime.clock).clock.clearTimeout(this.#handshakeTimer);
 
@@ -347,6 +376,6 @@ export class Dial implements ChannelOwner {
     channel.acceptFrames(limits.maxFrameBytes, Infinity);
     // Start the keep-alive. It pings at least three times within the server's idle timeout.
     channel.watch(limits.idleMs, Math.min(limits.pingMs, welcome.idleMs / 3));
-    this.#owner.onReady(channel, welcome, this.#called);
+    this.#owner.onReady(channel, welcome, called);
   }
 }
