@@ -8,7 +8,7 @@ import type { Channel } from "./framing/channel.js";
 import type { Credential } from "./auth/credentials.js";
 import { Dial, type CalledNode, type DialOwner, type DialTarget } from "./dial.js";
 import { decodeSent, DisconnectedError, FrameError, RefusedError } from "./errors.js";
-import { FrameKind, HEAD_BYTES } from "./framing/frames.js";
+import { FrameKind, KIND_AND_ID_BYTES } from "./framing/frames.js";
 import type { Welcome } from "./handshake.js";
 import { NamedDial } from "./dns/named-dial.js";
 
@@ -44,7 +44,7 @@ export class SentRequest {
   }
 
   get bytes(): number {
-    return HEAD_BYTES + this.route.length + this.payload.length;
+    return KIND_AND_ID_BYTES + this.route.length + this.payload.length;
   }
 
   /** The name in `route`, without the two bytes of its length. */
@@ -149,7 +149,9 @@ export class Connection implements DialOwner {
   get isUnused(): boolean {
     const { role, limits, backgroundMethod } = this.#target;
     if (role !== "client" || this.#clock.now() - this.#usedAtMs < limits.idleMs) return false;
-    for (const [, call] of this.#calls) if (call.method !== backgroundMethod) return false;
+    for (const [, call] of this.#calls) {
+      if (call.method !== backgroundMethod) return false;
+    }
     return this.#unsent.length === 0;
   }
 
@@ -211,11 +213,13 @@ export class Connection implements DialOwner {
 
   // ---- the connection -----------------------------------------------------------------------------------------------
 
-  /**
-   * Begins an attempt with the first of the given credentials, and keeps the others as fallbacks. Without an argument,
-   * it starts over with all the credentials of the keyring.
-   */
-  #connect([credential, ...fallbacks] = this.#target.keyring.credentials()): void {
+  #connect(): void {
+    this.#connectWith(this.#target.keyring.credentials());
+  }
+
+  /** Begins an attempt with the first of the credentials, and keeps the others as fallbacks. */
+  #connectWith(credentials: readonly Credential[]): void {
+    const [credential, ...fallbacks] = credentials;
     this.status = "connecting";
     this.#fallbackCredentials = fallbacks;
     this.#dialledAtMs = this.#clock.now();
@@ -268,28 +272,36 @@ export class Connection implements DialOwner {
 
     // If the server has refused the credential, try the next one at once.
     const isAuthRefused = this.status === "connecting" && error instanceof RefusedError && error.reason === "auth";
-    if (isAuthRefused && this.#fallbackCredentials.length > 0) return this.#connect(this.#fallbackCredentials);
+    if (isAuthRefused && this.#fallbackCredentials.length > 0) return this.#connectWith(this.#fallbackCredentials);
 
     // If the attempt has failed during a pause of this process, repeat it at once. Never do so twice in a row, so that
     // a process that keeps pausing still learns of a failure.
-    this.#isRetryAfterPause = !this.#isRetryAfterPause && this.#wasInterrupted(error);
-    if (this.#isRetryAfterPause) return this.#connect();
+    if (!this.#isRetryAfterPause && this.#wasInterrupted(error)) {
+      this.#isRetryAfterPause = true;
+      return this.#connect();
+    }
+    this.#isRetryAfterPause = false;
 
     if (this.status !== "closed") {
-      // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect
-      // storm.
-      const hasLasted = wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs;
-      if (hasLasted) this.#backoff.reset();
-
-      // A node redials its peer at once: if the peer has died, the node learns that early, from ECONNREFUSED. Clients
-      // keep their backoff, because thousands of them may reconnect together.
-      const delayMs = hasLasted && this.#isEager && this.#target.role === "peer" ? 0 : this.#backoff.next();
-      this.status = "waiting";
-      this.#backoffTimer = this.#clock.setTimeout(() => this.#afterBackoff(), delayMs);
+      this.#startBackoff(wasReady);
       this.#logFailure(error, wasReady);
       this.#owner.onLost(error);
     }
     this.#abandonCalls();
+  }
+
+  #startBackoff(wasReady: boolean): void {
+    // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect
+    // storm.
+    const hasLasted = wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs;
+    if (hasLasted) this.#backoff.reset();
+
+    // A node redials its peer at once: if the peer has died, the node learns that early, from ECONNREFUSED. Clients
+    // keep their backoff, because thousands of them may reconnect together.
+    const redialsAtOnce = hasLasted && this.#isEager && this.#target.role === "peer";
+    const delayMs = redialsAtOnce ? 0 : this.#backoff.next();
+    this.status = "waiting";
+    this.#backoffTimer = this.#clock.setTimeout(() => this.#afterBackoff(), delayMs);
   }
 
   /**

@@ -24,7 +24,7 @@ import {
   encodeRefusal,
   makeNonce,
   RESERVE_HELLO_ID,
-  secretMismatch,
+  onlyOneHasSecret,
   transcript,
 } from "./handshake.js";
 import type { ClaimedCaller, Role, Welcome } from "./handshake.js";
@@ -211,31 +211,42 @@ export class Dial implements ChannelOwner {
 
   /** Adds the likely cause to the error of a connection that ended before the server's challenge. */
   #withLikelyCause(error: Error, vacancy: Vacancy | undefined): Error {
-    // If an earlier handshake with this server has succeeded, the TLS settings are probably right, so give no hint
-    // about them: a hang-up more likely comes from a proxy whose node is down. The exception is a connection that has
-    // completed TLS. Only the node itself can complete it, and the node may now reject a certificate that has expired.
-    const hasCompletedTls = this.#target.keyring.tls !== undefined && this.#stage.name !== "connecting";
-    if (this.#target.past?.hasHandshaken === true && !hasCompletedTls) {
-      if (vacancy !== "hung up") return error;
+    const advice = this.#tlsAdvice(error);
+    if (advice !== null) {
+      return new DisconnectedError(`${error.message} before the server identified itself; ${advice}`, { cause: error });
+    }
+
+    // If this server has worked before, a hang-up probably comes from a proxy whose node is down.
+    if (this.#hasWorkedBefore && vacancy === "hung up" && !this.#hasCompletedTls) {
       const message = "cannot connect: the other side hung up before the server identified itself";
       return new DisconnectedError(message, { cause: error });
     }
+    return error;
+  }
 
-    const hasEndedBeforeChallenge = this.#stage.name === "awaitingChallenge" && error instanceof DisconnectedError;
-    // A timeout gets no hint, because a server that rejects a client hangs up. A silent server is only busy.
-    if (!hasEndedBeforeChallenge || this.#hasTimedOut) return error;
+  /** Returns advice on the TLS settings if they may be why the hello got no answer, and otherwise null. */
+  #tlsAdvice(error: Error): string | null {
+    const isHelloUnanswered = this.#stage.name === "awaitingChallenge" && error instanceof DisconnectedError;
+    // A timeout gets no advice, because a server that rejects a client hangs up. A silent server is only busy.
+    if (!isHelloUnanswered || this.#hasTimedOut) return null;
 
-    const what = `${error.message} before the server identified itself`;
-    if (this.#target.keyring.tls !== undefined) {
-      // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node
-      // server that rejects it just hangs up.
-      return new DisconnectedError(`${what}; does its ca accept our certificate?`, { cause: error });
-    }
+    // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node server
+    // that rejects it just hangs up. Even a certificate that has worked before may have expired.
+    if (this.#hasCompletedTls) return "does its ca accept our certificate?";
 
     // This side uses no TLS, and a server that does hangs up on a plain hello. A proxy whose node is down hangs up too,
-    // so the error only suggests TLS, and is no `RefusedError`.
-    if (!this.#hasServerHungUp) return error;
-    return new DisconnectedError(`${what}; if it uses TLS, set the tls options on this side too`, { cause: error });
+    // so this is only advice, and no `RefusedError`.
+    if (this.#hasServerHungUp && !this.#hasWorkedBefore) return "if it uses TLS, set the tls options on this side too";
+    return null;
+  }
+
+  get #hasWorkedBefore(): boolean {
+    return this.#target.past?.hasHandshaken === true;
+  }
+
+  /** Whether the TLS handshake has finished. Only the node itself can finish it, and not a proxy in front of it. */
+  get #hasCompletedTls(): boolean {
+    return this.#target.keyring.tls !== undefined && this.#stage.name !== "connecting";
   }
 
   get isUnused(): boolean {
@@ -325,11 +336,11 @@ export class Dial implements ChannelOwner {
       throw new RefusedError("node", `the called node is "${challenge.nodeId}", not "${expectNodeId}"`);
     }
 
-    // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one. The argument
-    // of `secretMismatch` says whether the server is the side that has the secret.
+    // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one.
     const callerHasSecret = credential.proving !== "none";
-    if ((challenge.proving === "secret") !== callerHasSecret) {
-      throw new RefusedError("auth", secretMismatch(!callerHasSecret));
+    const serverHasSecret = challenge.proving === "secret";
+    if (callerHasSecret !== serverHasSecret) {
+      throw new RefusedError("auth", onlyOneHasSecret(serverHasSecret ? "called" : "caller"));
     }
 
     const { nodeId, instanceId = null, clusterIdentity = null } = challenge;

@@ -150,11 +150,10 @@ export interface NodeEnd extends TcpEnd {
 /** The cached encoding and routing state of one method. */
 interface Route {
   readonly bytes: Uint8Array;
-  /**
-   * While this count is above 0, the method's requests use the bulk connection. Each request in flight there adds 1, so
-   * that later ones follow it and stay in order. An `isBulk` method has an extra 1 that is never subtracted.
-   */
-  bulk: number;
+  /** Whether `ConnectOptions.isBulk` selects the method. */
+  readonly isAlwaysBulk: boolean;
+  /** The method's requests in flight on the bulk connection. Later ones must follow them there, to stay in order. */
+  bulkInFlight: number;
   readonly onBulkSettled: () => void;
 }
 
@@ -282,11 +281,11 @@ class MultiConnectionEnd implements NodeEnd {
       } else if (hint !== undefined) {
         // The only other kind of hint is a `LongPoll`.
         this.#longPolls.send({ route: route.bytes, payload, resolve, reject, poll: hint });
-      } else if (route.bulk === 0 && payload.length <= this.#target.limits.bulkBytes) {
-        this.#main.send(new SentRequest(route.bytes, payload, resolve, reject, null));
-      } else {
-        route.bulk++;
+      } else if (route.isAlwaysBulk || route.bulkInFlight > 0 || payload.length > this.#target.limits.bulkBytes) {
+        route.bulkInFlight++;
         this.#bulk.send(new SentRequest(route.bytes, payload, resolve, reject, route.onBulkSettled));
+      } else {
+        this.#main.send(new SentRequest(route.bytes, payload, resolve, reject, null));
       }
     }) as Promise<Reply | null>;
   }
@@ -315,7 +314,12 @@ class MultiConnectionEnd implements NodeEnd {
     bytes.writeUInt16BE(name.length, 0);
     bytes.set(name, 2);
 
-    const route: Route = { bytes, bulk: this.#isBulk(method) ? 1 : 0, onBulkSettled: () => route.bulk-- };
+    const route: Route = {
+      bytes,
+      isAlwaysBulk: this.#isBulk(method),
+      bulkInFlight: 0,
+      onBulkSettled: () => route.bulkInFlight--,
+    };
     if (this.#routes.size === MAX_ROUTES) this.#routes.clear();
     this.#routes.set(method, route);
     return route;
@@ -359,12 +363,15 @@ class MultiConnectionEnd implements NodeEnd {
       waiter = { resolve, reject };
       this.#waiters.add(waiter);
     });
+
+    // This makes the error if the wait times out or is aborted. A timeout says why there is no connection.
+    const explain = (makeError: (maybeApplied: boolean) => Error): Error => {
+      const error = makeError(/* maybeApplied */ false);
+      return error instanceof TimeoutError ? this.#noConnection(options) : error;
+    };
     try {
-      await withDeadline(pausesOf(this.#target.runtime.clock).clock, "ready", options, connected, (makeError) => {
-        // The wait has timed out or was aborted. A timeout gets a message that says why there is no connection.
-        const error = makeError(/* maybeApplied */ false);
-        return error instanceof TimeoutError ? this.#noConnection(options) : error;
-      });
+      const { clock } = pausesOf(this.#target.runtime.clock);
+      await withDeadline(clock, "ready", options, connected, explain);
     } finally {
       this.#waiters.delete(waiter as Waiter);
     }
@@ -430,7 +437,8 @@ export function connectTo(options: ConnectOptions): NodeEnd {
   if (self !== "client") checkName("as.nodeId", self.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
-  integer(1, 65_535)(port, "port");
+  const checkPort = integer(1, 65_535);
+  checkPort(port, "port");
 
   const endpoint = resolveEndpoint(options);
   const caller =

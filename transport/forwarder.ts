@@ -12,7 +12,7 @@ import { SentRequest, type Connection } from "./connection.js";
 import type { ConnectionBudget, CountedConnection } from "./limits/connection-budget.js";
 import type { NodeEnd } from "./end.js";
 import type { ClaimedCaller } from "./handshake.js";
-import { Held } from "./limits/memory.js";
+import { BufferCharge } from "./limits/memory.js";
 import type { Endpoint } from "./settings.js";
 
 /** The first character of a method that is addressed to a node. */
@@ -22,6 +22,8 @@ export const ADDRESS_MARK = "@";
  * limits.
  */
 const IDLE_MS = 5000;
+/** A request gives the length of its method in two bytes. */
+const MAX_METHOD_BYTES = 0xff_ff;
 
 /** Returns this node's connections to a peer, or undefined if it has no such peer. */
 export type PeerOf = (nodeId: string) => NodeEnd | undefined;
@@ -50,10 +52,17 @@ interface Upstream extends CountedConnection {
   wasUsed: boolean;
 }
 
+/**
+ * Whether a peer is up and takes forwarded requests. A peer without a boot id is of an older release, which does not.
+ */
+function acceptsForwarding(peer: NodeEnd): boolean {
+  return peer.isResponsive && peer.bootId !== "";
+}
+
 /** Forwards the requests of one client connection. */
 export class Forwarder {
   /** The requests in flight, charged to the node's memory budget. */
-  readonly held: Held;
+  readonly held: BufferCharge;
   readonly #endpoint: Endpoint;
   readonly #peerOf: PeerOf;
   readonly #client: ForwardedClient;
@@ -66,7 +75,7 @@ export class Forwarder {
     this.#peerOf = peerOf;
     this.#client = client;
     this.#budget = budget;
-    this.held = new Held(endpoint.memory);
+    this.held = new BufferCharge(endpoint.memory);
   }
 
   /** Sends a request to node `nodeId`. `args` is valid only during the call. */
@@ -77,12 +86,10 @@ export class Forwarder {
     const methodBytes = Buffer.byteLength(method);
     const bytes = 2 + methodBytes + args.length;
 
-    // Fail at once, so that the client can try another node, if the peer is down or there is no room for the request. A
-    // peer without a boot id is of an older release, which accepts no forwarded requests.
-    const isFull = held.bytes + bytes > limits.maxQueuedBytes;
-    if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || methodBytes > 0xff_ff) {
-      return onReply(null);
-    }
+    // If the request cannot be forwarded, fail at once, so that the client can try another node.
+    if (peer === undefined || !acceptsForwarding(peer)) return onReply(null);
+    const fits = held.bytes + bytes <= limits.maxQueuedBytes && methodBytes <= MAX_METHOD_BYTES;
+    if (!fits) return onReply(null);
     if (!this.#client.canVouch()) return onReply(null);
     const upstream = this.#upstreams.get(peer) ?? this.#open(peer);
     if (upstream === undefined) return onReply(null);
@@ -97,10 +104,10 @@ export class Forwarder {
     const onError = (error: Error): void =>
       onReply(error instanceof RemoteError ? error : new RemoteError("HANDLER_FAILED", error.message));
 
-    // Charge the copy to the memory budget until the request settles. The age of the charge, which counts when the node
-    // picks a client to evict, starts anew only if no other request is in flight.
+    // Charge the copy to the memory budget until the request settles.
     const release = (): void => held.set(held.bytes - bytes);
-    held.set(held.bytes + bytes, held.bytes === 0 ? runtime.clock.now() : undefined);
+    if (held.bytes === 0) held.restartAge(runtime.clock.now());
+    held.set(held.bytes + bytes);
 
     const route = copy.subarray(0, 2 + methodBytes);
     const payload = copy.subarray(2 + methodBytes);
@@ -131,10 +138,12 @@ export class Forwarder {
     this.#timer ??= this.#endpoint.runtime.clock.setTimeout(this.#closeIdle, IDLE_MS);
 
     const hasRoom = this.#budget?.admit(upstream, `forwarding ${holder}`, mayUseReserve) ?? true;
-    // To make room, `admit` may have evicted this very client, whose `close` has then emptied `#upstreams`. In that
-    // case too, give the new connection's place back. `evict` removes it from the map, so the result is undefined.
-    if (!hasRoom || !this.#upstreams.has(peer)) upstream.evict();
-    return this.#upstreams.get(peer);
+    // To make room, `admit` may have evicted this very client, whose `close` has then emptied `#upstreams`.
+    const isClientOpen = this.#upstreams.has(peer);
+    if (hasRoom && isClientOpen) return upstream;
+
+    upstream.evict();
+    return undefined;
   }
 
   readonly #closeIdle = (): void => {

@@ -17,7 +17,7 @@
 //   refusal      reason, message, [detail]
 
 import { encode, isCount, randomBytes, type Runtime } from "../runtime/index.js";
-import { PROVINGS, type Proving } from "./auth/credentials.js";
+import { PROOF_KINDS, type Proving, type Side } from "./auth/credentials.js";
 import { decodeSent, FrameError, RefusedError, type RefusalReason } from "./errors.js";
 import type { InstanceId } from "./instance.js";
 import { clip, describeValue } from "./text.js";
@@ -99,7 +99,7 @@ export interface Hello {
 export const RESERVE_HELLO_ID = 1;
 
 /** The default consensus algorithm, and the only one of the releases whose hello names none. */
-export const FIRST_ENGINE = "raft";
+export const DEFAULT_ENGINE = "raft";
 
 /** The server's response to a hello. */
 export interface Challenge {
@@ -139,6 +139,9 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
   return Buffer.concat([Buffer.from(`${PROOF_LABEL} ${hello.length}\n`), hello, challenge]);
 }
 
+/** A message whose optional fields are still being added. */
+type Writable<T> = { -readonly [K in keyof T]: T[K] };
+
 /** The number of fields with which a forwarder names its client: role, name, address and verifier. */
 const CLAIM_FIELDS = 4;
 /** The number of fields that only a node sends: `instanceId` and `advertised`. */
@@ -159,30 +162,45 @@ const HelloAt = {
 } as const;
 
 export function encodeHello(hello: Hello): Uint8Array {
-  const { clusterId, role, name, expectNodeId, proving, maxFrameBytes, nonce, engine, onBehalfOf: client } = hello;
-  const textFields = [clusterId, client === undefined ? role : FORWARDER, name, expectNodeId, proving];
+  const { clusterId, name, expectNodeId, proving, maxFrameBytes, nonce, engine } = hello;
+  const role = hello.onBehalfOf === undefined ? hello.role : FORWARDER;
+  return encode([
+    MAGIC,
+    MIN_PROTOCOL_VERSION,
+    clusterId,
+    role,
+    name,
+    expectNodeId,
+    proving,
+    maxFrameBytes,
+    nonce,
+    engine,
+    PROTOCOL_VERSION,
+    ...extraFieldsOf(hello),
+  ]);
+}
 
-  // The extra fields begin with a user's `nodesKey`, or with the client of a forwarder. No caller has both.
-  const keyField = hello.nodesKey === undefined || role === "peer" ? [] : [hello.nodesKey];
-  const extra: unknown[] =
-    client === undefined ? keyField : [client.role, client.name, client.address, client.verifier];
+/** Returns the fields that depend on the caller. An empty field is sent only if a later one must keep its position. */
+function extraFieldsOf(hello: Hello): unknown[] {
+  const { onBehalfOf, nodesKey = null, instanceId = null, advertised = "", clusterIdentity = null } = hello;
+  const hasIdentity = clusterIdentity !== null;
+  const fields: unknown[] = [];
 
-  // A node sends its two fields if they, or the identity after them, have a value.
-  const { instanceId = null, advertised = "", clusterIdentity = null } = hello;
-  if (role === "peer" && (instanceId !== null || advertised !== "" || clusterIdentity !== null)) {
-    extra.push(instanceId, advertised);
+  if (onBehalfOf !== undefined) fields.push(onBehalfOf.role, onBehalfOf.name, onBehalfOf.address, onBehalfOf.verifier);
+  if (hello.role === "peer") {
+    if (instanceId !== null || advertised !== "" || hasIdentity) fields.push(instanceId, advertised);
+  } else if (onBehalfOf === undefined) {
+    if (nodesKey !== null || hasIdentity) fields.push(nodesKey);
   }
-
-  // A client without a `nodesKey` sends null in its place, so that the identity keeps its position.
-  if (clusterIdentity !== null) extra.push(...(extra.length === 0 ? [null] : []), clusterIdentity);
-  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...textFields, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...extra]);
+  if (hasIdentity) fields.push(clusterIdentity);
+  return fields;
 }
 
 /** @throws FrameError if the body is not a hello; RefusedError for an unsupported version or an unknown role. */
 export function decodeHello(body: Uint8Array): Hello {
   const fields = decodeFields("hello", body);
   if (fields[0] !== MAGIC) throw new FrameError("the caller does not speak this protocol");
-  const protocol = negotiate(fields[HelloAt.minVersion], fields[HelloAt.maxVersion], "the caller");
+  const protocol = negotiate("the caller", fields[HelloAt.minVersion], fields[HelloAt.maxVersion]);
 
   const isForwarder = fields[HelloAt.role] === FORWARDER;
   const role = isForwarder ? "peer" : fields[HelloAt.role];
@@ -193,11 +211,7 @@ export function decodeHello(body: Uint8Array): Hello {
     );
   }
 
-  // Find the extra fields. A client's identity follows its `nodesKey`, and a node's follows its `advertised`.
-  const nodesKey = fields[HelloAt.extra];
-  const peerFieldsAt = HelloAt.extra + (isForwarder ? CLAIM_FIELDS : 0);
-  const identityAt = role === "peer" ? peerFieldsAt + PEER_FIELDS : HelloAt.extra + 1;
-  return {
+  const hello: Writable<Hello> = {
     clusterId: stringAt(fields, HelloAt.clusterId),
     role,
     name: stringAt(fields, HelloAt.name),
@@ -205,19 +219,25 @@ export function decodeHello(body: Uint8Array): Hello {
     proving: provingAt(fields, HelloAt.proving),
     maxFrameBytes: positiveAt(fields, HelloAt.maxFrameBytes),
     nonce: nonceAt(fields, HelloAt.nonce),
-    engine: fields.length > HelloAt.engine ? stringAt(fields, HelloAt.engine) : FIRST_ENGINE,
-    // Each spread adds its fields only if the hello has them.
-    ...(nodesKey instanceof Uint8Array && { nodesKey }),
+    engine: fields.length > HelloAt.engine ? stringAt(fields, HelloAt.engine) : DEFAULT_ENGINE,
     protocol,
-    ...(isForwarder && { onBehalfOf: claimAt(fields, HelloAt.extra) }),
-    ...(role === "peer" && peerAt(fields, peerFieldsAt)),
-    ...(fields.length > identityAt && { clusterIdentity: stringAt(fields, identityAt) }),
   };
-}
 
-function peerAt(fields: readonly unknown[], at: number): Pick<Hello, "instanceId" | "advertised"> {
-  if (fields.length <= at) return {};
-  return { instanceId: fields[at] === null ? null : stringAt(fields, at), advertised: stringAt(fields, at + 1) };
+  // The extra fields begin with a user's `nodesKey`, or with the client of a forwarder.
+  const nodesKey = fields[HelloAt.extra];
+  if (nodesKey instanceof Uint8Array) hello.nodesKey = nodesKey;
+  if (isForwarder) hello.onBehalfOf = claimAt(fields, HelloAt.extra);
+
+  const peerFieldsAt = HelloAt.extra + (isForwarder ? CLAIM_FIELDS : 0);
+  if (role === "peer" && fields.length > peerFieldsAt) {
+    hello.instanceId = fields[peerFieldsAt] === null ? null : stringAt(fields, peerFieldsAt);
+    hello.advertised = stringAt(fields, peerFieldsAt + 1);
+  }
+
+  // A node's identity follows its `advertised`, and a client's follows its `nodesKey`.
+  const identityAt = role === "peer" ? peerFieldsAt + PEER_FIELDS : HelloAt.extra + 1;
+  if (fields.length > identityAt) hello.clusterIdentity = stringAt(fields, identityAt);
+  return hello;
 }
 
 function claimAt(fields: readonly unknown[], at: number): ClaimedCaller {
@@ -242,53 +262,62 @@ const ChallengeAt = {
 export function encodeChallenge(challenge: Challenge): Uint8Array {
   const { clusterId, nodeId, proving, nonce, instanceId = null, clusterIdentity = null } = challenge;
   const hasIdentity = clusterIdentity !== null && (challenge.protocol ?? PROTOCOL_VERSION) >= IDENTITY_VERSION;
+  const fields: unknown[] = [MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION];
   // A null instance id is left out, unless the identity follows it and must keep its position.
-  const idsWithoutIdentity = instanceId === null ? [] : [instanceId];
-  const ids = hasIdentity ? [instanceId, clusterIdentity] : idsWithoutIdentity;
-  return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION, ...ids]);
+  if (instanceId !== null || hasIdentity) fields.push(instanceId);
+  if (hasIdentity) fields.push(clusterIdentity);
+  return encode(fields);
 }
 
 /** @throws FrameError if the body is not a challenge; RefusedError for an unsupported version. */
 export function decodeChallenge(body: Uint8Array): Challenge {
   const fields = decodeFields("challenge", body);
   if (fields[0] !== MAGIC) throw new FrameError("the server does not speak this protocol");
-  return {
-    protocol: negotiate(fields[ChallengeAt.minVersion], fields[ChallengeAt.maxVersion], "the server"),
+  const challenge: Writable<Challenge> = {
+    protocol: negotiate("the server", fields[ChallengeAt.minVersion], fields[ChallengeAt.maxVersion]),
     clusterId: stringAt(fields, ChallengeAt.clusterId),
     nodeId: stringAt(fields, ChallengeAt.nodeId),
     proving: provingAt(fields, ChallengeAt.proving),
     nonce: nonceAt(fields, ChallengeAt.nonce),
-    // The instance id may be missing or null. Both mean a cluster that was never restored.
-    ...((fields[ChallengeAt.instanceId] ?? null) !== null && { instanceId: stringAt(fields, ChallengeAt.instanceId) }),
-    ...(fields.length > ChallengeAt.clusterIdentity && {
-      clusterIdentity: stringAt(fields, ChallengeAt.clusterIdentity),
-    }),
   };
+
+  // The instance id may be missing or null. Both mean a cluster that was never restored.
+  const instanceId = fields[ChallengeAt.instanceId] ?? null;
+  if (instanceId !== null) challenge.instanceId = stringAt(fields, ChallengeAt.instanceId);
+  if (fields.length > ChallengeAt.clusterIdentity) {
+    challenge.clusterIdentity = stringAt(fields, ChallengeAt.clusterIdentity);
+  }
+  return challenge;
 }
+
+const WelcomeAt = { proof: 0, advertised: 2, maxFrameBytes: 3, idleMs: 4, bootId: 5 } as const;
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
   const { proof, advertised, maxFrameBytes, idleMs, bootId } = welcome;
   // The empty list in the welcome message is unused, but callers of version 0.1 expect it.
-  return encode([proof, [], advertised, maxFrameBytes, idleMs, ...(bootId === undefined ? [] : [bootId])]);
+  const fields: unknown[] = [proof, [], advertised, maxFrameBytes, idleMs];
+  if (bootId !== undefined) fields.push(bootId);
+  return encode(fields);
 }
 
-/** Reads the fields in the order in which `encodeWelcome` writes them. @throws FrameError if one is invalid. */
+/** @throws FrameError if the body is not a welcome. */
 export function decodeWelcome(body: Uint8Array): Welcome {
   const fields = decodeFields("welcome", body);
-  const [proof] = fields;
+  const proof = fields[WelcomeAt.proof];
   if (!(proof instanceof Uint8Array)) throw new FrameError("a welcome has no proof");
-  const welcome = {
+  const welcome: Writable<Welcome> = {
     proof,
-    advertised: stringAt(fields, 2),
-    maxFrameBytes: positiveAt(fields, 3),
-    idleMs: positiveAt(fields, 4),
+    advertised: stringAt(fields, WelcomeAt.advertised),
+    maxFrameBytes: positiveAt(fields, WelcomeAt.maxFrameBytes),
+    idleMs: positiveAt(fields, WelcomeAt.idleMs),
   };
-  return fields.length > 5 ? { ...welcome, bootId: stringAt(fields, 5) } : welcome;
+  if (fields.length > WelcomeAt.bootId) welcome.bootId = stringAt(fields, WelcomeAt.bootId);
+  return welcome;
 }
 
-/** Returns the error message for when only one side has a secret. */
-export function secretMismatch(calledHasOne: boolean): string {
-  return calledHasOne
+/** Returns the error message for when only `side` has a secret. */
+export function onlyOneHasSecret(side: Side): string {
+  return side === "called"
     ? "the called node wants a shared secret, and the caller has none; give a program its user's secret as " +
         "secretFile (--secret-file), even if it has a certificate. Only a node needs the nodes' secret"
     : "the caller has a shared secret, and the called node has none; check the address, then give that node " +
@@ -308,7 +337,9 @@ const MAX_REFUSAL_LENGTH = 1000;
 
 /** Earlier releases ignore `detail`. */
 export function encodeRefusal({ reason, message, detail }: RefusedError): Uint8Array {
-  return encode([reason, clip(message, MAX_REFUSAL_LENGTH), ...(detail === undefined ? [] : [detail])]);
+  const fields = [reason, clip(message, MAX_REFUSAL_LENGTH)];
+  if (detail !== undefined) fields.push(detail);
+  return encode(fields);
 }
 
 /**
@@ -333,13 +364,12 @@ function decodeFields(what: string, body: Uint8Array): readonly unknown[] {
  * Returns the highest version that both sides speak. `min` and `max` are the other side's range, and version 4 sends no
  * `max`. @throws RefusedError if there is no common version.
  */
-function negotiate(min: unknown, max: unknown = min, who: string): number {
+function negotiate(who: string, min: unknown, max: unknown = min): number {
   const common = isCount(min) && isCount(max) ? Math.min(max, PROTOCOL_VERSION) : 0;
   if (common >= MIN_PROTOCOL_VERSION && common >= (min as number)) return common;
 
-  const theirs = (min === max ? [min] : [min, max])
-    .map((bound) => describeValue(bound, MAX_QUOTED_LENGTH))
-    .join(" to ");
+  const bounds = min === max ? [min] : [min, max];
+  const theirs = bounds.map((bound) => describeValue(bound, MAX_QUOTED_LENGTH)).join(" to ");
   const ours = `${MIN_PROTOCOL_VERSION} to ${PROTOCOL_VERSION}`;
   throw new RefusedError(
     "version",
@@ -365,7 +395,7 @@ function positiveAt(fields: readonly unknown[], at: number): number {
 
 function provingAt(fields: readonly unknown[], at: number): Proving {
   const value = fields[at];
-  if (!PROVINGS.includes(value as Proving)) throw new FrameError(`field ${at} of a handshake is unknown`);
+  if (!PROOF_KINDS.includes(value as Proving)) throw new FrameError(`field ${at} of a handshake is unknown`);
   return value as Proving;
 }
 

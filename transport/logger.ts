@@ -98,7 +98,8 @@ export class RateLimitedLogger implements Logger {
       kind.lines = 0;
     }
 
-    if (++kind.lines <= MAX_LINES) {
+    kind.lines++;
+    if (kind.lines <= MAX_LINES) {
       kind.log(shortened(details), message);
     } else {
       this.#timer ??= this.#clock.setTimeout(this.#flushAndReset, MINUTE_MS);
@@ -133,8 +134,7 @@ export class RateLimitedLogger implements Logger {
     return getOrMake(kinds, isOverflow ? level : key, () => ({
       log: (...line) => this.#inner[level](...line),
       text: isOverflow ? "lines of other kinds" : text.trimEnd(),
-      // The summary of suppressed audit lines is an audit line too.
-      details: isAuditLine(details) ? shortened({ audit: true, user: (details as { user?: string }).user }) : {},
+      details: summaryDetailsOf(details),
       sinceMs: this.#clock.now(),
       lines: 0,
     }));
@@ -148,6 +148,11 @@ export class RateLimitedLogger implements Logger {
   };
 }
 
+/** The summary of suppressed audit lines is an audit line too, about the same user. Other summaries have no details. */
+function summaryDetailsOf(details: { user?: string }): object {
+  return isAuditLine(details) ? shortened({ audit: true, user: details.user }) : {};
+}
+
 function logSuppressed({ log, text, details, lines }: Kind): void {
   const count = lines - MAX_LINES;
   if (count > 0) log({ ...details, count }, `${text}: ${count} more times within a minute`);
@@ -155,16 +160,12 @@ function logSuppressed({ log, text, details, lines }: Kind): void {
 
 /** Returns a copy of `details` with long strings and errors truncated. */
 function shortened(details: object): object {
-  return Object.fromEntries(
-    Object.entries(details).map(([name, value]: [string, unknown]) => [
-      name,
-      typeof value === "string"
-        ? clip(value, MAX_QUOTED_LENGTH)
-        : value instanceof Error
-          ? shortenedError(value)
-          : value,
-    ]),
-  );
+  return Object.fromEntries(Object.entries(details).map(([name, value]) => [name, shortenedValue(value)]));
+}
+
+function shortenedValue(value: unknown): unknown {
+  if (typeof value === "string") return clip(value, MAX_QUOTED_LENGTH);
+  return value instanceof Error ? shortenedError(value) : value;
 }
 
 /**

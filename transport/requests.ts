@@ -14,8 +14,8 @@ import { carryOut, RemoteError, type Caller, type Handler, type Services } from 
 import type { Channel } from "./framing/channel.js";
 import { FrameError } from "./errors.js";
 import { ADDRESS_MARK, type Forwarder } from "./forwarder.js";
-import { FrameKind, HEAD_BYTES } from "./framing/frames.js";
-import { Held, holderOf, Reservation } from "./limits/memory.js";
+import { FrameKind, KIND_AND_ID_BYTES } from "./framing/frames.js";
+import { BufferCharge, holderOf, Reservation } from "./limits/memory.js";
 import { MAX_CLIENT_VALUES } from "./limits/values.js";
 import type { Endpoint } from "./settings.js";
 import { clip } from "./text.js";
@@ -66,11 +66,10 @@ export interface Sender {
   readonly isForwarded: boolean;
 }
 
-/** A connection's limit on parked requests. */
+/** A connection's limit on long polls, which are its parked requests. */
 interface LongPollBudget {
   hasCapacity(request: Request): boolean;
-  /** Parks the request. */
-  hold(request: Request): void;
+  park(request: Request): void;
 }
 
 /** An accepted request that has no reply yet. It is also the `Caller` that its handler receives. */
@@ -81,9 +80,9 @@ class Request implements QueuedRequest, Caller {
   readonly bytes: number;
   /** The number of values in the arguments, set once they are decoded. */
   values = 0;
-  /** The fair queue keeps its own accounts in `cost` and `age`; see `QueuedRequest`. */
+  /** The fair queue keeps its own accounts in `cost` and `generation`; see `QueuedRequest`. */
   cost = 0;
-  age = 0;
+  generation = 0;
   /** Starts the request if it is waiting, in the fair queue or for memory. Otherwise it is null. */
   begin: (() => void) | null = null;
   readonly role: Caller["role"];
@@ -121,12 +120,17 @@ class Request implements QueuedRequest, Caller {
   }
 
   onParked(): void {
-    this.#longPollBudget.hold(this);
+    this.#longPollBudget.park(this);
   }
 
   canLongPoll(): boolean {
     return this.#longPollBudget.hasCapacity(this);
   }
+}
+
+/** Estimates the heap that a request's decoded arguments take. */
+function argumentHeapOf({ bytes, values }: Request): number {
+  return bytes + values * VALUE_BYTES;
 }
 
 /**
@@ -149,7 +153,7 @@ export class Requests {
   #longPolls = 0;
   #longPollBytes = 0;
   /** The memory charge for the copied bytes of the requests that wait, in the fair queue or for memory. */
-  readonly #waitingCharge: Held;
+  readonly #waitingCharge: BufferCharge;
   readonly #waitingForMemory = new Set<Request>();
 
   constructor(host: RequestHost, channel: Channel, sender: Sender) {
@@ -160,7 +164,7 @@ export class Requests {
     this.#sender = sender;
     // Callers without a name are charged memory per host, but the fair queue treats those of one role as one user.
     this.#flow = role === "node" ? null : host.fairQueue.addFlow(`${role} ${name}`);
-    this.#waitingCharge = new Held(host.endpoint.memory);
+    this.#waitingCharge = new BufferCharge(host.endpoint.memory);
   }
 
   /** Returns the eviction score of the queued and forwarded requests: their bytes times their age in milliseconds. */
@@ -209,7 +213,7 @@ export class Requests {
       if (nodeId !== this.#host.nodeId) return this.#forward(forwarder, nodeId, id, route, body.subarray(routeEnd));
     }
 
-    // Look up the handler before decoding, so that a request for an unknown method costs nothing.
+    // `accept` looks up the handler. It comes before decoding, so that a request for an unknown method costs nothing.
     const handler = this.#sender.services.accept(route);
     if (handler instanceof RemoteError) {
       this.#sendError(id, handler);
@@ -221,10 +225,11 @@ export class Requests {
     this.#chargeFixedHeap(1);
     const args = body.subarray(routeEnd);
     const request = new Request(id, route, handler, bytes, this.#sender, this.#longPollBudget);
-    if (this.#flow !== null && !this.#host.fairQueue.tryAdmit(this.#flow, request)) {
-      this.#prepareToWait(request, args);
-    } else {
+    const isAdmitted = this.#flow === null || this.#host.fairQueue.tryAdmit(this.#flow, request);
+    if (isAdmitted) {
       this.#begin(request, args);
+    } else {
+      this.#prepareToWait(request, args);
     }
   }
 
@@ -257,27 +262,29 @@ export class Requests {
     if (this.#flow !== null) this.#host.endpoint.memory.calls.change(this.#holder, count * REQUEST_BYTES);
   }
 
-  /** Reserves the heap for a client's arguments. If there is no room, it returns false and begins the request later. */
-  #reserveArguments(request: Request, args: Uint8Array): boolean {
+  /** Reserves the heap for a client's arguments. Returns false if there is no room. */
+  #tryReserve(request: Request): boolean {
     if (this.#flow === null) return true;
-    const bytes = request.bytes + request.values * VALUE_BYTES;
-    const reservation = (request.reservation ??= new Reservation(this.#host.endpoint.memory.requests, this.#holder));
-    if (reservation.tryResize(bytes)) return true;
+    request.reservation ??= new Reservation(this.#host.endpoint.memory.requests, this.#holder);
+    return request.reservation.tryResize(argumentHeapOf(request));
+  }
 
+  /** Begins a client's request, for which `#tryReserve` has failed, as soon as the heap has room for its arguments. */
+  #waitForMemory(request: Request, args: Uint8Array): void {
     this.#waitingForMemory.add(request);
     // Tell the fair queue that this request stays in progress, and so may delay other clients.
-    this.#host.fairQueue.markAsync(this.#flow);
+    this.#host.fairQueue.markAsync(this.#flow as Flow);
     this.#prepareToWait(request, args);
     // Charging the copy may have exceeded the memory budget, and the server may have evicted this very connection.
-    if (this.#channel.isClosed) return false;
+    if (this.#channel.isClosed) return;
 
-    reservation.wait(bytes, () => {
+    const reservation = request.reservation as Reservation;
+    reservation.wait(argumentHeapOf(request), () => {
       // When `close` cancels one waiting request, the next may be granted the freed memory. It must not start.
       if (this.#channel.isClosed) return;
       this.#waitingForMemory.delete(request);
       request.begin?.();
     });
-    return false;
   }
 
   /** Prepares a request to wait: copies its arguments out of the frame, and sets the `begin` that starts it later. */
@@ -288,7 +295,9 @@ export class Requests {
     // captures, alive until a full garbage collection.
     const begin = (): void => {
       request.begin = null;
-      this.#waitingCharge.set(this.#waitingCharge.bytes - request.bytes, clock.now());
+      // The queue is making progress, so its charge must not grow old.
+      this.#waitingCharge.restartAge(clock.now());
+      this.#waitingCharge.set(this.#waitingCharge.bytes - request.bytes);
       try {
         this.#begin(request, copy);
       } catch (error) {
@@ -297,19 +306,16 @@ export class Requests {
     };
     request.begin = begin;
 
-    // Charge the copy. The age of the charge, which counts when the server picks a client to evict, starts anew here if
-    // no other request is waiting, and above whenever a request stops waiting.
-    this.#waitingCharge.set(
-      this.#waitingCharge.bytes + request.bytes,
-      this.#waitingCharge.bytes === 0 ? clock.now() : undefined,
-    );
+    // Charge the copy to the memory budget.
+    if (this.#waitingCharge.bytes === 0) this.#waitingCharge.restartAge(clock.now());
+    this.#waitingCharge.set(this.#waitingCharge.bytes + request.bytes);
   }
 
   /** Decodes the arguments and runs the handler, unless the request must first wait for memory. */
   #begin(request: Request, encodedArgs: Uint8Array): void {
     const { nodeId, endpoint, fairQueue } = this.#host;
     const flow = this.#flow;
-    if (!this.#reserveArguments(request, encodedArgs)) return;
+    if (!this.#tryReserve(request)) return this.#waitForMemory(request, encodedArgs);
 
     let args: unknown;
     try {
@@ -324,7 +330,7 @@ export class Requests {
 
     // Only decoding shows the number of values, so reserve again. If there is no room, the decoded values are dropped,
     // and decoded again later. So only one request at a time uses heap that it has not reserved.
-    if (!this.#reserveArguments(request, encodedArgs)) return;
+    if (!this.#tryReserve(request)) return this.#waitForMemory(request, encodedArgs);
 
     // The reservation covers the heap. The request's bytes also count against the limit on buffers, until its reply.
     endpoint.memory.change(request.bytes);
@@ -351,7 +357,7 @@ export class Requests {
       const fits = this.#longPolls === 0 || this.#longPollBytes + bytes <= maxQueuedBytes / 2;
       return this.#longPolls < maxLongPolls && fits;
     },
-    hold: (request) => {
+    park: (request) => {
       if (request.isParked) return;
       // A long poll that begins to wait when the connection is at its long-poll limit keeps counting against
       // `maxInFlight`.
@@ -385,7 +391,7 @@ export class Requests {
   }
 
   #reply({ id, route }: Pick<Request, "id" | "route">, reply: Uint8Array | RemoteError): void {
-    const maxBytes = this.#sender.maxFrameBytes - HEAD_BYTES;
+    const maxBytes = this.#sender.maxFrameBytes - KIND_AND_ID_BYTES;
     if (reply instanceof RemoteError) {
       this.#sendError(id, reply);
     } else if (reply.length > maxBytes) {

@@ -152,10 +152,7 @@ class TcpServer implements TransportServer, SessionHost {
   #tlsServer: TlsServer | undefined;
   readonly #unsubscribeFromKeyring: () => void;
   #closed: Promise<void> | undefined;
-  /**
-   * During a shutdown, the sessions that may still have requests. Each is dropped once, so the shutdown takes linear
-   * time.
-   */
+  /** During a shutdown, the sessions that may still have requests. */
   #draining: Session[] = [];
   /** Lets the shutdown go on when it no longer has to wait for requests. */
   #onIdle: (() => void) | undefined;
@@ -204,7 +201,8 @@ class TcpServer implements TransportServer, SessionHost {
 
   dismiss(isLoginInvalid: (caller: Caller, names: readonly string[]) => boolean): void {
     for (const session of this.#sessions) {
-      if (session.caller !== undefined && isLoginInvalid(session.caller, session.userNames)) session.finish(DISMISSED);
+      const { caller } = session;
+      if (caller !== undefined && isLoginInvalid(caller, session.certificateNames)) session.finish(DISMISSED);
     }
   }
 
@@ -245,7 +243,8 @@ class TcpServer implements TransportServer, SessionHost {
     const listenerClosed = new Promise<void>((resolve) => this.#listener.close(() => resolve()));
     const timer = this.endpoint.runtime.clock.setTimeout(() => this.#destroySockets(), timeoutMs);
 
-    if (this.#hasRequests()) {
+    this.#dropDrained();
+    if (this.#draining.length > 0) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;
       });
@@ -258,13 +257,22 @@ class TcpServer implements TransportServer, SessionHost {
     this.#logger.close();
   }
 
-  #hasRequests(): boolean {
+  /**
+   * Removes closed and idle sessions from the end of `#draining`, up to the first that still has requests. This runs
+   * after each request, so a scan of all sessions would make the shutdown take quadratic time.
+   */
+  #dropDrained(): void {
     while (this.#draining.length > 0) {
       const session = this.#draining.at(-1) as Session;
-      if (session.running > 0 && this.#sessions.has(session)) return true;
+      if (session.running > 0 && this.#sessions.has(session)) return;
       this.#draining.pop();
     }
-    return false;
+  }
+
+  #resumeShutdownIfDrained(): void {
+    if (!this.isClosing) return;
+    this.#dropDrained();
+    if (this.#draining.length === 0) this.#onIdle?.();
   }
 
   #destroySockets(): void {
@@ -363,8 +371,7 @@ class TcpServer implements TransportServer, SessionHost {
       const nowMs = runtime.clock.now();
       const costOf = (session: Session): number => session.costAt(nowMs);
       const sessionsOfWorstUser = heaviestGroup(this.#clients(), ({ holder }) => holder, costOf);
-      // Here each session is a group of its own, so this finds the user's costliest session, if any has a cost above 0.
-      const [worst] = heaviestGroup(sessionsOfWorstUser, (session) => session, costOf);
+      const worst = costliestOf(sessionsOfWorstUser, nowMs);
       if (worst === undefined) return;
       const { maxBytes } = memory;
       worst.destroy(
@@ -407,14 +414,14 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   onCompleted(): void {
-    if (this.isClosing && !this.#hasRequests()) this.#onIdle?.();
+    this.#resumeShutdownIfDrained();
   }
 
   onClose(session: Session, error: Error): void {
     this.#sessions.delete(session);
     this.#limits.budget.release(session);
-    // A shutdown does not wait for the requests of a closed session, so it may be able to go on now.
-    this.onCompleted();
+    // A shutdown does not wait for the requests of a closed session.
+    this.#resumeShutdownIfDrained();
     if (session.role === "peer") this.#reportIfGone((session.hello as Hello).name);
 
     const { remoteAddress } = session;
@@ -434,6 +441,20 @@ class TcpServer implements TransportServer, SessionHost {
   }
 }
 
+/** Returns the session with the highest eviction score, if any has a score above 0. */
+function costliestOf(sessions: readonly Session[], nowMs: number): Session | undefined {
+  let costliest: Session | undefined;
+  let highestCost = 0;
+  for (const session of sessions) {
+    const cost = session.costAt(nowMs);
+    if (cost > highestCost) {
+      costliest = session;
+      highestCost = cost;
+    }
+  }
+  return costliest;
+}
+
 function servicesOf(server: ListenOptions["server"]): Readonly<Record<Role, Services>> {
   const services = server && "accept" in server ? { peer: server, client: server } : server;
   if (services?.peer && services.client) return services;
@@ -448,7 +469,11 @@ function servicesOf(server: ListenOptions["server"]): Readonly<Record<Role, Serv
 export async function listen(options: ListenOptions): Promise<TransportServer> {
   // A keyring takes the place of the options `secret` and `tls`. It may hold a previous secret too, so check them all.
   const { secret, tls } = options.keyring ?? options;
-  for (const each of options.keyring?.secrets ?? (secret === undefined ? [] : [secret])) checkNodeSecret(each);
+  if (options.keyring) {
+    for (const each of options.keyring.secrets) checkNodeSecret(each);
+  } else if (secret !== undefined) {
+    checkNodeSecret(secret);
+  }
 
   const isAuthenticated = tls !== undefined || secret !== undefined;
   checkBind(options.host ?? DEFAULT_HOST, isAuthenticated, options.allowUnauthenticated === true);

@@ -14,7 +14,8 @@ import {
   authMethodsFor,
   claimFor,
   clientNamesOf,
-  refusalBy,
+  isCurrent,
+  refusalOrRetry,
   type AuthMethod,
   type AuthPolicy,
 } from "./auth/auth-policy.js";
@@ -31,7 +32,7 @@ import {
   encodeRefusal,
   encodeWelcome,
   makeNonce,
-  secretMismatch,
+  onlyOneHasSecret,
   transcript,
   IDENTITY_VERSION,
   RESERVE_HELLO_ID,
@@ -84,7 +85,7 @@ export class Session implements ChannelOwner, CountedConnection {
   #claim: ClaimedCaller | null = null;
   /** Whether the caller has asked for one of the connections that a full server reserves for operators. */
   #asksForReserve = false;
-  #userNames: readonly string[] | undefined;
+  #certificateNames: readonly string[] | undefined;
   /** Executes this connection's requests. It is created when the first one arrives. */
   #requests: Requests | null = null;
   /** The handshake bytes that both sides sign or HMAC to authenticate. */
@@ -154,10 +155,13 @@ export class Session implements ChannelOwner, CountedConnection {
   }
 
   /** The names in the caller's certificate, if that has decided which user it is. */
-  get userNames(): readonly string[] {
+  get certificateNames(): readonly string[] {
     // A direct client that has a user name, but has proved no secret of that user, was identified by its certificate.
     const isByCertificate = this.#claim !== null && this.#claim.name !== "" && !this.hasUserSecret;
-    return isByCertificate ? (this.#userNames ??= clientNamesOf(this.chain[0])) : [];
+    if (!isByCertificate) return [];
+
+    this.#certificateNames ??= clientNamesOf(this.chain[0]);
+    return this.#certificateNames;
   }
 
   /** Sends what is queued, as far as the socket takes it, and closes. */
@@ -191,28 +195,30 @@ export class Session implements ChannelOwner, CountedConnection {
 
   #makeRequests(): Requests {
     const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
-    const { endpoint, services, forwarding, connectionBudget } = this.#host;
-    const caller = this.caller as Caller;
-
-    // Suppose that a certificate names the user "alice" and also "bob". If "bob" becomes a user too, the certificate
-    // must be refused. The node that gets a forwarded request is told only "alice", so only this node can notice that.
-    // Hence it forwards for such a caller only while its own list of users is current, which is the default without
-    // `isCurrent`.
-    const hasOtherNames = this.userNames.some((name) => name !== caller.name);
-    const canVouch = (): boolean => !hasOtherNames || this.#host.authPolicy.users?.isCurrent?.() !== false;
-    const { holder, mayUseReserve } = this;
-    const client = this.#claim && { claim: this.#claim, holder, mayUseReserve, canVouch };
-    const forwarder =
-      forwarding && client ? new Forwarder(endpoint, forwarding.peerOf, client, connectionBudget) : null;
-
     const sender = {
-      caller,
-      services: services[role],
+      caller: this.caller as Caller,
+      services: this.#host.services[role],
       maxFrameBytes,
-      forwarder,
+      forwarder: this.#makeForwarder(),
       isForwarded: onBehalfOf !== undefined,
     };
     return new Requests(this.#host, this.#channel, sender);
+  }
+
+  /** Returns null if this node forwards no requests, or none for this caller. */
+  #makeForwarder(): Forwarder | null {
+    const { endpoint, forwarding, connectionBudget, authPolicy } = this.#host;
+    const claim = this.#claim;
+    if (!forwarding || claim === null) return null;
+
+    // A certificate may name only one user, so it becomes invalid if another of its names becomes a user. The node that
+    // gets a forwarded request never sees those names. So this node must check them, which takes a current list of
+    // users.
+    const needsCurrentUsers = this.certificateNames.some((name) => name !== claim.name);
+    const canVouch = (): boolean => (needsCurrentUsers ? isCurrent(authPolicy.users) : true);
+
+    const { holder, mayUseReserve } = this;
+    return new Forwarder(endpoint, forwarding.peerOf, { claim, holder, mayUseReserve, canVouch }, connectionBudget);
   }
 
   // ---- the handshake ------------------------------------------------------------------------------------------------
@@ -267,10 +273,14 @@ export class Session implements ChannelOwner, CountedConnection {
     if (refusal !== null) throw refusal;
 
     const wantsSecret = endpoint.keyring.secret !== undefined;
-    if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
-    // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change
-    // meanwhile.
-    this.#authMethods(hello);
+    const callerHasSecret = hello.proving !== "none";
+    if (callerHasSecret !== wantsSecret) {
+      throw new RefusedError("auth", onlyOneHasSecret(wantsSecret ? "called" : "caller"));
+    }
+
+    // This throws if no method fits, which refuses the caller early. The result is not kept, because the users may
+    // change before the proof arrives.
+    this.#authMethodsOrThrow(hello);
 
     this.hello = hello;
     const challenge = encodeChallenge({
@@ -309,7 +319,7 @@ export class Session implements ChannelOwner, CountedConnection {
     return identityRefusal(own, clusterIdentity, addressText(advertised));
   }
 
-  #authMethods(hello: Hello): readonly AuthMethod[] {
+  #authMethodsOrThrow(hello: Hello): readonly AuthMethod[] {
     return authMethodsFor(hello, this.#host.authPolicy, this.chain[0]);
   }
 
@@ -319,18 +329,20 @@ export class Session implements ChannelOwner, CountedConnection {
 
     // Find the credential with which the caller has made its proof.
     const signedBytes = this.#transcript;
-    const method = this.#authMethods(hello).find(({ credential }) => credential.check("caller", signedBytes, body));
+    const method = this.#authMethodsOrThrow(hello).find(({ credential }) =>
+      credential.check("caller", signedBytes, body),
+    );
     if (method === undefined) {
       const whose = hello.proving === "user" ? `user "${hello.name}"` : `a ${hello.role}`;
-      // A user's secret may be newer than this node's list of users. If that list may be stale, `refusalBy` tells the
-      // caller to try again instead. A shared secret does not depend on the list.
-      throw refusalBy(
+      // A user's secret may be newer than this node's list of users. If that list may be stale, `refusalOrRetry` tells
+      // the caller to try again instead. A shared secret does not depend on the list.
+      throw refusalOrRetry(
         hello.proving === "user" ? this.#host.authPolicy.users : undefined,
         `the caller does not know the secret of ${whose}; give both sides the same secret`,
       );
     }
 
-    // A valid proof may still grant no identity, for example if the caller's certificate names a removed user.
+    // A valid proof may still lead to a refusal, for example if the caller's certificate names a removed user.
     if (method.caller instanceof RefusedError) throw method.caller;
     const otherClusterRefusal = this.#identityRefusal(hello);
     if (otherClusterRefusal !== null) {
@@ -339,8 +351,8 @@ export class Session implements ChannelOwner, CountedConnection {
     }
 
     const { onBehalfOf } = hello;
-    const via = onBehalfOf && `${onBehalfOf.address} via node ${hello.name}`;
-    this.caller = { ...method.caller, address: via ?? this.remoteAddress };
+    const address = onBehalfOf === undefined ? this.remoteAddress : `${onBehalfOf.address} via node ${hello.name}`;
+    this.caller = { ...method.caller, address };
     this.holder = holderOf(this.caller.name, this.caller.address);
     if (onBehalfOf === undefined) {
       this.#claim = claimFor(this.caller, this.#host.authPolicy);

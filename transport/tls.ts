@@ -130,10 +130,15 @@ export function certificateRefusal(socket: TLSSocket, chain: Chain, keyring: Key
   const [certificate] = chain;
   const remoteAddress = addressOf(socket);
   if (certificate === undefined) return { reason: "the caller has presented no certificate", remoteAddress };
-  // The handshake may have begun before its authority was withdrawn.
   if (socket.authorized && keyring.stillTrusts(chain)) return null;
-  const code = socket.authorized ? undefined : String(socket.authorizationError);
-  const reason = code === undefined ? UNKNOWN_AUTHORITY : (reasonFor(code) ?? "the caller's certificate is invalid");
+
+  // If OpenSSL has accepted the certificate, its authority was withdrawn after the handshake began.
+  let reason = UNKNOWN_AUTHORITY;
+  let code: string | undefined;
+  if (!socket.authorized) {
+    code = String(socket.authorizationError);
+    reason = reasonFor(code) ?? "the caller's certificate is invalid";
+  }
   const { subject, issuer, validTo } = certificate;
   return { reason, remoteAddress, code, subject: oneLine(subject), issuer: oneLine(issuer), validTo };
 }

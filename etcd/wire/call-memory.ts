@@ -36,7 +36,7 @@ export class ReservedMemory implements CallMemory {
   /** Whether a caller that holds less memory is waiting for memory of a kind that this call has. */
   get isWanted(): boolean {
     if (this.#backlogBytes > 0 && this.#memory.requests.isCrowdingOut(this.#holder)) return true;
-    return this.#request.isWanted || this.#response.isWanted;
+    return this.#request.blocksOtherHolder || this.#response.blocksOtherHolder;
   }
 
   /**
@@ -49,7 +49,7 @@ export class ReservedMemory implements CallMemory {
   }
 
   #tryPark(reservation: Reservation): boolean {
-    if (!reservation.isWantedByHolder) return true;
+    if (!reservation.blocksOwnHolder) return true;
     if (!this.#memory.canPark(this.#holder, reservation.bytes)) return false;
     reservation.park(this.#memory);
     return true;

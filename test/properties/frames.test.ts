@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 
 import { encode } from "../../runtime/index.js";
 import { FrameError, RefusedError } from "../../transport/errors.js";
-import { FrameDecoder, HEAD_BYTES, LENGTH_BYTES, PREFIX_BYTES } from "../../transport/framing/frames.js";
+import { FrameDecoder, KIND_AND_ID_BYTES, LENGTH_BYTES, PREFIX_BYTES } from "../../transport/framing/frames.js";
 import {
   decodeChallenge,
   decodeHello,
@@ -43,7 +43,7 @@ function bytesOf(frames: readonly Frame[]): Buffer {
   return Buffer.concat(
     frames.map(({ kind, id, body }) => {
       const bytes = Buffer.alloc(PREFIX_BYTES + body.length);
-      bytes.writeUInt32BE(HEAD_BYTES + body.length, 0);
+      bytes.writeUInt32BE(KIND_AND_ID_BYTES + body.length, 0);
       bytes[LENGTH_BYTES] = kind;
       bytes.writeUInt32BE(id, LENGTH_BYTES + 1);
       bytes.set(body, PREFIX_BYTES);
@@ -180,7 +180,7 @@ test("frames survive any chunking of the stream, and an incomplete frame stays b
 });
 
 test("an out-of-bounds length is rejected as soon as it arrives, whatever frames precede it", () => {
-  const bad = fc.oneof(fc.nat(HEAD_BYTES - 1), fc.integer({ min: MAX_BYTES + 1, max: 0xffffffff }));
+  const bad = fc.oneof(fc.nat(KIND_AND_ID_BYTES - 1), fc.integer({ min: MAX_BYTES + 1, max: 0xffffffff }));
   holds(
     fc.property(fc.array(frame, { maxLength: 4 }), bad, sizes, (frames, length, cuts) => {
       const head = Buffer.alloc(LENGTH_BYTES);

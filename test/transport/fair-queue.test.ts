@@ -8,7 +8,7 @@ describe("the fair queue", () => {
   const makeRequest = (begun: string[], name: string): QueuedRequest => ({
     bytes: 1000,
     cost: 0,
-    age: 0,
+    generation: 0,
     begin: () => void begun.push(name),
   });
 

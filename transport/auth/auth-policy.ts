@@ -18,7 +18,7 @@ import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { alternativeNamesIn, commonNamesIn, namesAnyNode, namesNode, NODE_ID } from "./certificates.js";
 import {
-  credentialForUser,
+  nodeCredentialFor,
   noCredential,
   nodeSpellings,
   secretOfClients,
@@ -103,62 +103,75 @@ export function authMethodsFor(
   authPolicy: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod[] {
-  const { keyring, members, anyNodeId = false } = authPolicy;
-  const { secret, secrets } = keyring;
-  const nodeName = keyring.tls?.nodeName;
-  const { role, name, proving } = hello;
+  if (hello.role === "peer") return nodeMethods(hello, authPolicy, certificate);
 
-  // The caller says that it is a node.
-  if (role === "peer") {
-    // Without `anyNodeId` and without a list of `members`, every name is accepted.
-    const isNode = anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false;
-    if (!isNode) throw new RefusedError("node", `there is no node "${name}" in this cluster`);
-    if (certificate !== undefined && !namesNode(certificate, name, nodeName)) {
-      throw new RefusedError(
-        "auth",
-        `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
-      );
-    }
-
-    const credentials = secret === undefined ? [noCredential] : secrets.flatMap(nodeSpellings).map(sharedSecret);
-    const { onBehalfOf } = hello;
-    const caller =
-      onBehalfOf === undefined ? ({ role: "node", name } as const) : checkForwardedClient(onBehalfOf, authPolicy);
-    return credentials.map((credential) => ({ credential, caller }));
+  // In a cluster without a secret, a caller with a node's certificate is the owner. So is a caller without any
+  // certificate, which means that the cluster has no TLS either, and so no authentication at all.
+  const { keyring } = authPolicy;
+  if (keyring.secret === undefined) {
+    const isOwner = certificate === undefined || isNodeCertificate(certificate, authPolicy);
+    return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
   }
 
-  // The caller says that it will prove a user's own secret, and not a shared one.
-  if (proving === "user" && secret !== undefined) {
-    if (!hasBeenCurrent(authPolicy.users)) throw notCurrent();
-    const user = authPolicy.users?.find(name);
-    if (user?.verifier) {
-      // The node checks the user's proof with the user's verifier. It signs its own proof with the key that the user
-      // expects (`hello.nodesKey`), which may derive from an earlier secret of the nodes.
-      const keys = keyring.signingKeys(authPolicy.users?.[Internal.retiredKeys]);
-      return verifiersOf(user, authPolicy.timeOfDay()).map((verifier) => ({
-        credential: credentialForUser(() => keys.privateKeyFor(hello.nodesKey), verifier),
-        caller: { role: user.role, name },
-      }));
-    }
-    throw refusalBy(
-      authPolicy.users,
+  if (hello.proving === "user") return userMethods(hello, authPolicy);
+
+  // The caller will prove a shared secret. While the secret is being changed, the previous one counts too.
+  return keyring.secrets.flatMap((each) => sharedSecretMethods(each, () => identifyClient(authPolicy, certificate)));
+}
+
+/** Returns the methods for a caller that says that it is a node. */
+function nodeMethods(
+  { name, onBehalfOf }: Hello,
+  authPolicy: AuthPolicy,
+  certificate: X509Certificate | undefined,
+): AuthMethod[] {
+  const { keyring } = authPolicy;
+  const nodeName = keyring.tls?.nodeName;
+  if (!isNodeId(name, authPolicy)) throw new RefusedError("node", `there is no node "${name}" in this cluster`);
+  if (certificate !== undefined && !namesNode(certificate, name, nodeName)) {
+    throw new RefusedError(
+      "auth",
+      `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
+    );
+  }
+
+  const credentials =
+    keyring.secret === undefined ? [noCredential] : keyring.secrets.flatMap(nodeSpellings).map(sharedSecret);
+  const caller =
+    onBehalfOf === undefined ? ({ role: "node", name } as const) : checkForwardedClient(onBehalfOf, authPolicy);
+  return credentials.map((credential) => ({ credential, caller }));
+}
+
+function isNodeId(name: string, { anyNodeId, members }: AuthPolicy): boolean {
+  if (anyNodeId) return NODE_ID.test(name);
+  return members?.includes(name) ?? true;
+}
+
+function isNodeCertificate(certificate: X509Certificate, { keyring, anyNodeId, members }: AuthPolicy): boolean {
+  const nodeName = keyring.tls?.nodeName;
+  if (anyNodeId) return namesAnyNode(certificate, nodeName);
+  return members?.some((id) => namesNode(certificate, id, nodeName)) ?? false;
+}
+
+/** Returns the methods for a caller that will prove a user's own secret, and not a shared one. */
+function userMethods({ name, nodesKey }: Hello, authPolicy: AuthPolicy): AuthMethod[] {
+  const { keyring, users } = authPolicy;
+  if (!hasBeenCurrent(users)) throw notCurrent();
+  const user = users?.find(name);
+  if (!user?.verifier) {
+    throw refusalOrRetry(
+      users,
       `there is no user "${name}" with a secret; check the address, or ask an operator for a new secret`,
     );
   }
 
-  // The cluster has no secret. A caller with a node's certificate is the owner. So is a caller without any certificate,
-  // which means that the cluster has no TLS either, and so no authentication at all.
-  if (secret === undefined) {
-    const isOwner =
-      certificate === undefined ||
-      (anyNodeId
-        ? namesAnyNode(certificate, nodeName)
-        : members?.some((id) => namesNode(certificate, id, nodeName)) === true);
-    return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
-  }
-
-  // The caller will prove a shared secret. While the secret is being changed, the previous one counts too.
-  return secrets.flatMap((each) => sharedSecretMethods(each, () => identifyClient(authPolicy, certificate)));
+  // The node checks the user's proof with the user's verifier. It signs its own proof with the key that the user
+  // expects (`nodesKey`), which may derive from an earlier secret of the nodes.
+  const keys = keyring.signingKeys(users?.[Internal.retiredKeys]);
+  return verifiersOf(user, authPolicy.timeOfDay()).map((verifier) => ({
+    credential: nodeCredentialFor(() => keys.privateKeyFor(nodesKey), verifier),
+    caller: { role: user.role, name },
+  }));
 }
 
 /**
@@ -187,8 +200,9 @@ function identifyClient(
   certificate: X509Certificate | undefined,
 ): AuthMethod["caller"] {
   if (!hasBeenCurrent(users)) return notCurrent();
-  const client = clientOf(users, clientNamesOf(certificate));
-  return typeof client === "string" ? refusalBy(users, client) : { role: client.user.role, name: client.name };
+  const clientOrReason = clientOf(users, clientNamesOf(certificate));
+  if (typeof clientOrReason === "string") return refusalOrRetry(users, clientOrReason);
+  return { role: clientOrReason.user.role, name: clientOrReason.name };
 }
 
 /** Returns the names in a certificate that may be a user's. Unlike for a node, every common name counts. */
@@ -241,23 +255,28 @@ function checkForwardedClient(
   const user = users.find(name);
   const none = new Uint8Array(0);
   if (user?.role === role && Buffer.compare(user.verifier ?? none, verifier ?? none) === 0) return { role, name };
-  return refusalBy(users, `user "${name}" was changed or removed after the forwarding node authenticated it`);
+  return refusalOrRetry(users, `user "${name}" was changed or removed after the forwarding node authenticated it`);
+}
+
+/** Whether the list of users is up to date. A list without `isCurrent` always is. */
+export function isCurrent(users: Users | undefined): boolean {
+  return users?.isCurrent?.() !== false;
 }
 
 /**
  * Whether the list of users is current, or was at some time since the node started. Only then may the node authenticate
- * callers by it. A list without `isCurrent` always counts as current.
+ * callers by it.
  */
 function hasBeenCurrent(users: Users | undefined): boolean {
-  return users?.[Internal.wasCurrent]?.() === true || users?.isCurrent?.() !== false;
+  return users?.[Internal.wasCurrent]?.() === true || isCurrent(users);
 }
 
 /**
  * Returns the error for a caller that the list of users does not admit. If the list may be stale, the error tells the
  * caller to try again, in place of `message`.
  */
-export function refusalBy(users: Users | undefined, message: string): RefusedError {
-  return users?.isCurrent?.() === false ? notCurrent() : new RefusedError("auth", message);
+export function refusalOrRetry(users: Users | undefined, message: string): RefusedError {
+  return isCurrent(users) ? new RefusedError("auth", message) : notCurrent();
 }
 
 function notCurrent(): RefusedError {

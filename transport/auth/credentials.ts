@@ -17,12 +17,9 @@ import { InvalidArgumentError, isBytes, randomBytes, type Runtime } from "../../
 /** One secret for nodes and clients, or separate ones so that a client cannot impersonate a node. */
 export type Secret = string | Uint8Array | { readonly peer: string | Uint8Array; readonly client: string | Uint8Array };
 
-/**
- * The authentication methods apart from TLS, named by what the caller is proving in the handshake: nothing, that it
- * knows a shared secret, or that it knows a user's own secret.
- */
-export const PROVINGS = ["none", "secret", "user"] as const;
-export type Proving = (typeof PROVINGS)[number];
+/** What a caller proves in the handshake: nothing, that it knows a shared secret, or that it knows a user's own. */
+export const PROOF_KINDS = ["none", "secret", "user"] as const;
+export type Proving = (typeof PROOF_KINDS)[number];
 
 /** Which side of a handshake a proof comes from. */
 export type Side = "caller" | "called";
@@ -131,6 +128,7 @@ export function checkSecret(secret: Secret): void {
   }
 }
 
+const ASCII_TEXT = /^[\t-~]+$/;
 /**
  * Matches ASCII text that was saved as UTF-16 and read as UTF-8: a garbled byte order mark, and a zero beside each
  * character.
@@ -149,8 +147,9 @@ export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[
   if (typeof secret !== "string") return [secret];
   const line = lineOf(secret);
   const lines = [line, `${line}\n`, `${line}\r\n`];
-  // The UTF-16 variants are added only if the line is ASCII text. The set removes duplicates.
-  return [...new Set([secret, ...lines, `${line}\r`, ...(/^[\t-~]+$/.test(line) ? lines.flatMap(misreadings) : [])])];
+  const fromUtf16 = ASCII_TEXT.test(line) ? lines.flatMap(misreadings) : [];
+  const distinct = new Set([secret, ...lines, `${line}\r`, ...fromUtf16]);
+  return [...distinct];
 }
 
 /**
@@ -162,9 +161,11 @@ export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
   const ofNodes = secretOfNodes(secret);
   const ofClients = secretOfClients(secret);
   const spellings = spellingsOf(ofNodes);
-  return ofNodes !== ofClients && spellingsOf(ofClients).some((each) => spellings.includes(each))
-    ? [ofNodes]
-    : spellings;
+  const hasSeparateSecrets = ofNodes !== ofClients;
+  if (!hasSeparateSecrets) return spellings;
+
+  const isAmbiguous = spellingsOf(ofClients).some((each) => spellings.includes(each));
+  return isAmbiguous ? [ofNodes] : spellings;
 }
 
 /** Returns the text that all spellings of a secret have in common. */
@@ -202,8 +203,8 @@ const USER_SECRET = /^([\w.@-]{1,64}):([\w-]{43}):([\w-]{43})$/;
 
 /** Parses a user's secret. Returns null for any other kind of secret. */
 export function parseUserSecret(secret: unknown): UserSecret | null {
-  // If `secret` is no string or does not match, the empty array leaves all three parts undefined.
-  const [, name, seed, nodes] = (typeof secret === "string" && USER_SECRET.exec(secret)) || [];
+  if (typeof secret !== "string") return null;
+  const [, name, seed, nodes] = USER_SECRET.exec(secret) ?? [];
   if (name === undefined) return null;
   return { name, seed: Buffer.from(seed as string, "base64url"), nodes: Buffer.from(nodes as string, "base64url") };
 }
@@ -214,21 +215,25 @@ export const verifierOf = (seed: Uint8Array): Uint8Array => publicBytes(privateK
 /** Derives the nodes' public key, which is part of every user's secret. */
 export const publicKeyOfNodes = (secret: Secret): Uint8Array => publicBytes(signingKeyOf(signingSeedOf(secret)));
 
+function nodesKeyFrom(secret: Secret): Uint8Array {
+  const user = parseUserSecret(secret);
+  return user === null ? publicKeyOfNodes(secret) : user.nodes;
+}
+
 /**
  * Generates a user's secret. The nodes need to store only `verifier`.
  *
- * @param by The secret of the operator who adds the user: the node secret, or that operator's own user secret.
- * @param nodes The nodes' public key. By default it is copied from `by` if that is a user's secret, and is otherwise
- * derived from `by`.
+ * @param operatorSecret The secret of the operator who adds the user: the node secret, or that operator's own.
+ * @param nodesKey The nodes' public key. By default it is the one that the operator's secret holds or yields.
  */
 export function randomUserSecret(
   runtime: Runtime,
   name: string,
-  by: Secret,
-  nodes = parseUserSecret(by)?.nodes ?? publicKeyOfNodes(by),
+  operatorSecret: Secret,
+  nodesKey = nodesKeyFrom(operatorSecret),
 ): { secret: string; verifier: Uint8Array } {
   const seed = randomBytes(runtime, SEED_BYTES);
-  const secret = [name, Buffer.from(seed).toString("base64url"), Buffer.from(nodes).toString("base64url")].join(":");
+  const secret = [name, Buffer.from(seed).toString("base64url"), Buffer.from(nodesKey).toString("base64url")].join(":");
   if (parseUserSecret(secret) === null) {
     throw new InvalidArgumentError(
       `"${name}" is not a valid user name; use 1 to 64 letters, digits or the characters _.@-`,
@@ -248,7 +253,7 @@ export const userCredential = ({ name, seed, nodes }: UserSecret): Credential =>
  * Returns the credential with which a node verifies a user and authenticates to that user. `signingKey` is called only
  * for a caller that has proved its identity, so that others cannot make the node derive a key.
  */
-export const credentialForUser = (signingKey: () => KeyObject, verifier: Uint8Array): Credential =>
+export const nodeCredentialFor = (signingKey: () => KeyObject, verifier: Uint8Array): Credential =>
   keyPair(signingKey, publicKey(verifier));
 
 /**

@@ -129,8 +129,14 @@ export class Keyring {
    */
   update(keys: Keys): void {
     for (const name of ["secret", "tls"] as const) {
-      if ((keys[name] === undefined) === (this.#keys[name] === undefined)) continue;
-      throw new InvalidArgumentError(`${name} cannot be turned on or off while the node runs; restart all nodes`, name);
+      const wasOn = this.#keys[name] !== undefined;
+      const isOn = keys[name] !== undefined;
+      if (isOn !== wasOn) {
+        throw new InvalidArgumentError(
+          `${name} cannot be turned on or off while the node runs; restart all nodes`,
+          name,
+        );
+      }
     }
     if (keys.tls?.nodeName !== this.tls?.nodeName) {
       throw new InvalidArgumentError("tls.nodeName cannot change while the node runs; restart it", "tls.nodeName");
@@ -200,8 +206,10 @@ export class Keyring {
     // If `ca` has changed, find out whether an authority has been withdrawn.
     if (before === undefined || keys.tls === undefined || keys.tls.ca === before) return;
     const authorities = certificatesIn(keys.tls.ca);
-    const isWithdrawn = !certificatesIn(before).every((each) => isAmong(authorities, each));
-    if (isWithdrawn || this.#remainingAuthorities !== undefined) this.#remainingAuthorities = authorities;
+    const withdrawsAuthority = !certificatesIn(before).every((each) => isAmong(authorities, each));
+    // After the first withdrawal, the list must follow every change, so that it includes authorities that are added.
+    const hasWithdrawnBefore = this.#remainingAuthorities !== undefined;
+    if (withdrawsAuthority || hasWithdrawnBefore) this.#remainingAuthorities = authorities;
   }
 }
 

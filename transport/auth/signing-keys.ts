@@ -28,6 +28,7 @@ const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
+const fromHex = (text: string): Uint8Array => Buffer.from(text, "hex");
 const sealingKeyOf = (secret: Secret): Buffer => deriveKey(secret, "sealing retired signing keys");
 
 /**
@@ -71,9 +72,9 @@ export class SigningKeys {
 
   /** Whether these keys include all of `other`'s. */
   covers(other: SigningKeys): boolean {
-    return (
-      this.has(other.publicKey) && [...other.#retiredSeeds().keys()].every((key) => this.has(Buffer.from(key, "hex")))
-    );
+    if (!this.has(other.publicKey)) return false;
+    const retiredPublicKeys = [...other.#retiredSeeds().keys()].map(fromHex);
+    return retiredPublicKeys.every((key) => this.has(key));
   }
 
   /**
@@ -81,7 +82,8 @@ export class SigningKeys {
    * current one.
    */
   privateKeyFor(expected: Uint8Array | undefined): KeyObject {
-    return signingKeyOf((expected && this.#seedOf(expected)) ?? signingSeedOf(this.#secret));
+    const seed = expected === undefined ? undefined : this.#seedOf(expected);
+    return signingKeyOf(seed ?? signingSeedOf(this.#secret));
   }
 
   /** Returns the record that the cluster must store before the previous secret is dropped, or null if it needs none. */
@@ -89,12 +91,15 @@ export class SigningKeys {
     const [, previous] = this.secrets;
     if (previous === undefined) return null;
 
-    // No record is needed if both secrets have the same sealing key, or if the stored records already lead from the
-    // current sealing key to the previous one.
+    // No record is needed if both secrets have the same sealing key.
     const key = sealingKeyOf(this.#secret);
     const previousKey = sealingKeyOf(previous);
-    const isPreviousKey = (known: Uint8Array): boolean => Buffer.compare(known, previousKey) === 0;
-    if (isPreviousKey(key) || openAll(this.sealed, [key]).some(([known]) => isPreviousKey(known))) return null;
+    if (previousKey.equals(key)) return null;
+
+    // Nor is one needed if the stored records already lead from the current sealing key to the previous one.
+    const reachableKeys = openAll(this.sealed, [key]).map(([sealingKey]) => sealingKey);
+    if (reachableKeys.some((each) => previousKey.equals(each))) return null;
+
     return seal(key, [previousKey, pairsOf(previous)]);
   }
 
@@ -115,12 +120,14 @@ export class SigningKeys {
   #retiredSeeds(): ReadonlyMap<string, Uint8Array> {
     if (this.#retiredSeedsByKey !== undefined) return this.#retiredSeedsByKey;
 
-    // The retired keys come from the stored records, and from a previous secret that is still accepted. `keys[i]` is
-    // the sealing key of `secrets[i]`, and a secret with the same sealing key as the current one is not retired.
-    const keys = this.secrets.map(sealingKeyOf);
-    const previousSecrets = this.secrets.filter((_, i) => !keys[i]!.equals(keys[0]!));
-    const opened = openAll(this.sealed, keys).flatMap(([, pairs]) => pairs);
-    return (this.#retiredSeedsByKey = seedsByKey([...previousSecrets.flatMap(pairsOf), ...opened]));
+    // The retired keys come from the stored records, and from a previous secret that is still accepted. A secret with
+    // the same sealing key as the current one is not retired.
+    const sealingKeys = this.secrets.map(sealingKeyOf);
+    const currentKey = sealingKeys[0] as Buffer;
+    const previousSecrets = this.secrets.filter((secret) => !sealingKeyOf(secret).equals(currentKey));
+    const storedPairs = openAll(this.sealed, sealingKeys).flatMap(([, pairs]) => pairs);
+    this.#retiredSeedsByKey = seedsByKey([...previousSecrets.flatMap(pairsOf), ...storedPairs]);
+    return this.#retiredSeedsByKey;
   }
 }
 

@@ -82,11 +82,12 @@ export class AddressRace {
     if (!this.#dials.delete(dial)) return;
     if (this.#error === undefined || weightOf(error) > weightOf(this.#error)) this.#error = error;
 
-    // "hung up" is weaker evidence of a crash than "refused", and the race reports the weaker one. The hang-up may come
-    // from a live server whose other address always refuses.
+    // A live server may have one address that always refuses, and another that has hung up. So "refused", which is the
+    // stronger sign of a crash, must not replace "hung up".
     if (this.#vacancy !== "hung up") this.#vacancy = vacancyOf(error) ?? this.#vacancy;
     // A challenge or a refusal in the handshake comes from a live server, which counts unless it is the wrong server.
-    this.#isServerAlive ||= (dial.hasChallenge || error instanceof RefusedError) && !isWrongServer(error);
+    const hasAnswered = dial.hasChallenge || error instanceof RefusedError;
+    if (hasAnswered && !isWrongServer(error)) this.#isServerAlive = true;
 
     // The race is lost only when every address has failed.
     if (this.#untried.length > 0) return this.#dialNext();

@@ -53,11 +53,10 @@ class Entry {
   requestedAtMs: number | null = null;
   /** Whether the last lookup has taken at least `SLOW_MS`. */
   wasSlow = false;
-  /**
-   * When a slow first lookup has succeeded. It is null until the first answer, and -Infinity if that was quick or a
-   * failure.
-   */
-  usableAtMs: number | null = null;
+  /** Whether any lookup has finished, successfully or not. */
+  hasAnswer = false;
+  /** When the first lookup has finished, if it was a slow success. */
+  slowFirstAnswerAtMs: number | null = null;
   backoffMs = 0;
   retryAtMs = -Infinity;
 
@@ -98,7 +97,7 @@ export class NameCache {
       addresses: () => entry.addresses,
       error: () => entry.error,
       trouble: () => this.#troubleOf(entry),
-      usableForMs: () => (entry.usableAtMs === null ? 0 : this.#resolver.now() - entry.usableAtMs),
+      usableForMs: () => this.#usableForMs(entry),
       refresh: () => this.#request(entry),
       close: () => this.#unwatch(entry, watcher),
     };
@@ -131,8 +130,8 @@ export class NameCache {
     entry.addresses = addresses;
     entry.error = error;
     entry.wasSlow = this.#isOverdue(entry);
-    // Only the first answer sets this time. -Infinity makes `usableForMs` return Infinity.
-    entry.usableAtMs ??= entry.wasSlow && error === null ? nowMs : -Infinity;
+    if (!entry.hasAnswer && entry.wasSlow && error === null) entry.slowFirstAnswerAtMs = nowMs;
+    entry.hasAnswer = true;
     entry.requestedAtMs = null;
 
     entry.backoffMs = error === null ? 0 : Math.min(Math.max(2 * entry.backoffMs, MIN_BACKOFF_MS), MAX_BACKOFF_MS);
@@ -146,6 +145,11 @@ export class NameCache {
 
   #isOverdue({ requestedAtMs }: Entry): boolean {
     return requestedAtMs !== null && this.#resolver.now() - requestedAtMs >= SLOW_MS;
+  }
+
+  #usableForMs({ hasAnswer, slowFirstAnswerAtMs }: Entry): number {
+    if (!hasAnswer) return 0;
+    return slowFirstAnswerAtMs === null ? Infinity : this.#resolver.now() - slowFirstAnswerAtMs;
   }
 
   #troubleOf(entry: Entry): string | null {

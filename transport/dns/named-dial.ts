@@ -108,8 +108,11 @@ export class NamedDial implements DialOwner {
     // A refusal at a cached address may come from another machine that has taken the address over. A refusal can fail a
     // client's calls, so it is not reported while the lookup is pending. `#onAnswer` then dials again.
     const isRefusal = error instanceof RefusedError && error.reason !== "busy";
-    if (isRefusal && !this.#hasAnswer && this.#watchedName.error() === null) return;
-    this.close(this.#withLookupFailure(error));
+    const isLookupFailing = this.#watchedName.error() !== null;
+    const expectsAnswer = !this.#hasAnswer && !isLookupFailing;
+    if (isRefusal && expectsAnswer) return;
+
+    this.close(isLookupFailing ? this.#withLookupFailure(error) : this.#excuseFirstWrongServer(error));
   }
 
   /**
@@ -123,17 +126,16 @@ export class NamedDial implements DialOwner {
     return last !== null && last !== called.clusterIdentity;
   }
 
-  /**
-   * Returns how long to wait for the lookup before dialling the cached addresses. The wait is longer for a client that
-   * is about to adopt a cluster, and has no identity to compare it with. But a resolver that is known to be slow or
-   * failing is not worth the longer wait.
-   */
+  /** Returns how long to wait for the lookup before dialling the cached addresses. */
   #headStartMs(): number {
     const { checksIdentity, port, role } = this.#target;
     const knownIdentity = this.#target.clusterIdentity() ?? this.#watchedName.clusters.get(port) ?? null;
-    const isCautious =
-      role === "client" && checksIdentity && knownIdentity === null && this.#watchedName.trouble() === null;
-    return isCautious ? CAUTIOUS_HEAD_START_MS : HEAD_START_MS;
+    // A client that checks identities, but knows none, will adopt the cluster that it meets, and refuse any other.
+    const willAdopt = role === "client" && checksIdentity && knownIdentity === null;
+    if (!willAdopt) return HEAD_START_MS;
+
+    // A resolver that is known to be slow or failing is not worth the longer wait.
+    return this.#watchedName.trouble() === null ? CAUTIOUS_HEAD_START_MS : HEAD_START_MS;
   }
 
   #onAnswer(): void {
@@ -143,10 +145,13 @@ export class NamedDial implements DialOwner {
     this.#stopWaiting();
 
     // Let a race go on if the answer still lists one of its addresses. Otherwise dial the addresses of the answer.
-    const isStillListed = this.#watchedName.addresses().some((address) => this.#dialledAddresses.includes(address));
-    if (this.#race !== null && isStillListed) return;
+    if (this.#race !== null && this.#hasDialledAnyOf(this.#watchedName.addresses())) return;
     this.#abandonRace(new DisconnectedError("the address has changed"));
     this.#connect();
+  }
+
+  #hasDialledAnyOf(addresses: readonly string[]): boolean {
+    return addresses.some((address) => this.#dialledAddresses.includes(address));
   }
 
   #connect(): void {
@@ -162,8 +167,9 @@ export class NamedDial implements DialOwner {
 
   /** Adds the failure of the lookup to an error that an outdated address may have caused. */
   #withLookupFailure(error: Error): Error {
-    if (this.#watchedName.error() === null) return this.#excuseFirstWrongServer(error);
-    if (!(error instanceof DisconnectedError || isWrongServer(error))) return error;
+    const mayBeOutdated = error instanceof DisconnectedError || isWrongServer(error);
+    if (!mayBeOutdated) return error;
+
     // This reads "the DNS lookup of HOST fails (CODE), and so does its last known address: ...".
     const message = `${this.#watchedName.trouble()}, and so does its last known address: ${error.message}`;
     return new DisconnectedError(message, { cause: error });
@@ -178,7 +184,8 @@ export class NamedDial implements DialOwner {
   #excuseFirstWrongServer(error: Error): Error {
     const isNewClient = this.#target.role === "client" && this.#target.clusterIdentity() === null;
     if (!this.#wasLookupSlow || !isNewClient || !isWrongServer(error)) return error;
-    if (doubtedAddresses.get(this.#owner)?.some((address) => this.#dialledAddresses.includes(address))) return error;
+    const alreadyDoubted = doubtedAddresses.get(this.#owner) ?? [];
+    if (this.#hasDialledAnyOf(alreadyDoubted)) return error;
 
     doubtedAddresses.set(this.#owner, this.#dialledAddresses);
     const doubt = `the DNS lookup of ${this.#target.host} was slow, so its answer may be outdated`;

@@ -12,7 +12,7 @@
 import type { Clock, Runtime, Socket, TimerHandle } from "../../runtime/index.js";
 import { DisconnectedError, FrameError } from "../errors.js";
 import { FrameDecoder, FrameKind } from "./frames.js";
-import { Held, Memory } from "../limits/memory.js";
+import { BufferCharge, Memory } from "../limits/memory.js";
 import { Outbox } from "./outbox.js";
 import { SlowFrameDetector } from "./slow-frames.js";
 
@@ -91,7 +91,7 @@ export class Channel {
   /** The timer of the next idle check, or of the end of dormancy. */
   #checkTimer: TimerHandle | undefined;
   #idleMs = Infinity;
-  /** The ping interval. It is null on the serving side, which sends no pings, and until `watch` is called. */
+  /** The ping interval. It is null on the serving side, and until `watch` is called. */
   #pingMs: number | null = null;
   /** When the last ping was sent, or 0 if no ping awaits its pong. */
   #pingedAtMs = 0;
@@ -105,11 +105,11 @@ export class Channel {
   missedPings = 0;
   readonly #slowFrames = new SlowFrameDetector();
   /** The memory charged for an incomplete incoming frame. */
-  #frameCharge = new Held(UNCOUNTED);
-  /** The sequence number of that frame, as `FrameDecoder.unfinished` gives it, or 0 if there is none. */
+  #frameCharge = new BufferCharge(UNCOUNTED);
+  /** The sequence number of that frame, or 0 if there is none. */
   #chargedFrameNumber = 0;
   /** The memory charged for outgoing bytes that the socket has not taken yet. */
-  #queueCharge = new Held(UNCOUNTED);
+  #queueCharge = new BufferCharge(UNCOUNTED);
 
   constructor(socket: Socket, owner: ChannelOwner, runtime: Runtime, maxFrameBytes: number, coalesce: boolean) {
     const { clock, atTurnEnd = inMicrotask } = runtime;
@@ -145,8 +145,8 @@ export class Channel {
 
   /** Charges this channel's buffers to `memory`. Call it once, before anything is buffered. */
   countIn(memory: Memory): void {
-    this.#frameCharge = new Held(memory);
-    this.#queueCharge = new Held(memory);
+    this.#frameCharge = new BufferCharge(memory);
+    this.#queueCharge = new BufferCharge(memory);
   }
 
   /**
@@ -169,6 +169,8 @@ export class Channel {
     this.#pauseAtBytes = pauseAtBytes;
   }
 
+  // ---- the keep-alive -----------------------------------------------------------------------------------------------
+
   /**
    * Starts the keep-alive, a periodic check that closes the channel if it receives nothing, or cannot send, for
    * `idleMs`. Each check also sends a ping, unless `pingMs` is null.
@@ -176,39 +178,70 @@ export class Channel {
   watch(idleMs: number, pingMs: number | null): void {
     this.#idleMs = idleMs;
     this.#pingMs = pingMs;
-    const intervalMs = pingMs ?? idleMs / 4;
+    this.#scheduleCheck();
+  }
+
+  /** Whether the keep-alive has started on the serving side, which is the side that sends no pings. */
+  get #isServing(): boolean {
+    return this.#checkTimer !== undefined && this.#pingMs === null;
+  }
+
+  #scheduleCheck(): void {
+    const intervalMs = this.#pingMs ?? this.#idleMs / 4;
     const dueMs = this.#clock.now() + intervalMs;
-    this.#checkTimer = this.#clock.setTimeout(() => {
-      const nowMs = this.#clock.now();
+    this.#checkTimer = this.#clock.setTimeout(() => this.#check(dueMs, intervalMs), intervalMs);
+  }
 
-      // A check that is late by more than an interval shows that this process has stalled. The other side is not to
-      // blame for that time, so only a punctual check without data counts as a missed ping.
-      if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);
-      const isSilent = !this.#hasReceived && nowMs - dueMs <= intervalMs;
-      this.missedPings = isSilent ? this.missedPings + 1 : 0;
+  #check(dueMs: number, intervalMs: number): void {
+    const nowMs = this.#clock.now();
 
-      // Record the progress in each direction since the last check.
-      if (this.#hasReceived) this.#receivedAtMs = nowMs;
-      if (this.#hasDrained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
-      this.#hasReceived = this.#hasDrained = false;
+    // A check that is late by more than an interval shows that this process has stalled. The other side is not to blame
+    // for that time, so only a punctual check without data counts as a missed ping.
+    const lateMs = nowMs - dueMs;
+    const hasStalled = lateMs > intervalMs;
+    if (hasStalled) this.#discountStall(lateMs);
+    this.missedPings = this.#hasReceived || hasStalled ? 0 : this.missedPings + 1;
 
-      // Close the channel if either direction is stuck. Otherwise show a sign of life, and schedule the next check.
-      if (nowMs - this.#drainedAtMs >= idleMs) {
-        this.destroy(new DisconnectedError(`the other side took no data for ${idleMs} ms`));
-      } else if (nowMs - this.#receivedAtMs >= idleMs && !this.#isPaused) {
-        this.destroy(new DisconnectedError(`the other side was silent for ${idleMs} ms`));
-      } else if (this.#isTooSlow(nowMs - this.#stalledMs)) {
-        this.destroy(new FrameError(`${this.#decoder.pendingBytes} bytes into a frame, the rest arrived too slowly`));
-      } else {
-        if (pingMs !== null) {
-          this.#ping(nowMs);
-        } else if (this.#decoder.pendingBytes > 0) {
-          // The remote side's pings are stuck behind the large frame that it is sending, so send an unsolicited pong.
-          this.send(FrameKind.pong, 0, null, null);
-        }
-        this.watch(idleMs, pingMs);
-      }
-    }, intervalMs);
+    // Record the progress in each direction since the last check.
+    if (this.#hasReceived) this.#receivedAtMs = nowMs;
+    if (this.#hasDrained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
+    this.#hasReceived = this.#hasDrained = false;
+
+    const error = this.#stuckError(nowMs);
+    if (error !== null) return this.destroy(error);
+
+    if (this.#pingMs !== null) {
+      this.#ping(nowMs);
+    } else if (this.#decoder.pendingBytes > 0) {
+      // The remote side's pings are stuck behind the large frame that it is sending, so send an unsolicited pong.
+      this.send(FrameKind.pong, 0, null, null);
+    }
+    this.#scheduleCheck();
+  }
+
+  /** Returns the error that closes the channel if either direction is stuck, and otherwise null. */
+  #stuckError(nowMs: number): Error | null {
+    const idleMs = this.#idleMs;
+    if (nowMs - this.#drainedAtMs >= idleMs) {
+      return new DisconnectedError(`the other side took no data for ${idleMs} ms`);
+    }
+    if (nowMs - this.#receivedAtMs >= idleMs && !this.#isPaused) {
+      return new DisconnectedError(`the other side was silent for ${idleMs} ms`);
+    }
+    if (this.#isTooSlow(nowMs)) {
+      return new FrameError(`${this.#decoder.pendingBytes} bytes into a frame, the rest arrived too slowly`);
+    }
+    return null;
+  }
+
+  #isTooSlow(nowMs: number): boolean {
+    if (this.#owner.hasMinReadRate !== true) return false;
+
+    // The sender is not to blame for this side's delays. So the detector's time leaves out the stalls, and while
+    // reading is paused, the frame number 0 tells it that no frame is incomplete.
+    const runningMs = nowMs - this.#stalledMs;
+    const frameNumber = this.#isPaused ? 0 : this.#decoder.pendingFrameNumber;
+    return this.#slowFrames.isTooSlow(frameNumber, this.#decoder.pendingBytes, runningMs);
   }
 
   /**
@@ -227,9 +260,7 @@ export class Channel {
   }
 
   #onPing(id: number): void {
-    // The serving side is the one that checks for idleness, but sends no pings.
-    const isServing = this.#checkTimer !== undefined && this.#pingMs === null;
-    const isGranted = id === ASK_DORMANT && isServing && !this.#outbox.isBlocked;
+    const isGranted = id === ASK_DORMANT && this.#isServing && !this.#outbox.isBlocked;
     this.send(FrameKind.pong, isGranted ? GRANT_DORMANT : id, null, null);
     if (isGranted) this.#sleep(DORMANT_IDLE_TIMEOUTS * this.#idleMs);
   }
@@ -248,7 +279,7 @@ export class Channel {
     this.#clock.clearTimeout(this.#checkTimer as TimerHandle);
     this.#hasReceived = false;
     this.#receivedAtMs = this.#drainedAtMs = this.#clock.now();
-    this.watch(this.#idleMs, this.#pingMs);
+    this.#scheduleCheck();
     if (this.#pingMs !== null) this.#ping(this.#receivedAtMs);
   }
 
@@ -263,12 +294,7 @@ export class Channel {
     this.roundTripMs = this.roundTripMs === 0 ? tookMs : Math.min(tookMs, this.roundTripMs * ROUND_TRIP_RISE);
   }
 
-  #isTooSlow(nowMs: number): boolean {
-    if (this.#owner.hasMinReadRate !== true) return false;
-    // Skip the minimum-rate check while this side has paused reading, because the delay is not the sender's fault.
-    // The frame number 0 tells the detector that no frame is incomplete.
-    return this.#slowFrames.isTooSlow(this.#isPaused ? 0 : this.#decoder.unfinished, this.#decoder.pendingBytes, nowMs);
-  }
+  // ---- closing ------------------------------------------------------------------------------------------------------
 
   /**
    * Closes gracefully: first flushes as much as the socket takes at once, so that a final frame such as a refusal
@@ -298,6 +324,8 @@ export class Channel {
     this.#owner.onClose(error);
   }
 
+  // ---- the socket's events ------------------------------------------------------------------------------------------
+
   readonly #onData = (chunk: Uint8Array): void => {
     if (this.isClosed) return;
     if (this.#state === "dormant") this.#wake();
@@ -314,11 +342,11 @@ export class Channel {
     // other side is awake again.
     if (this.#state === "dormant" && this.#decoder.pendingBytes > 0) this.#wake();
 
-    // Update the charge if another frame is now the incomplete one, or if its buffer has changed size.
-    if (this.#decoder.unfinished !== this.#chargedFrameNumber || this.#decoder.heldBytes !== this.#frameCharge.bytes) {
-      this.#updateFrameCharge();
-    }
+    this.#updateFrameCharge();
+    this.#throttleReading(chunk.length);
+  };
 
+  #throttleReading(bytesRead: number): void {
     // Backpressure: stop reading requests while too many replies are queued. `#onFlushed` resumes at half the
     // threshold.
     if (this.#outbox.queuedBytes >= this.#pauseAtBytes && !this.#isPaused && !this.isClosed) {
@@ -326,17 +354,17 @@ export class Channel {
       this.#socket.pause();
     }
 
-    this.#bytesSinceYield += chunk.length;
+    this.#bytesSinceYield += bytesRead;
     if (this.#bytesSinceYield >= YIELD_BYTES) this.#yield();
-  };
+  }
 
+  /** Sets the charge to the size of the incomplete frame's buffer, or to 0 if no frame is incomplete. */
   #updateFrameCharge(): void {
     if (this.isClosed) return;
-    const { unfinished: frameNumber, heldBytes } = this.#decoder;
-    // The age of the charge, which is part of the eviction score, starts anew with each frame.
-    const isNew = frameNumber !== this.#chargedFrameNumber;
-    this.#chargedFrameNumber = frameNumber;
-    this.#frameCharge.set(heldBytes, isNew ? this.#clock.now() : undefined);
+    const { pendingFrameNumber, heldBytes } = this.#decoder;
+    if (pendingFrameNumber !== this.#chargedFrameNumber) this.#frameCharge.restartAge(this.#clock.now());
+    this.#chargedFrameNumber = pendingFrameNumber;
+    this.#frameCharge.set(heldBytes);
   }
 
   /** Charges the outgoing queue to the memory budget. Bytes that the socket takes at once are never charged. */
@@ -346,10 +374,9 @@ export class Channel {
     const before = this.#queueCharge.bytes;
     if (bytes === before) return;
 
-    // The age of the charge, which is part of the eviction score, starts anew if the queue was empty or has shrunk. So
-    // only a queue that makes no progress grows old.
-    const restartsAge = before === 0 || bytes < before;
-    this.#queueCharge.set(bytes, restartsAge ? this.#clock.now() : undefined);
+    // Only a queue that makes no progress grows old.
+    if (before === 0 || bytes < before) this.#queueCharge.restartAge(this.#clock.now());
+    this.#queueCharge.set(bytes);
   }
 
   /**
@@ -366,7 +393,7 @@ export class Channel {
   readonly #onFrame = (kind: number, id: number, body: Buffer): boolean => {
     // A frame in the same chunk as the grant of dormancy shows that the other side is awake again.
     if (this.#state === "dormant") this.#wake();
-    // The reassembly buffer passes to the frame's handler, so stop charging it to this channel.
+    // If this frame was reassembled, it is complete, so its charge drops to 0 before its handler makes its own.
     if (this.#frameCharge.bytes > 0) this.#updateFrameCharge();
     if (kind === FrameKind.ping) {
       this.#onPing(id);

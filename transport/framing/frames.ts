@@ -31,9 +31,10 @@ export const FrameKind = {
 } as const;
 
 export const LENGTH_BYTES = 4;
-/** The bytes of kind and id, which a frame's length includes. */
-export const HEAD_BYTES = 5;
-export const PREFIX_BYTES = LENGTH_BYTES + HEAD_BYTES;
+/** A frame's length counts these bytes and its body. */
+export const KIND_AND_ID_BYTES = 5;
+/** All bytes before a frame's body. */
+export const PREFIX_BYTES = LENGTH_BYTES + KIND_AND_ID_BYTES;
 
 const FIRST_PARTIAL_BYTES = 1024;
 /** A reassembly buffer up to this size is reused for the next fragmented frame. */
@@ -73,7 +74,7 @@ export class FrameDecoder {
   }
 
   /** A sequence number that identifies the incomplete frame, or 0 if there is none. */
-  get unfinished(): number {
+  get pendingFrameNumber(): number {
     return this.#pendingBytes === 0 ? 0 : this.#fragmentedFrames;
   }
 
@@ -97,17 +98,21 @@ export class FrameDecoder {
 
   /** Continues the incomplete frame. Returns the offset in `chunk` after that frame, or -1 if decoding stops here. */
   #complete(chunk: Buffer, onFrame: OnFrame): number {
+    // Even the frame's length may be incomplete.
     let at = 0;
     if (this.#pendingBytes < LENGTH_BYTES) {
       at = Math.min(LENGTH_BYTES - this.#pendingBytes, chunk.length);
       this.#keep(chunk, 0, at);
       if (this.#pendingBytes < LENGTH_BYTES) return -1;
     }
-    const partial = this.#partial as Buffer;
-    const total = LENGTH_BYTES + this.#lengthAt(partial, 0);
-    const end = Math.min(at + total - this.#pendingBytes, chunk.length);
+
+    // Take as much of the rest as the chunk has. `#keep` may replace `#partial` with a larger buffer.
+    const total = LENGTH_BYTES + this.#lengthAt(this.#partial as Buffer, 0);
+    const missingBytes = total - this.#pendingBytes;
+    const end = Math.min(at + missingBytes, chunk.length);
     this.#keep(chunk, at, end, total);
     if (this.#pendingBytes < total) return -1;
+
     const frame = this.#partial as Buffer;
     this.#pendingBytes = 0;
     if (frame.length > KEPT_PARTIAL_BYTES) this.#partial = null;
@@ -130,9 +135,9 @@ export class FrameDecoder {
 
   #lengthAt(bytes: Buffer, at: number): number {
     const length = bytes.readUInt32BE(at);
-    if (length < HEAD_BYTES || length > this.maxBytes) {
+    if (length < KIND_AND_ID_BYTES || length > this.maxBytes) {
       if (length === HTTP_PREFIX) throw new FrameError(HTTP_PORT_MESSAGE);
-      throw new FrameError(`a frame claims ${length} bytes; ${HEAD_BYTES} to ${this.maxBytes} are allowed here`);
+      throw new FrameError(`a frame claims ${length} bytes; ${KIND_AND_ID_BYTES} to ${this.maxBytes} are allowed here`);
     }
     return length;
   }

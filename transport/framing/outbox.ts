@@ -1,5 +1,5 @@
 import type { Socket } from "../../runtime/index.js";
-import { HEAD_BYTES, PREFIX_BYTES } from "./frames.js";
+import { KIND_AND_ID_BYTES, PREFIX_BYTES } from "./frames.js";
 
 /**
  * Frames are copied into slabs, whose size doubles from `FIRST_SLAB_BYTES` up to `SLAB_BYTES`. A payload above
@@ -60,7 +60,7 @@ export class Outbox {
 
     // Write the length, the kind and the id, and then as much of the body as is copied.
     const slab = this.#reserve(copiedBytes);
-    let at = slab.writeUInt32BE(HEAD_BYTES + bodyStartLength + payloadLength, this.#slabEnd);
+    let at = slab.writeUInt32BE(KIND_AND_ID_BYTES + bodyStartLength + payloadLength, this.#slabEnd);
     slab[at++] = kind;
     at = slab.writeUInt32BE(id, at);
     if (bodyStart !== null) {

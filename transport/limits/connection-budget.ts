@@ -94,7 +94,10 @@ export class ConnectionBudget {
     return `this node has too many connections: ${setBy} allows ${clients} for clients; raise that limit, or try another node`;
   }
 
-  /** Counts a connection until `release`, and evicts another one if necessary. Returns false if there is no room. */
+  /**
+   * Counts a connection until `release`, and evicts another one if necessary. Returns false if there is no room. The
+   * reserve is only for connections that `addUnauthenticated` has not counted.
+   */
   admit(connection: CountedConnection, holder: string, mayUseReserve = false): boolean {
     if (this.used >= this.limits.clients) {
       if (mayUseReserve && this.#inReserve.size < this.limits.reserve) {

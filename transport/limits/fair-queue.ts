@@ -73,11 +73,8 @@ export interface QueuedRequest {
   readonly bytes: number;
   /** Set by `FairQueue`: the request's cost. */
   cost: number;
-  /**
-   * Set by `FairQueue`: the number of the `Load` generation in which the request was admitted, and not a duration. It
-   * is -Infinity once the request is parked.
-   */
-  age: number;
+  /** Set by `FairQueue`: the generation of `Load` in which the request was admitted, or -Infinity once it is parked. */
+  generation: number;
   /** Set by the caller if the request is queued, and called when it is admitted. It must not throw. */
   begin: (() => void) | null;
 }
@@ -92,11 +89,11 @@ class User {
   /**
    * The virtual time of this user's most recently served flow. A flow that begins to wait starts no lower than this.
    */
-  dispatchedTime = 0;
+  lastFlowVirtualTime = 0;
   /** The number of this user's flows that have queued requests. */
-  waiting = 0;
+  backloggedFlows = 0;
   /** The number of this user's connections that have had requests recently. */
-  active = 1;
+  activeFlows = 1;
 
   constructor(name: string) {
     this.name = name;
@@ -218,7 +215,7 @@ export class FairQueue {
   park(flow: Flow, request: QueuedRequest): void {
     this.#removeLoad(flow, request);
     // This keeps `end` from subtracting the request's cost a second time.
-    request.age = -Infinity;
+    request.generation = -Infinity;
     if (this.#backloggedFlows.size > 0) this.#dispatch(flow);
   }
 
@@ -239,14 +236,14 @@ export class FairQueue {
   }
 
   #addLoad(flow: Flow, request: QueuedRequest): void {
-    request.age = this.#generation;
+    request.generation = this.#generation;
     this.#load.add(request.cost);
     flow.user.load.add(request.cost);
     flow.load.add(request.cost);
   }
 
-  #removeLoad(flow: Flow, { cost, age }: QueuedRequest): void {
-    for (const load of [this.#load, flow.user.load, flow.load]) load.remove(cost, this.#generation - age);
+  #removeLoad(flow: Flow, { cost, generation }: QueuedRequest): void {
+    for (const load of [this.#load, flow.user.load, flow.load]) load.remove(cost, this.#generation - generation);
   }
 
   /**
@@ -254,7 +251,7 @@ export class FairQueue {
    * active users and then by the number of this user's active flows. The test multiplies instead of dividing.
    */
   #isWithinShare({ user, load }: Flow, { cost }: QueuedRequest): boolean {
-    return (load.cost + cost) * this.#activeUsers * user.active <= MIN_WINDOW;
+    return (load.cost + cost) * this.#activeUsers * user.activeFlows <= MIN_WINDOW;
   }
 
   #updatePeak(flow: Flow): void {
@@ -266,13 +263,14 @@ export class FairQueue {
   /** Marks a flow as backlogged. An idle flow earns no credit: its virtual time advances to the current one. */
   #beginWait(flow: Flow): void {
     const { user } = flow;
-    if (user.waiting++ === 0) user.virtualTime = Math.max(user.virtualTime, this.#lastUserVirtualTime);
-    flow.virtualTime = Math.max(flow.virtualTime, user.dispatchedTime);
+    if (user.backloggedFlows === 0) user.virtualTime = Math.max(user.virtualTime, this.#lastUserVirtualTime);
+    user.backloggedFlows++;
+    flow.virtualTime = Math.max(flow.virtualTime, user.lastFlowVirtualTime);
     this.#backloggedFlows.add(flow);
   }
 
   #endWait(flow: Flow): void {
-    if (this.#backloggedFlows.delete(flow)) flow.user.waiting--;
+    if (this.#backloggedFlows.delete(flow)) flow.user.backloggedFlows--;
     flow.queuedCost = 0;
   }
 
@@ -286,9 +284,8 @@ export class FairQueue {
     while (this.#backloggedFlows.size > 0) {
       // A flow may always use its fair share, so the flow that has freed capacity goes first, even if the window is
       // full.
-      const itsNext = freedFlow?.queue[0];
-      if (itsNext !== undefined && this.#isWithinShare(freedFlow as Flow, itsNext)) {
-        this.#admitFirstOf(freedFlow as Flow);
+      if (freedFlow !== null && this.#isFirstWithinShare(freedFlow)) {
+        this.#admitFirstOf(freedFlow);
       } else if (this.#load.cost < this.#window) {
         this.#admitFirstOf(this.#takeTurn());
       } else {
@@ -300,6 +297,11 @@ export class FairQueue {
       break;
     }
     this.#isDispatching = false;
+  }
+
+  #isFirstWithinShare(flow: Flow): boolean {
+    const first = flow.queue[0];
+    return first !== undefined && this.#isWithinShare(flow, first);
   }
 
   readonly #onDispatchTimer = (): void => {
@@ -326,7 +328,7 @@ export class FairQueue {
 
     const { user, virtualTime } = next as Flow;
     this.#lastUserVirtualTime = user.virtualTime;
-    user.dispatchedTime = virtualTime;
+    user.lastFlowVirtualTime = virtualTime;
     return next as Flow;
   }
 
@@ -347,7 +349,8 @@ export class FairQueue {
     this.#throughput = this.#completedCost / SAMPLE_INTERVAL_MS;
     this.#completedCost = 0;
 
-    const startsGeneration = ++this.#samples % STALE_SAMPLES === 0;
+    this.#samples++;
+    const startsGeneration = this.#samples % STALE_SAMPLES === 0;
     if (startsGeneration) {
       this.#generation++;
       this.#load.nextGeneration();
@@ -376,19 +379,19 @@ export class FairQueue {
     let totalDemand = 0;
     let minUserDemand = Infinity;
     for (const user of this.#users.values()) {
-      user.active = 0;
+      user.activeFlows = 0;
       let minFlowDemand = Infinity;
       for (const { demand, peak } of user.flows) {
         const flowDemand = Math.max(demand, peak);
         if (flowDemand === 0) continue;
-        user.active++;
+        user.activeFlows++;
         totalDemand += flowDemand;
         minFlowDemand = Math.min(minFlowDemand, flowDemand);
       }
-      if (user.active === 0) continue;
+      if (user.activeFlows === 0) continue;
       activeUsers++;
       // A user's demand is reckoned as if each of its flows sent as little as its lightest one.
-      minUserDemand = Math.min(minUserDemand, user.active * minFlowDemand);
+      minUserDemand = Math.min(minUserDemand, user.activeFlows * minFlowDemand);
     }
 
     const fairLoad = activeUsers * minUserDemand;
@@ -415,8 +418,11 @@ function sampleDemand(flow: Flow): void {
   if (peak > 0) {
     flow.demand = peak;
     flow.idleSamples = 0;
-  } else if (flow.demand > LIGHT_DEMAND || ++flow.idleSamples >= MAX_IDLE_SAMPLES) {
+  } else if (flow.demand > LIGHT_DEMAND) {
     flow.demand = 0;
+  } else {
+    flow.idleSamples++;
+    if (flow.idleSamples >= MAX_IDLE_SAMPLES) flow.demand = 0;
   }
   flow.peak = flow.load.cost + flow.queuedCost;
 }

@@ -137,8 +137,8 @@ export function portLimitsOf(given: Partial<TransportLimits> | undefined, shared
   const { maxConnections, maxClientConnections, maxHandshakes } = resolveLimits(given);
   const forNodes = maxConnections - maxClientConnections;
 
-  // The `??` yields undefined only if neither limit is given.
-  if (shared !== undefined && (given?.maxConnections ?? given?.maxClientConnections) === undefined) {
+  const givenLimit = given?.maxConnections ?? given?.maxClientConnections;
+  if (shared !== undefined && givenLimit === undefined) {
     const { clients, reserve } = shared.limits;
     const handshakes = given?.maxHandshakes ?? shared.limits.handshakes;
     return {

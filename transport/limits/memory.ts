@@ -2,8 +2,8 @@
 // user or host to which memory is charged. A parked call is one that only waits for an event, such as a long poll.
 //
 // There are two kinds of memory:
-// - Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards (`Held`). If the total
-//   exceeds the limit, the server closes a connection of the user that holds the most.
+// - Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards (`BufferCharge`). If the
+//   total exceeds the limit, the server closes a connection of the user that holds the most.
 // - The objects of a call lie in the heap and cannot be evicted, so they are reserved before they are made
 //   (`Reservation`). Each open call pays a fixed charge to the pool `calls`. A large request or response also reserves
 //   its size in the pool `requests` or `responses`, and waits if that pool is full.
@@ -43,10 +43,17 @@ export const COVERED_BYTES = 1024;
 export function holderOf(user: string | undefined, address = ""): string {
   if (user !== undefined && user !== "") return user;
 
-  // Take the host from "[IPv6]:port" or "host:port", which may be followed by more text, such as " via node 2".
-  const [, bracketed, plain] = /^(?:\[(.*)\]|([^:]*)):\d+(?: |$)/.exec(address) ?? [];
   // A user's name has no space, so these names cannot collide with one.
-  return `${user === undefined ? "stranger" : "client"} ${bracketed ?? plain ?? address}`;
+  return `${user === undefined ? "stranger" : "client"} ${hostOf(address)}`;
+}
+
+/** Matches "[IPv6]:port" or "host:port", which may be followed by more text, such as " via node 2". */
+const HOST_AND_PORT = /^(?:\[(?<ipv6>.*)\]|(?<host>[^:]*)):\d+(?: |$)/;
+
+function hostOf(address: string): string {
+  const parts = HOST_AND_PORT.exec(address)?.groups;
+  if (parts === undefined) return address;
+  return parts["ipv6"] ?? (parts["host"] as string);
 }
 
 /** The memory budget that all connections of a node share. */
@@ -118,14 +125,14 @@ export class Reservation {
   /**
    * Whether this reservation is in the way of another holder, who holds less and is waiting for room in the same pool.
    */
-  get isWanted(): boolean {
+  get blocksOtherHolder(): boolean {
     return this.bytes > 0 && this.#shares.isCrowdingOut(this.#holder);
   }
 
   /**
    * Whether this reservation is in the way of its own holder, who has another call waiting for room in the same pool.
    */
-  get isWantedByHolder(): boolean {
+  get blocksOwnHolder(): boolean {
     return this.bytes > 0 && this.#shares.isWaiting(this.#holder);
   }
 
@@ -211,7 +218,7 @@ export class Reservation {
  * to the memory budget, and tracks their age, so that the server can evict the client that has held the most for
  * longest.
  */
-export class Held {
+export class BufferCharge {
   bytes = 0;
   #memory: Memory;
   #sinceMs = 0;
@@ -220,9 +227,13 @@ export class Held {
     this.#memory = memory;
   }
 
-  /** Sets the buffer's size. If `sinceMs` is given, the content is new and its age counts from that time. */
-  set(bytes: number, sinceMs?: number): void {
-    if (sinceMs !== undefined) this.#sinceMs = sinceMs;
+  /** Records that the buffer's content is new. Call it before `set`, which may make the server evict a client. */
+  restartAge(nowMs: number): void {
+    this.#sinceMs = nowMs;
+  }
+
+  /** Sets the buffer's size. */
+  set(bytes: number): void {
     const by = bytes - this.bytes;
     this.bytes = bytes;
     if (by !== 0) this.#memory.change(by);

@@ -63,7 +63,7 @@ export const accessLimitMutants: readonly Mutant[] = [
   {
     name: "every-line-logged",
     bug: "repeated connection attempts fill the disk with log lines",
-    edits: [["transport/logger.ts", "if (++kind.lines <= MAX_LINES)", "if (++kind.lines > 0)"]],
+    edits: [["transport/logger.ts", "if (kind.lines <= MAX_LINES)", "if (kind.lines > 0)"]],
     scripts: ["test/security/unauthenticated.test.ts"],
   },
   {

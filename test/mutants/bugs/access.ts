@@ -35,9 +35,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "any-name-for-a-node",
     bug: "a caller with the nodes' secret can claim a node id that is not in the cluster",
-    edits: [
-      ["transport/auth/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false", "true"],
-    ],
+    edits: [["transport/auth/auth-policy.ts", "!isNodeId(name, authPolicy)", "false"]],
     scripts: ["test/security/users.test.ts"],
   },
   {
@@ -55,9 +53,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "called-node-proves-nothing",
     bug: "a client does not authenticate the server",
-    edits: [
-      ["transport/dial.ts", '!credential.check("called", this.#transcript as Uint8Array, welcome.proof)', "false"],
-    ],
+    edits: [["transport/dial.ts", '!credential.check("called", signedBytes, welcome.proof)', "false"]],
     scripts: ["test/security/users.test.ts"],
   },
   {
@@ -189,7 +185,9 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "user-certificate-as-node",
     bug: "a user's certificate passes for a node's",
-    edits: [["transport/auth/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) :", "anyNodeId ? true :"]],
+    edits: [
+      ["transport/auth/auth-policy.ts", "if (anyNodeId) return NODE_ID.test(name);", "if (anyNodeId) return true;"],
+    ],
     scripts: ["test/transport/instances.test.ts"],
   },
   {

@@ -21,8 +21,8 @@ export const nameMutants: readonly Mutant[] = [
     edits: [
       [
         "transport/dns/named-dial.ts",
-        "this.#name.refresh();",
-        "if (this.#name.addresses().length === 0) this.#name.refresh();",
+        "this.#watchedName.refresh();",
+        "if (this.#watchedName.addresses().length === 0) this.#watchedName.refresh();",
       ],
     ],
     scenario: "nodes",
