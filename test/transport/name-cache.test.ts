@@ -52,6 +52,23 @@ test("callers share one lookup, and keep the last good address while lookups are
   expect([name.addresses(), name.trouble()]).toEqual([["10.0.0.2"], null]);
 });
 
+test("only a first lookup that succeeds slowly sets the time from which a name is usable", async () => {
+  const resolver = new ManualResolver();
+  const quick = resolver.request("quick");
+  await resolver.answer("quick", "10.0.0.1");
+  const slow = resolver.request("slow");
+  const failed = resolver.request("failed");
+  resolver.nowMs += 1000;
+  expect(slow.usableForMs()).toBe(0);
+  await resolver.answer("slow", "10.0.0.2");
+  await resolver.answer("failed", null);
+
+  quick.refresh();
+  resolver.nowMs += 1500;
+  await resolver.answer("quick", "10.0.0.1");
+  expect([quick, slow, failed].map((name) => name.usableForMs())).toEqual([Infinity, 1500, Infinity]);
+});
+
 test("names that have failed take turns on one thread", async () => {
   const resolver = new ManualResolver();
   const dead = ["x", "y", "z"];
