@@ -170,6 +170,7 @@ describe("Users' secrets outlive changes of the nodes' secret, and are marked fo
     const record = new SigningKeys([SECOND, old], []).missingRecord()!;
     const publicKey = new SigningKeys([`${old}\n`], []).publicKey;
     expect(new SigningKeys([SECOND, old], [record]).missingRecord()).toBeNull();
+    expect(new SigningKeys([SECOND, `${SECOND}\n`], []).missingRecord()).toBeNull();
     expect(new SigningKeys([`${SECOND}\r\n`], [new Uint8Array(3), record]).has(publicKey)).toBe(true);
     expect(new SigningKeys([THIRD], [record]).has(publicKey)).toBe(false);
     expect(new SigningKeys([old], [record]).hasRetired).toBe(false);
