@@ -3,10 +3,12 @@
 // With TLS, every caller needs a certificate. If the cluster has no secret, the certificate identifies the caller.
 // Otherwise the caller must also log in, and gets a token for its calls (auth-tokens.ts):
 //
-//   name       password            the caller becomes
-//   "root"     the node secret     the cluster's owner, who has every right
-//   its own    a user's secret     that user
-//   "default"  the client secret   the user that its certificate names, or else the default user
+//   name       password            the caller becomes                                   kind of token
+//   "root"     the node secret     the cluster's owner, who has every right             nodeSecret
+//   its own    a user's secret     that user                                            signed, or else userSecret
+//   "default"  the client secret   the user that its certificate names, or the default  clientSecret
+//
+// The cluster stores no user's secret, but only its *verifier*, the public key of that secret.
 //
 // The settings can make a certificate or a login enough on its own (see `AuthHost`). If a caller then shows both, its
 // token takes precedence over its certificate.
@@ -26,7 +28,7 @@ import { Confirmation } from "./confirmation.js";
 import { EtcdError, etcdError, Status } from "./errors.js";
 import type { AuthenticateRequest } from "./messages.js";
 import type { Replica } from "./replica.js";
-import { CallerRights, type Login } from "./rights.js";
+import { CallerRights, type Identity } from "./rights.js";
 import type { AuthService, Call, Credentials, Rights } from "./rpc.js";
 
 export type { AuthHost };
@@ -45,7 +47,7 @@ const MAX_WAITING_LOGINS = 256;
 const USER_TOKEN_KINDS = new Set<string | undefined>([TokenKind.clientSecret, TokenKind.userSecret, TokenKind.signed]);
 
 /** The owner holds the node secret, or in a cluster without a secret a node's certificate. It has every right. */
-const OWNER: Login = { user: null };
+const OWNER: Identity = { user: null };
 
 type UserSecret = NonNullable<ReturnType<typeof parseUserSecret>>;
 
@@ -101,11 +103,11 @@ export function authService(replica: Replica, host: AuthHost): AuthService & { c
     },
     identify: (credentials) => {
       checkCertificate(credentials, "call the etcd port");
-      const rightsOf = (login: Login): Rights => new CallerRights(rightsHost, login, credentials);
+      const rightsOf = (identity: Identity): Rights => new CallerRights(rightsHost, identity, credentials);
       if (authenticator === null) return rightsOf(OWNER);
 
-      const login = authenticator.identify(credentials);
-      if (login !== undefined) return rightsOf(login);
+      const identity = authenticator.identify(credentials);
+      if (identity !== undefined) return rightsOf(identity);
 
       // The verdict must wait until the users are confirmed, so return a function that waits (`PendingRights`).
       return (signal) => authenticator.identifyLater(credentials, signal).then(rightsOf);
@@ -142,7 +144,7 @@ class Authenticator {
   }
 
   /** Returns undefined if the verdict has to wait for a confirmation of the users. @throws EtcdError */
-  identify(credentials: Credentials): Login | undefined {
+  identify(credentials: Credentials): Identity | undefined {
     const { token = "" } = credentials;
     const isByCertificate = this.#isByCertificate(credentials);
     if (!isByCertificate && token === "") {
@@ -151,7 +153,7 @@ class Authenticator {
       throw etcdError("userEmpty");
     }
 
-    const login = this.#loginOf(credentials);
+    const login = this.#identityOf(credentials);
     const isRefused = login instanceof Refusal;
     // Newer users could change the verdict if a user was accepted, or if a certificate or a user's token was refused.
     const dependsOnUsers = isRefused ? isByCertificate || USER_TOKEN_KINDS.has(token[0]) : login.user !== null;
@@ -160,13 +162,13 @@ class Authenticator {
   }
 
   /** Identifies a caller for which `identify` has returned undefined. @throws EtcdError */
-  async identifyLater(credentials: Credentials, signal: AbortSignal): Promise<Login> {
+  async identifyLater(credentials: Credentials, signal: AbortSignal): Promise<Identity> {
     await this.confirmation.awaitFinal(signal);
-    return this.#admitOrRefuse(credentials, this.#loginOf(credentials));
+    return this.#admitOrRefuse(credentials, this.#identityOf(credentials));
   }
 
   /** Acts on a verdict: throws a refusal's error, or returns the login. It logs a certificate's first call. */
-  #admitOrRefuse(credentials: Credentials, login: Login | Refusal): Login {
+  #admitOrRefuse(credentials: Credentials, login: Identity | Refusal): Identity {
     const { certificate, address } = credentials;
     const isByCertificate = this.#isByCertificate(credentials);
     if (login instanceof Refusal) {
@@ -192,7 +194,7 @@ class Authenticator {
   }
 
   /** Checks a call's certificate or token against the users that the node has now. */
-  #loginOf(credentials: Credentials): Login | Refusal {
+  #identityOf(credentials: Credentials): Identity | Refusal {
     const { token = "", certificate } = credentials;
     if (this.#isByCertificate(credentials)) {
       return certificate !== undefined && this.#parse(certificate).isNode ? OWNER : this.#clientOf(certificate);
@@ -333,7 +335,7 @@ class Authenticator {
   }
 
   /** Identifies a caller without a user's secret. */
-  #clientOf(certificate: X509Certificate | undefined): (Login & { readonly user: AuthUser }) | Refusal {
+  #clientOf(certificate: X509Certificate | undefined): (Identity & { readonly user: AuthUser }) | Refusal {
     const names = certificate === undefined ? [] : this.#parse(certificate).names;
     const client = clientOf(this.#users, names);
     return typeof client === "string" ? new Refusal(client) : { user: client.user, names };

@@ -38,7 +38,7 @@ export interface ClusterHost {
 const PROBE_DEADLINE = { timeoutMs: 1000 };
 const POLL_MS = 10;
 /** MoveLeader gives up this long before the client's deadline, so that the client learns the reason. */
-const REPLY_MS = 500;
+const REPLY_MARGIN_MS = 500;
 /** The store counts as full if its free space is below both this fraction of its limit and the largest request. */
 const FREE_FRACTION = 0.1;
 /** One page. etcd's database is never empty, and `etcdctl endpoint status` divides by its size from version 3.6 on. */
@@ -68,22 +68,22 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
   let checking: Promise<boolean> | undefined;
 
   /**
-   * The alarm is on while a key, or a request of the largest size, no longer fits, or the disk is full. It clears when
-   * space is freed.
+   * Whether the NOSPACE alarm is on: the disk is full, or the store has reached its limit on the number of keys, or
+   * nearly that on bytes. The alarm clears when space is freed.
    */
   const isFull = (): boolean => {
-    const status = server.status();
-    const { keys, bytes, limits } = status;
-    const maxBytes = maxBytesOf(status);
+    const usage = server.status();
+    const { keys, bytes, limits } = usage;
+    const maxBytes = maxBytesOf(usage);
     const needed = Math.min(MAX_REQUEST_BYTES, maxBytes * FREE_FRACTION);
     return host.isDiskFull?.() === true || keys >= limits.keys || maxBytes - bytes < needed;
   };
 
   /**
-   * Returns the reasons why this node cannot serve calls. It waits for the replica to catch up, which also raises an
-   * empty store to revision 1, where etcd begins.
+   * Waits briefly for the replica to catch up, which also raises an empty store to revision 1, where etcd begins.
+   * Returns the messages of the errors that have prevented it, if any.
    */
-  const catchUpAndListErrors = async (): Promise<string[]> => {
+  const tryCatchUp = async (): Promise<string[]> => {
     if (replica.leader === null) return [etcdError("noLeader").message];
     try {
       await withDeadline(clock, "catching up", PROBE_DEADLINE, replica.catchUp());
@@ -95,10 +95,12 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
   };
 
   const status = async (): Promise<StatusResponse> => {
-    const errors = await catchUpAndListErrors();
+    const errors = await tryCatchUp();
+    // This is etcd's text for an alarm, including the space at its end.
     if (isFull()) errors.push(`memberID:${memberId} alarm:NOSPACE `);
-    const store = server.status();
-    const { bytes, historyBytes, lastApplied } = store;
+
+    const usage = server.status();
+    const { bytes, historyBytes, lastApplied } = usage;
     const { storage: storageVersion } = versionsOf(host.version);
     const dbSize = Math.max(bytes + historyBytes, MIN_DB_BYTES);
     const { commitIndex, term } = server.raft.status();
@@ -117,7 +119,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       ...(storageVersion !== undefined && {
         storageVersion,
         // The history is part of `dbSize` but takes no room from the keys, so the quota includes it too.
-        dbSizeQuota: Math.min(Math.floor(maxBytesOf(store) + historyBytes), Number.MAX_SAFE_INTEGER),
+        dbSizeQuota: Math.min(Math.floor(maxBytesOf(usage) + historyBytes), Number.MAX_SAFE_INTEGER),
         downgradeInfo: { enabled: false },
       }),
     };
@@ -127,7 +129,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     const target = (await host.members()).find(({ id }) => memberIdOf(id) === targetId);
     if (replica.leader !== host.id) throw etcdError("notLeader");
     if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
-    await host.transfer(target.id, signal, deadlineMs - REPLY_MS).catch(rethrowAsEtcd);
+    await host.transfer(target.id, signal, deadlineMs - REPLY_MARGIN_MS).catch(rethrowAsEtcd);
     // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its
     // election.
     const hasWon = (): boolean => replica.leader === target.id;
@@ -175,7 +177,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
       const listsNoSpace = action === AlarmAction.get && (alarm === AlarmType.none || alarm === AlarmType.noSpace);
       // The alarm follows the store's size, so catch up with the writes that this node has answered. If that fails,
       // the reply uses the state that the replica has.
-      await catchUpAndListErrors();
+      await tryCatchUp();
       return {
         header: replica.header(),
         alarms: listsNoSpace && isFull() ? [{ memberId, alarm: AlarmType.noSpace }] : [],

@@ -24,7 +24,7 @@ import type { Call, ConcurrencyService, Inbound, KvService, LeaseService, Outbou
 
 /** A call without a lease gets one with this TTL in seconds, which nothing renews. */
 const DEFAULT_TTL = 60;
-/** The removal of a cancelled contender's key is tried this often. Each attempt waits up to 7 s for a leader. */
+/** The maximum number of attempts to remove a cancelled contender's key. Each waits up to 7 s for a leader. */
 const CLEANUP_ATTEMPTS = 10;
 
 // Templates of requests, into which each use spreads its own fields.
@@ -133,13 +133,14 @@ function isSameWrite(kv: M.KeyValue, other: M.KeyValue | undefined): boolean {
 function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): Inbound<M.LeaderRequest> {
   const stop = new AbortController();
   let hasBegun = false;
-  let onDrain = (): void => {};
+  /** Resumes `observe` while it waits for a slow client. */
+  let resume = (): void => {};
   const observe = async (name: ByteString): Promise<void> => {
     for await (const response of queues.leaders(name, call, stop.signal)) {
       await untilConfirmed(call, Infinity);
       if (stop.signal.aborted) return;
       call.rights.check("read", response.kv.key, "");
-      if (!out.send(response) && !stop.signal.aborted) await new Promise<void>((resolve) => (onDrain = resolve));
+      if (!out.send(response) && !stop.signal.aborted) await new Promise<void>((resolve) => (resume = resolve));
     }
   };
   return {
@@ -150,10 +151,10 @@ function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): 
     onRequestsEnd: () => {
       if (!hasBegun) out.end();
     },
-    onDrain: () => onDrain(),
+    onDrain: () => resume(),
     onClose() {
       stop.abort();
-      onDrain();
+      resume();
     },
   };
 }
@@ -193,8 +194,8 @@ class Queues {
     const written = joined.revision as number;
     const created = prevKv?.createRevision ?? written;
 
-    // A failed call must not release a lock that an earlier call with the same lease holds. No earlier call holds it if
-    // this call has created the key, or has seen a predecessor ahead of the key.
+    // If this call fails, it leaves the queue by removing its key. But an earlier call with the same lease may hold the
+    // lock through that key. So the key is removed only if it is new, or has been seen waiting behind a predecessor.
     let mayRemove = prevKv === undefined;
     try {
       for (;;) {
@@ -268,8 +269,8 @@ class Queues {
       // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
       for (let revision = header.revision as number, keepsFollowing = true; keepsFollowing;) {
         // If this replica turns out to differ from the others, the node cancels its watches. It spares the watches of a
-        // single contender's key (`#awaitsLock` in watch/stream.ts). This watch must be cancelled, because it may have
-        // reported a wrong leader. So it names the leader's key as a range.
+        // single contender's key (`#isLockWaiter` in watch/stream.ts). This watch must be cancelled, because it may
+        // have reported a wrong leader. So it names the leader's key as a range.
         const watched = leader ? { key: leader.key, rangeEnd: `${leader.key}\0` } : queue;
         const events = await this.#nextEvents([watched], revision, call, signal);
         keepsFollowing = events.length > 0;
@@ -314,8 +315,8 @@ class Queues {
         const end = (error?: Error): void => reject(error ?? etcdError("stopped"));
         removeListener = onAbort(signal, () => reject(cancelledError()));
 
-        // Open a watch stream inside this process. It reserves no memory: the reservation for the client's request
-        // already includes the copies of the name that these watches hold (`copies` in wire/methods.ts).
+        // Open a watch stream inside this process. Its watches hold little besides keys that contain the lock's
+        // name. The port has reserved that memory with the client's request (`copies` in wire/methods.ts).
         const { holder, credentials, rights, requiresLeader } = call;
         const inner = { holder, credentials, rights, requiresLeader, signal, memory: UNLIMITED_MEMORY };
         stream = this.#watches.watch({ send, end, pause: () => {}, resume: () => {} }, inner);

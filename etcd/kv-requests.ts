@@ -34,8 +34,8 @@ export const LOCAL_RANGE: M.RangeRequest = {
  */
 const MAX_TXN_OPS = 128;
 /**
- * V8 hashes a string of over 16,383 characters by its length alone, so a Map of such keys would take quadratic time in
- * `apply`.
+ * The longest key that a client may put. It stays well below 16,384 characters, from which on V8 hashes a string by its
+ * length alone. With a Map of such keys, applying a log entry would take quadratic time.
  */
 export const MAX_KEY_BYTES = 8 << 10;
 
@@ -89,7 +89,8 @@ export class ParsedTxn {
   readonly ranges: RangeStep[] = [];
   readonly writes: (PutStep | DeleteStep)[] = [];
   readonly #compacted: () => number;
-  #size = 0;
+  /** The number of compares and steps that have been parsed. */
+  #opCount = 0;
   #serializableRanges = 0;
 
   /** `compacted` returns the revision of the last compaction. @throws EtcdError if the request is invalid. */
@@ -109,8 +110,8 @@ export class ParsedTxn {
 
   #branchesOf({ compare, success, failure }: M.TxnRequest, maxOps: number, depth: number): Branches {
     const opsLeft = maxOps - Math.max(compare.length, success.length, failure.length);
-    this.#size += compare.length + success.length + failure.length;
-    if (opsLeft < 0 || depth > MAX_TXN_DEPTH || this.#size > MAX_TXN_STEPS) throw etcdError("tooManyOps");
+    this.#opCount += compare.length + success.length + failure.length;
+    if (opsLeft < 0 || depth > MAX_TXN_DEPTH || this.#opCount > MAX_TXN_STEPS) throw etcdError("tooManyOps");
     const compares = compare.map(compareOf);
     this.compares.push(...compares);
     const stepOf = (op: M.RequestOp): EtcdStep => this.#stepOf(op, opsLeft, depth);
@@ -128,6 +129,7 @@ export class ParsedTxn {
 
     // Inside a transaction, etcd refuses a negative revision as compacted, but a step cannot hold a negative number.
     // If the store has been compacted beyond revision 1, the step asks for revision 1, which fails with the same error.
+    // If it has not, no revision can fail that way, and the step reads the latest revision.
     const isCompacted = requestRange.revision < 0 && this.#compacted() > 1;
     return pushed(this.ranges, rangeStepOf(isCompacted ? { ...requestRange, revision: 1 } : requestRange));
   }

@@ -1,6 +1,9 @@
 // etcd's KV service. A call is validated (kv-requests.ts), checked against the caller's rights, and then run: through
 // the log if any of its branches writes, and otherwise on this node's replica. The memory of its response is reserved
 // first (kv-memory.ts).
+//
+// Before the rights are checked, the node must know that its copy of the users is current (confirmed-calls.ts). Range
+// and Txn see to that themselves, because some reads need not wait. front.ts wraps the other methods in that wait.
 
 import { getOrMake } from "../runtime/index.js";
 import {
@@ -40,6 +43,7 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
       const step = rangeStepOf(request);
       const [, key, rangeEnd] = step;
       const isSerializable = request.serializable;
+      // Only a range of several keys, which can be as large as the store, reserves memory.
       const reserve = (): Promise<void> | undefined =>
         rangeEnd === "" ? undefined : call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
 
@@ -154,7 +158,7 @@ async function write(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outc
     oldRanges.length === 0
       ? [await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...branches], call.holder)]
       : await writeWithOldRanges(replica, branches, oldRanges, call);
-  settle(call, outcome[0], oldRangeBytes);
+  correctReservation(call, outcome[0], oldRangeBytes);
   return outcome;
 }
 
@@ -164,11 +168,11 @@ function writeStep(replica: Replica, step: PutStep | DeleteStep, prevKv: boolean
   if (!prevKv) return submit();
   const reserved = call.memory.reserveResponse(bytesOfWrites(replica.store, [step]));
   const written = reserved ? reserved.then(submit) : submit();
-  return written.then((result) => settle(call, result));
+  return written.then((result) => correctReservation(call, result));
 }
 
 /** Replaces the estimated memory reservation of a write's response with its real size, and returns the result. */
-function settle({ memory }: Call, result: EtcdTxnResult, oldRangeBytes = 0): EtcdTxnResult {
+function correctReservation({ memory }: Call, result: EtcdTxnResult, oldRangeBytes = 0): EtcdTxnResult {
   if (memory.correctResponse(oldRangeBytes + bytesOfResult(result))) return result;
   const what = `the write was applied at revision ${result[EtcdTxnResultAt.revision]}, but the node has no memory for the keys that it returns`;
   throw new EtcdError(Status.unknown, `kvraft: ${what}; do not repeat it, and read large values outside of a write`);
@@ -195,9 +199,9 @@ async function checkRowCount(replica: Replica, ranges: readonly RangeStep[], cal
   // Count the keys. A range at a compacted or future revision would make the count fail, although its branch may never
   // run. So such a range is counted at the latest revision (0).
   const { compacted, history, revision } = store.view;
-  const isReadable = (at: number): boolean => at >= Math.max(compacted, history.oldest - 1) && at <= revision;
+  const isInHistory = (at: number): boolean => at >= Math.max(compacted, history.oldest - 1) && at <= revision;
   const counting = multiKeyRanges
-    .map((step) => (isReadable(step[RangeStepAt.revision]) ? step : atRevision(step, 0)))
+    .map((step) => (isInHistory(step[RangeStepAt.revision]) ? step : atRevision(step, 0)))
     .map((step) => step.with(RangeStepAt.flags, RangeFlag.countOnly) as unknown as RangeStep);
   const [, , results] = await replica.read([[], counting, []], call);
   const rows = totalRows((i) => (results[i] as RangeResult)[RangeResultAt.count]);

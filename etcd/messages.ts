@@ -195,7 +195,7 @@ export interface LeaseTimeToLiveResponse extends LeaseResponse {
 }
 
 export interface LeaseLeasesResponse extends Response {
-  readonly leases: readonly LeaseRequest[];
+  readonly leases: readonly { readonly id: Int64 }[];
 }
 
 // ---- Lock and Election ----------------------------------------------------------------------------------------------

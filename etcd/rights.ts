@@ -58,9 +58,9 @@ function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | un
 
 const shown = (key: ByteString): string => JSON.stringify(fromByteString(key.slice(0, MAX_SHOWN_BYTES)));
 
-/** A caller's identity and credential. A stream loses its rights when that credential is revoked. */
-export interface Login {
-  /** The user's record at the start of the call, or null for the cluster's owner. */
+/** Who a caller is, and with which credential it has proved that. A stream loses its rights when that is revoked. */
+export interface Identity {
+  /** The user's record at the start of the call, or null for a caller with every right (see auth.ts). */
   readonly user: AuthUser | null;
   /** The secret of the nodes from which the caller's token derives. */
   readonly secret?: Secret;
@@ -87,12 +87,11 @@ export class CallerRights implements Rights {
   readonly #replica: Replica;
   readonly #host: AuthHost;
   readonly #confirmation: Confirmation | undefined;
-  /** The identity and credential of the caller at the start of the call. */
-  readonly #identity: Login;
+  readonly #identity: Identity;
   readonly #address: string;
 
-  constructor({ replica, host, confirmation }: RightsHost, login: Login, { address, token }: Credentials) {
-    const { user } = login;
+  constructor({ replica, host, confirmation }: RightsHost, identity: Identity, { address, token }: Credentials) {
+    const { user } = identity;
     if (user !== null && confirmation !== undefined) {
       this.login = {
         confirmation,
@@ -105,7 +104,7 @@ export class CallerRights implements Rights {
         mayRead: (key, rangeEnd) => this.#permits("read", key, rangeEnd),
       };
     }
-    this.#identity = login;
+    this.#identity = identity;
     this.user = user?.name ?? "";
     this.#replica = replica;
     this.#host = host;
@@ -140,8 +139,8 @@ export class CallerRights implements Rights {
     if (id === 0 || this.#host.users === null) return undefined;
     this.#checkSecret();
     if (this.#hasAllKeys(right)) {
-      // A key may be attached only if the lease's owner may write it. A caller with the right to all keys gains
-      // nothing by breaking that rule. So its check needs no read barrier if this replica already knows the lease.
+      // Attaching a key that the lease's owner may not write would keep the owner from renewing the lease. This caller
+      // could revoke the lease anyway, so a check against a stale replica is enough, and saves the read barrier.
       if (attaching.length === 0) return undefined;
       const lease = this.#replica.server.isReadable ? this.#replica.store.leaseOf(id) : undefined;
       if (lease !== undefined && this.#keyDeniedTo(lease.owner, attaching) === undefined) return undefined;
@@ -179,7 +178,7 @@ export class CallerRights implements Rights {
 
   /**
    * Whether a lease check must wait until the node's copy of the users is confirmed to be current. A user's check
-   * always must. The cluster's owner waits only if the present copy forbids the lease's owner to write one of the keys.
+   * always must. A caller with every right waits only if the present copy would make the check fail.
    */
   #needsUsers(id: Int64, attaching: readonly ByteString[]): boolean {
     if (this.#identity.user !== null) return true;

@@ -71,8 +71,8 @@ export interface CallMemory {
    */
   reserveResponse(bytes: number): Promise<void> | undefined;
   /**
-   * Replaces that estimate with the size of a response that exists. Returns false if there is no room, and the
-   * responses of all calls already take twice their limit. The service must then fail the call.
+   * Replaces that estimate with the size of a response that exists. Such a correction may overdraw the node's
+   * budget for responses, up to twice that budget. Beyond that it returns false, and the service must fail the call.
    */
   correctResponse(bytes: number): boolean;
   /**
@@ -189,7 +189,7 @@ export interface HashService {
 /** The checks of a probe, by name. Each returns why it fails, or null. */
 export type Checks = Readonly<Record<string, () => string | null | Promise<string | null>>>;
 
-/** These are called without authentication (`AuthService.identify`), so they must not use `call.rights`. */
+/** The port does not authenticate the callers of these methods, so the methods must not use `call.rights`. */
 export interface ProbeService {
   readonly checks: { readonly livez: Checks; readonly readyz: Checks };
   readonly healthCheck: Unary<M.HealthCheckRequest, M.HealthCheckResponse>;
@@ -198,7 +198,7 @@ export interface ProbeService {
 
 export interface AuthService {
   readonly authStatus: Unary<object, M.AuthStatusResponse>;
-  /** It is called without `identify`, so it must not use `call.rights`. */
+  /** The port does not authenticate the callers of this method, so the method must not use `call.rights`. */
   readonly authenticate: Unary<M.AuthenticateRequest, M.AuthenticateResponse>;
   /** Authenticates a call before its request is read. @throws EtcdError */
   readonly identify: (credentials: Credentials) => Rights | PendingRights;

@@ -21,6 +21,7 @@ export type Rows = () => Iterable<Row>;
 
 export interface BoltFile {
   readonly bytes: number;
+  /** The file's contents, one node of the B+tree at a time. Iterating over them is the second pass. */
   readonly nodes: Iterable<Buffer>;
 }
 
@@ -48,7 +49,8 @@ const ROOT_PAGE = FREELIST_PAGE + 1;
 const pagesFor = (bytes: number): number => Math.ceil((PAGE_HEADER_BYTES + bytes) / PAGE_BYTES);
 
 /**
- * The first pass. It yields after each leaf, so that its caller can pause. The buckets' names must fit into one page.
+ * The first pass. It yields after each leaf, so that its caller can pause. The buckets' names must fit into one page,
+ * because the root, which lists them, gets a single page.
  */
 export function* layOut(buckets: ReadonlyMap<string, Rows>): Generator<void, BoltFile> {
   let pageCount = ROOT_PAGE + 1;
@@ -149,7 +151,7 @@ function encodeMeta(id: number, pageCount: number): Buffer {
 
 function encodeLeaf(place: Place, rows: readonly Row[], flags = 0): Buffer {
   const node = newNode(place, PageKind.leaf, rows.length);
-  let end = PAGE_HEADER_BYTES + rows.length * ELEMENT_BYTES;
+  let dataAt = PAGE_HEADER_BYTES + rows.length * ELEMENT_BYTES;
   for (const [i, row] of rows.entries()) {
     const { key, valueBytes } = row;
     const value = row.value();
@@ -158,26 +160,26 @@ function encodeLeaf(place: Place, rows: readonly Row[], flags = 0): Buffer {
     }
     const element = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
     node.writeUInt32LE(flags, element + LeafAt.flags);
-    node.writeUInt32LE(end - element, element + LeafAt.offset);
+    node.writeUInt32LE(dataAt - element, element + LeafAt.offset);
     node.writeUInt32LE(key.length, element + LeafAt.keyBytes);
     node.writeUInt32LE(valueBytes, element + LeafAt.valueBytes);
-    node.set(key, end);
-    node.set(value, end + key.length);
-    end += key.length + valueBytes;
+    node.set(key, dataAt);
+    node.set(value, dataAt + key.length);
+    dataAt += key.length + valueBytes;
   }
   return node;
 }
 
 function encodeBranch(place: Place, children: readonly TreeNode[]): Buffer {
   const node = newNode(place, PageKind.branch, children.length);
-  let end = PAGE_HEADER_BYTES + children.length * ELEMENT_BYTES;
+  let dataAt = PAGE_HEADER_BYTES + children.length * ELEMENT_BYTES;
   for (const [i, { id, firstKey }] of children.entries()) {
     const element = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
-    node.writeUInt32LE(end - element, element + BranchAt.offset);
+    node.writeUInt32LE(dataAt - element, element + BranchAt.offset);
     node.writeUInt32LE(firstKey.length, element + BranchAt.keyBytes);
     node.writeBigUInt64LE(BigInt(id), element + BranchAt.child);
-    node.set(firstKey, end);
-    end += firstKey.length;
+    node.set(firstKey, dataAt);
+    dataAt += firstKey.length;
   }
   return node;
 }

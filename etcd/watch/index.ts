@@ -54,11 +54,12 @@ class Hub implements StreamHost {
   isClosed = false;
   readonly #streams = new Set<WatchStream>();
   /**
-   * The streams that have work: those with a backlog, the others, and both as a set. The two queues take turns, so that
+   * The streams that have work wait in two queues, according to `WatchStream.isBehind`. The queues take turns, so that
    * a stream with little to do, such as that of a client that waits for a lock, is not served after every slow client.
    */
   readonly #behind = new Queue<WatchStream>();
   readonly #upToDate = new Queue<WatchStream>();
+  /** The streams that are in either queue. */
   readonly #queued = new Set<WatchStream>();
   #isTurnOfBehind = false;
   /**
@@ -66,6 +67,7 @@ class Hub implements StreamHost {
    * `signal` aborts if the store's state is replaced meanwhile, as by the restore of a snapshot.
    */
   #current: { readonly stream: WatchStream; readonly work: Generator<void>; readonly signal: AbortSignal } | undefined;
+  /** Whether `#work` is running or will run again: at the turn's end, after a pause, or once the store is readable. */
   #isScheduled = false;
   readonly #stopListening: () => void;
 
@@ -165,7 +167,7 @@ class Hub implements StreamHost {
         const stream = this.#nextStream();
         if (stream === undefined) return;
         this.#queued.delete(stream);
-        // `freeze` begins a long read. It returns the callback's result, here the stream's generator, as `view`.
+        // The stream's work may span several slices. `freeze` registers it as a long read, which gives it a signal.
         const { view: work, signal } = this.replica.server.freeze(() => stream.work());
         this.#current = { stream, work, signal };
       }

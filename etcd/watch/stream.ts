@@ -5,8 +5,8 @@
 // up to the store's revision. All responses pass through the outbox in order, so a progress response cannot overtake an
 // event. Everything but the feed's events is done in `work`, which the service runs in slices.
 //
-// While the node cannot tell whether its replica of the users is current (../confirmation.ts), a user's stream is
-// *held*: it sends nothing, as if its client were slow, and stays open.
+// User accounts are replicated separately from the keys, so the node may be unable to tell whether a user still has its
+// rights (../confirmation.ts). Meanwhile that user's stream is *held*: it sends nothing, as if its client were slow.
 
 import type { Shares, TimerHandle, WorkBudget } from "../../runtime/index.js";
 import { untilConfirmed } from "../confirmed-calls.js";
@@ -80,8 +80,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
    * it.
    */
   #minProgressRevision = 0;
-  /** The size of a page whose fragments have found no room in the outbox, or 0. */
-  #neededBytes = 0;
+  /** The size of a page of the history that found no room in the outbox, or 0. Reading resumes once there is room. */
+  #droppedPageBytes = 0;
   #notifyTimer: TimerHandle | undefined;
   #retryTimer: TimerHandle | undefined;
   #isClosed = false;
@@ -97,7 +97,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     });
   }
 
-  /** Whether the stream has a backlog of its own. */
+  /** Whether the stream has lagging watches, or queued responses that it could send. */
   get isBehind(): boolean {
     return this.#lagging.size > 0 || this.#outbox.canFlush;
   }
@@ -170,7 +170,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
         this.#notifyNext(this.#notificationRound);
       } else if (this.#lagging.size === 0) {
         return this.#scheduleProgress();
-      } else if (!outbox.hasRoom(this.#neededBytes)) {
+      } else if (!outbox.hasRoom(this.#droppedPageBytes)) {
         return this.#retryLater();
       } else {
         yield* this.#catchUp(this.#lagging.next());
@@ -189,7 +189,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
    * compact revision that the clients are told. The steps yield whenever the slice is spent.
    */
   recall(oldest: number): Generator<void> {
-    const watches = [...this.#watches.values()].filter((watch) => !this.#awaitsLock(watch));
+    const watches = [...this.#watches.values()].filter((watch) => !this.#isLockWaiter(watch));
     return this.#endAll(watches, oldest);
   }
 
@@ -205,11 +205,12 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   /**
-   * Whether a watch belongs to a lock waiter. etcd's clients wait for a lock or an election by watching the key of the
-   * client ahead of them. That key is named after its lease. They need only that key's deletion, and would give up
-   * their place in the queue if the watch ended as compacted. The lease id in the name is in hex or decimal.
+   * Whether a watch belongs to a lock waiter, judging by its key's present lease. etcd's clients wait for a lock or an
+   * election by watching the key of the client ahead of them. That key is named after its lease. They need only that
+   * key's deletion, and would give up their place in the queue if the watch ended as compacted. The lease id in the
+   * name is in hex or decimal.
    */
-  #awaitsLock({ from, isSingleKey }: Watch): boolean {
+  #isLockWaiter({ from, isSingleKey }: Watch): boolean {
     if (!isSingleKey) return false;
     const lease = this.#host.replica.store.view.items.get(from)?.lease ?? 0;
     return lease !== 0 && [16, 10].some((radix) => from.endsWith(`/${lease.toString(radix)}`));
@@ -274,7 +275,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#watches.set(watch.id, watch);
     host.size++;
     host.weights.change(this.#call.holder, watch.weight);
-    watch.awaitsLock = this.#awaitsLock(watch);
+    // A lock waiter's watch catches up ahead of the others (lagging.ts).
+    watch.awaitsLock = this.#isLockWaiter(watch);
 
     if (watch.next > revision) {
       host.feed.add(watch);
@@ -329,8 +331,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     if (this.#isClosed) return;
     this.#holdIfUnconfirmed();
     const revision = header.revision as number;
-    // A response that needs no queuing goes straight to the client. `mayQueue` says whether it may be queued instead.
-    const isDirect = this.#outbox.isIdle && !isFragmented(watch, batch);
+    const needsNoQueue = this.#outbox.isIdle && !isFragmented(watch, batch);
     // Lagging watches are served only when the outbox is empty. So while there are any, new events are not queued: a
     // steady flow of them would starve those watches.
     const mayQueue = (): boolean => this.#lagging.size === 0 && this.#outbox.hasRoom(batch.bytes);
@@ -338,7 +339,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       if (batch.bytes > this.#host.responses.maxBytes) {
         // The events of this revision are too large for any response. "Compacted" makes the client list the keys again.
         this.#endAsCompacted(watch, revision + 1);
-      } else if (isDirect || mayQueue()) {
+      } else if (needsNoQueue || mayQueue()) {
         this.#deliver(watch, batch, header);
       } else {
         this.fallBehind(watch, revision);
@@ -402,7 +403,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const { feed, replica, responses, slice } = this.#host;
     const { store } = replica;
     slice.spend(WATCH_STEPS);
-    this.#neededBytes = 0;
+    this.#droppedPageBytes = 0;
     const oldest = oldestWatchable(store);
     if (watch.next < oldest) return this.#endAsCompacted(watch, oldest);
 
@@ -410,6 +411,9 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const maxBytes = this.#lagging.size > 1 && this.#lagging.isFirstTurn(watch) ? FIRST_PAGE_BYTES : usualBytes;
     const page = yield* readPage(store, watch, maxBytes, slice);
     if (!this.#lagging.has(watch) || this.#isClosed) return;
+
+    // The watch's turn ends, and is charged with the bytes that it has read. There is no page if the history has
+    // dropped its revisions during the read. The watch's next turn then finds out whether it has been compacted.
     this.#lagging.requeue(watch, page?.batch.bytes ?? 0);
     if (page === undefined || this.#holdIfUnconfirmed()) return;
 
@@ -418,10 +422,11 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     // If the page must be queued and finds no room, it is dropped, and read again once there is room.
     const mustQueue = !this.#outbox.isIdle || isFragmented(watch, batch);
     if (mustQueue && !this.#outbox.hasRoom(batch.bytes)) {
-      this.#neededBytes = batch.bytes;
+      this.#droppedPageBytes = batch.bytes;
       return;
     }
 
+    // Advance the watch here, because a page without events does not reach `#deliver`.
     watch.next = revision + 1;
     this.#minProgressRevision = Math.max(this.#minProgressRevision, revision);
     if (watch.next > store.revision) {
@@ -461,6 +466,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const { feed, replica, slice } = this.#host;
     const revision = feed.dispatched;
     if (this.#holdIfUnconfirmed()) return;
+    // This throws, and so ends the stream, if the user or its credential has been revoked.
     this.#call.rights.login?.check();
     if (this.#lagging.size > 0 || this.#future.size > 0 || revision < this.#minProgressRevision) {
       return this.#host.wake(this);

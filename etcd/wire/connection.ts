@@ -2,6 +2,9 @@
 //
 // A *holder* is the name under which a call or connection counts against the shared limits: its user, or else its
 // address.
+//
+// A request that is not admitted as a call, because it is refused or asks for a page such as /health, gets a *reply*.
+// It has no `Exchange`, so the connection accounts for the reply's memory.
 
 import type { X509Certificate } from "node:crypto";
 import type { ServerHttp2Session } from "node:http2";
@@ -10,7 +13,7 @@ import type { Socket } from "node:net";
 import { holderOf, type Chain } from "../../transport/index.js";
 import { EtcdError, Status } from "../errors.js";
 import type { Evictable } from "./budget.js";
-import type { Exchange, Host } from "./exchange.js";
+import type { Exchange, PortContext } from "./exchange.js";
 import { callBytesOf } from "./limits.js";
 import type { Link } from "./links.js";
 
@@ -26,9 +29,11 @@ export class Connection implements Evictable {
   readonly socket: Socket;
   readonly id: string;
   readonly address: string;
-  /** The holder of calls that are not authenticated, such as logins. It derives from the address. */
+  /**
+   * The address has two holders, so that its unauthenticated calls, such as logins, do not use up the share of the
+   * authenticated ones that have no user name, as in a cluster without users.
+   */
   readonly strangerHolder: string;
-  /** The holder of authenticated calls without a user's name, such as the owner's. It derives from the address too. */
   readonly namelessHolder: string;
   /** The holder of its first authenticated call, or `strangerHolder` before that. */
   holder: string;
@@ -44,11 +49,9 @@ export class Connection implements Evictable {
   /** Whether a call on this connection has been authenticated. */
   hasAuthenticated = false;
   idleSinceMs: number;
-  /**
-   * The memory of the unfinished *replies*. A reply answers a request that has not become a call, as a refusal does.
-   */
+  /** The memory of the unfinished replies. */
   replyBytes = 0;
-  readonly #host: Host;
+  readonly #context: PortContext;
   /** The unfinished replies, with the memory of each. */
   readonly #replies = new Map<Link, number>();
   /** The time since which none of the replies has finished. */
@@ -59,15 +62,15 @@ export class Connection implements Evictable {
   /** Whether a request has arrived, or has been reported as malformed. */
   #hasSeenRequest = false;
 
-  constructor(socket: Socket, isTls: boolean, host: Host) {
+  constructor(socket: Socket, isTls: boolean, context: PortContext) {
     this.socket = socket;
     this.address = socket.remoteAddress ?? "";
     this.id = idOf(socket);
     this.holder = this.strangerHolder = holderOf(undefined, this.address);
     this.namelessHolder = holderOf("", this.address);
     this.isPlainLoopback = !isTls && this.isLoopback;
-    this.#host = host;
-    this.idleSinceMs = host.clock.now();
+    this.#context = context;
+    this.idleSinceMs = context.clock.now();
   }
 
   get certificate(): X509Certificate | undefined {
@@ -90,7 +93,7 @@ export class Connection implements Evictable {
    */
   drain(): void {
     if (this.isDraining) return;
-    this.#drainingSinceMs = this.idleSinceMs = this.#host.clock.now();
+    this.#drainingSinceMs = this.idleSinceMs = this.#context.clock.now();
     // HTTP/2 refuses requests from now on, and HTTP/1.1 after one more (`takeRequest`).
     this.#refusesRequests = this.isHttp2;
     if (this.session?.destroyed === false) this.session.goaway();
@@ -121,19 +124,19 @@ export class Connection implements Evictable {
     if (!isRefused) return;
 
     this.#hasSeenRequest = true;
-    this.#host.logger.warn({ address: this.address }, MALFORMED);
+    this.#context.logger.warn({ address: this.address }, MALFORMED);
   }
 
   readonly onCallClosed = (call: Exchange): void => {
     this.calls.delete(call);
-    if (this.calls.size === 0) this.idleSinceMs = this.#host.clock.now();
+    if (this.calls.size === 0) this.idleSinceMs = this.#context.clock.now();
   };
 
   /**
    * Counts a reply against the port's memory budget until it has been sent. A client that does not read can delay that.
    */
   trackReply(link: Link): void {
-    const { clock } = this.#host;
+    const { clock } = this.#context;
     if (this.#replies.size === 0) this.#repliesSinceMs = clock.now();
     this.#replies.set(link, 0);
     link.onClose(() => {
@@ -143,13 +146,13 @@ export class Connection implements Evictable {
     this.chargeReply(link, callBytesOf(link.headers));
   }
 
-  /** Adds to the memory of a tracked response. Does nothing if it has ended. */
+  /** Adds to the memory of a tracked reply. Does nothing if the reply has finished. */
   chargeReply(link: Link, bytes: number): void {
     const charged = this.#replies.get(link);
     if (charged === undefined) return;
     this.#replies.set(link, charged + bytes);
     this.replyBytes += bytes;
-    this.#host.budget.changeBuffered(bytes);
+    this.#context.budget.changeBuffered(bytes);
   }
 
   /** Ranks the connection for eviction when the buffers are full: the bytes of its replies, times their wait. */
@@ -171,7 +174,7 @@ export class Connection implements Evictable {
 
   /** Enforces the timeouts. An idle HTTP/2 connection stays open, as gRPC clients expect. */
   check(nowMs: number, isLeaderLost: boolean): void {
-    const { handshakeMs, idleMs, stallMs, drainMs, closeGraceMs } = this.#host.limits;
+    const { handshakeMs, idleMs, stallMs, drainMs, closeGraceMs } = this.#context.limits;
     this.reportMalformed();
     if (nowMs - (this.#drainingSinceMs ?? Infinity) >= drainMs) return this.destroy();
     // `drain` has missed any stream whose caller was still being authenticated, so end the streams again.
@@ -188,7 +191,7 @@ export class Connection implements Evictable {
 
   destroy(): void {
     for (const call of this.calls) call.close();
-    this.#host.budget.changeBuffered(-this.replyBytes);
+    this.#context.budget.changeBuffered(-this.replyBytes);
     this.replyBytes = 0;
     this.#replies.clear();
     this.session?.destroy();

@@ -5,16 +5,16 @@ import { heaviestGroup } from "../../runtime/index.js";
 import type { ConnectionBudget } from "../../transport/index.js";
 import { EtcdError, Status } from "../errors.js";
 import type { Connection } from "./connection.js";
-import type { Host } from "./exchange.js";
+import type { PortContext } from "./exchange.js";
 
 export class Connections {
-  readonly #host: Host;
+  readonly #context: PortContext;
   readonly #budget: ConnectionBudget;
   /** The connections by their id, oldest first. */
   readonly #byId = new Map<string, Connection>();
 
-  constructor(host: Host, budget: ConnectionBudget) {
-    this.#host = host;
+  constructor(context: PortContext, budget: ConnectionBudget) {
+    this.#context = context;
     this.#budget = budget;
   }
 
@@ -46,7 +46,10 @@ export class Connections {
     if (connection.socket.destroyed) return;
     if (!this.#budget.admit(connection, `etcd ${holder}`)) {
       const { refusal } = this.#budget;
-      this.#host.logger.warn({ reason: refusal, remoteAddress: connection.address }, "an etcd connection was refused");
+      this.#context.logger.warn(
+        { reason: refusal, remoteAddress: connection.address },
+        "an etcd connection was refused",
+      );
       throw new EtcdError(Status.unavailable, `kvraft: ${refusal}`);
     }
     connection.hasAuthenticated = true;
@@ -59,7 +62,7 @@ export class Connections {
    */
   limitReplies(): void {
     const bytesOf = ({ replyBytes }: Connection): number => replyBytes;
-    let excess = -this.#host.budget.memory.calls.limit;
+    let excess = -this.#context.budget.memory.calls.limit;
     for (const connection of this.values()) excess += bytesOf(connection);
     while (excess > 0) {
       const ofUser = heaviestGroup(this.values(), ({ holder }) => holder, bytesOf);

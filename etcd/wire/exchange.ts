@@ -7,8 +7,14 @@
 // has room for it, and the client is paused until then. A call has no timer of its own; the listener calls `check`
 // periodically.
 //
-// An etcd stream, a waiting lock or an unread response can hold memory indefinitely. So it is ended once another user
-// has waited two seconds for that memory.
+// A call can be ended in three ways, from the gentlest to the hardest:
+//
+//   `end`      sends the queued messages, and then the status
+//   `fail`     drops the queued messages, and sends the status
+//   `#reset`   sends nothing more, and closes the call at once
+//
+// Memory is shared fairly among users. A stream, a waiting lock or an unread response could hold its part indefinitely,
+// so such a call is evicted once it has blocked another call for two seconds.
 
 import type { Clock, FairSlicer, Shares } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
@@ -29,7 +35,7 @@ import type { SlowResponses } from "./slow-responses.js";
 export type OnCall = (method: MethodName | "unknown", status: number, durationMs: number) => void;
 
 /** The state that all calls of a port share. */
-export interface Host {
+export interface PortContext {
   readonly services: Services;
   readonly version: string;
   readonly clock: Clock;
@@ -84,7 +90,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   readonly rights: Rights;
   readonly requiresLeader: boolean;
   readonly method: Method;
-  readonly #host: Host;
+  readonly #context: PortContext;
   readonly #admitted: Admitted;
   readonly #deframer: Deframer;
   readonly #outbox: Outbox;
@@ -109,8 +115,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #isPausedByService = false;
   /** Whether the next request waits for the memory to decode it. */
   #isWaitingForMemory = false;
-  /** The time since which a caller that holds less memory has been waiting for this call's memory. */
-  #wantedSinceMs: number | undefined;
+  /** The time since which another call has been waiting for this call's memory. */
+  #blockingSinceMs: number | undefined;
   /** Whether `#deliver` is running or scheduled. */
   #isDelivering = false;
 
@@ -119,20 +125,20 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #isOver = false;
   #isClosed = false;
 
-  constructor(host: Host, admitted: Admitted) {
+  constructor(context: PortContext, admitted: Admitted) {
     const { link, protocol, method } = admitted;
     this.holder = admitted.holder;
-    this.memory = new ReservedMemory(host.budget.memory, this.holder, admitted.bytes);
+    this.memory = new ReservedMemory(context.budget.memory, this.holder, admitted.bytes);
     this.credentials = admitted.credentials;
     this.rights = admitted.rights;
     this.requiresLeader = admitted.requiresLeader;
     this.method = method;
-    this.#host = host;
+    this.#context = context;
     this.#admitted = admitted;
-    this.#deframer = protocol.deframer(method, method.isPublic ? LOGIN_LIMITS : host.requestLimits);
-    this.#outbox = new Outbox(link, protocol, method, host.encoding, this);
-    this.#startMs = this.#inputSinceMs = host.clock.now();
-    host.calls.change(this.holder, 1);
+    this.#deframer = protocol.deframer(method, method.isPublic ? LOGIN_LIMITS : context.requestLimits);
+    this.#outbox = new Outbox(link, protocol, method, context.encoding, this);
+    this.#startMs = this.#inputSinceMs = context.clock.now();
+    context.calls.change(this.holder, 1);
   }
 
   start(): void {
@@ -147,7 +153,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
     try {
       // This object is both arguments of the service's method: the stream's `Outbound` side, and its `Call`.
-      this.#inbound = (this.#host.services[this.method.name] as Stream<object, object>)(this, this);
+      this.#inbound = (this.#context.services[this.method.name] as Stream<object, object>)(this, this);
     } catch (error) {
       this.end(error);
     }
@@ -176,9 +182,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   #onData(chunk: Buffer): void {
     if (!this.#wantsRequests) return;
-    if (this.method.isStream && this.#deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
+    if (this.method.isStream && this.#deframer.isEmpty) this.#inputSinceMs = this.#context.clock.now();
     this.#deframer.push(chunk);
-    this.#host.decoding.spend(chunk.length);
+    this.#context.decoding.spend(chunk.length);
     if (!this.#isDelivering) return this.#deliver();
     this.#pauseBody(true);
     this.#updateBufferedBytes();
@@ -187,7 +193,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /** Hands the complete requests to the service, until the service pauses or the time slice for decoding is spent. */
   #deliver(): void {
     if (!this.#wantsRequests) return;
-    const { decoding } = this.#host;
+    const { decoding } = this.#context;
     // The two returns inside the loop leave this flag set, because each has scheduled another run of `#deliver`.
     this.#isDelivering = true;
     try {
@@ -221,7 +227,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (this.#inbound === undefined) {
       this.#runUnary(request);
     } else {
-      if (!deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
+      if (!deframer.isEmpty) this.#inputSinceMs = this.#context.clock.now();
       this.#inbound.onRequest(request);
     }
     return true;
@@ -231,10 +237,10 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #decodeNext(): object | undefined {
     const deframer = this.#deframer;
     try {
-      return deframer.next(this.#tryReserveRequest);
+      return deframer.next(this.#reserveOrWait);
     } finally {
       const { lastBytes, lastFields } = deframer;
-      if (lastBytes > 0) this.#host.decoding.spend(REQUEST_WORK + lastBytes + lastFields * FIELD_WORK);
+      if (lastBytes > 0) this.#context.decoding.spend(REQUEST_WORK + lastBytes + lastFields * FIELD_WORK);
     }
   }
 
@@ -246,11 +252,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /**
    * Reserves the heap for decoding a request. If there is no room, it returns false, and `#deliver` runs again later.
    */
-  readonly #tryReserveRequest = (bytes: number, fields: number): boolean => {
+  readonly #reserveOrWait = (bytes: number, fields: number): boolean => {
     if (this.memory.tryReserveRequest(this.#heapBytesOf(bytes, fields))) return true;
     this.#isWaitingForMemory = true;
     this.memory.awaitRequest(this.#heapBytesOf(bytes, fields), () => {
-      this.#host.decoding.deferFor(this.holder, () => {
+      this.#context.decoding.deferFor(this.holder, () => {
         this.#isWaitingForMemory = false;
         this.#deliver();
       });
@@ -258,10 +264,13 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return false;
   };
 
+  /**
+   * The body has ended, and holds no further request. In JSON, an empty body stands for a request with all defaults.
+   */
   #onRequestsEnd(): void {
     const deframer = this.#deframer;
-    const lacksRequest = this.#inbound === undefined && !this.#admitted.protocol.allowsEmptyBody;
-    if (!deframer.isEmpty || lacksRequest) throw deframer.truncated();
+    const needsMessage = this.#inbound === undefined && !this.#admitted.protocol.allowsEmptyBody;
+    if (!deframer.isEmpty || needsMessage) throw deframer.truncated();
     this.#wantsRequests = false;
     if (this.#inbound === undefined) {
       this.#runUnary({ ...this.method.request.defaults });
@@ -273,7 +282,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #runUnary(request: object): void {
     this.#stopRequests();
     this.#updateBufferedBytes();
-    const result = (this.#host.services[this.method.name] as Unary<object, object>)(request, this);
+    const result = (this.#context.services[this.method.name] as Unary<object, object>)(request, this);
     this.#isHandlerRunning = true;
     result.then(
       (response) => this.#onResult(response, undefined),
@@ -287,7 +296,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (response === undefined) return this.end(error ?? new Error("the handler returned no response"));
     // A large response keeps old values of the store alive until the client has read it. The port tracks such
     // responses, and resets those that keep too much (slow-responses.ts).
-    if (!this.send(response) && !this.#isClosed) this.#host.slowResponses.add(this);
+    if (!this.send(response) && !this.#isClosed) this.#context.slowResponses.add(this);
     this.end();
   }
 
@@ -313,7 +322,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   resume(): void {
     if (!this.#isPausedByService) return;
     this.#isPausedByService = false;
-    this.#inputSinceMs = this.#host.clock.now();
+    this.#inputSinceMs = this.#context.clock.now();
     if (this.#isDelivering) return;
     // Deliver in a microtask, so that the service gets no request while it is still inside `resume`.
     this.#isDelivering = true;
@@ -326,7 +335,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (this.#isOver) return false;
     try {
       // The outbox estimates the memory of a large message. That estimate is capped at a quarter of the budget.
-      return this.#outbox.send(message, this.#host.budget.memory.maxBytes / 4) && !this.#isOver;
+      return this.#outbox.send(message, this.#context.budget.memory.maxBytes / 4) && !this.#isOver;
     } catch (error) {
       this.end(error);
       return false;
@@ -335,7 +344,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   end(error?: unknown): void {
     if (this.#isOver) return;
-    const sent = error === undefined ? undefined : publicError(error, this.method.name, this.#host.logger);
+    const sent = error === undefined ? undefined : publicError(error, this.method.name, this.#context.logger);
     this.#conclude(sent);
     this.#outbox.end(sent);
     this.#updateBufferedBytes();
@@ -344,7 +353,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /** Ends the call without waiting for the service or the queued messages. */
   fail(error: unknown): void {
     if (this.#isClosed) return;
-    const sent = publicError(error, this.method.name, this.#host.logger);
+    const sent = publicError(error, this.method.name, this.#context.logger);
     this.#conclude(sent);
 
     // `cut` drops the queued messages and sends the status. It fails if a message is partly sent, which leaves a reset.
@@ -360,7 +369,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
    * change, so the wait of the remaining output starts now.
    */
   onQueued(isProgress: boolean): void {
-    if (isProgress && this.#outbox.bytes > 0) this.#outputSinceMs = this.#host.clock.now();
+    if (isProgress && this.#outbox.bytes > 0) this.#outputSinceMs = this.#context.clock.now();
     this.#updateBufferedBytes();
   }
 
@@ -381,8 +390,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isOver = true;
     this.#stopRequests();
     this.memory.abort(error ?? CANCELLED);
-    const nowMs = (this.#outputSinceMs = this.#host.clock.now());
-    this.#host.onCall?.(this.method.name, error?.status ?? Status.ok, nowMs - this.#startMs);
+    const nowMs = (this.#outputSinceMs = this.#context.clock.now());
+    this.#context.onCall?.(this.method.name, error?.status ?? Status.ok, nowMs - this.#startMs);
     if (!this.method.isStream && !this.#isHandlerRunning) return;
     this.#abortReason = error ?? CANCELLED;
     queueMicrotask(() => {
@@ -391,7 +400,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
         this.#inbound?.onClose();
       } catch (thrown) {
         // The status is already decided, so this call only logs an unexpected error.
-        publicError(thrown, this.method.name, this.#host.logger);
+        publicError(thrown, this.method.name, this.#context.logger);
       }
     });
   }
@@ -400,7 +409,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   /** Enforces the timeouts. */
   check(nowMs: number, isLeaderLost: boolean): void {
-    const { stallMs, yieldMs } = this.#host.limits;
+    const { stallMs, yieldMs } = this.#context.limits;
     const isIdleStream = this.method.isStream && this.#deframer.isEmpty;
     const isReceiving = this.#wantsRequests && !this.#isPausedByService && !this.#isWaitingForMemory && !isIdleStream;
     const isOpenEnded = !this.#isOver && this.#mayLastForever;
@@ -409,9 +418,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     // call first tries to move its reservations out of the way (`tryMakeWay`), and is wanted only if that fails.
     // `memory.isWanted` covers callers that hold less memory.
     const isWanted = (isOpenEnded && !this.memory.tryMakeWay()) || this.memory.isWanted;
-    this.#wantedSinceMs = isWanted ? (this.#wantedSinceMs ?? nowMs) : undefined;
+    this.#blockingSinceMs = isWanted ? (this.#blockingSinceMs ?? nowMs) : undefined;
 
-    if (nowMs - (this.#wantedSinceMs ?? Infinity) >= yieldMs && this.#mayLastForever) {
+    if (nowMs - (this.#blockingSinceMs ?? Infinity) >= yieldMs && this.#mayLastForever) {
       this.evict("another call is waiting for the memory that it holds");
     } else if (this.#isOver) {
       if (nowMs - this.#outputSinceMs >= stallMs) this.#reset();
@@ -425,7 +434,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   }
 
   /**
-   * Whether the call may keep its memory for as long as its client likes. Other calls end by themselves within seconds.
+   * Whether the call may keep its memory for as long as its client likes. A call that is over keeps it until the client
+   * has read the response. All other calls end by themselves within seconds.
    */
   get #mayLastForever(): boolean {
     return this.#isOver || this.method.isStream || this.method.waitsForOthers;
@@ -448,7 +458,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #updateBufferedBytes(): void {
     const by = this.#inputBytes + this.#outbox.bytes - this.#bufferedBytes;
     this.#bufferedBytes += by;
-    this.#host.budget.changeBuffered(by);
+    this.#context.budget.changeBuffered(by);
   }
 
   /** The call's buffered bytes, weighted by how long they have waited. It ranks the calls for eviction. */
@@ -456,9 +466,10 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return this.#inputBytes * (nowMs - this.#inputSinceMs) + this.#outbox.bytes * (nowMs - this.#outputSinceMs);
   }
 
+  /** Ends the call to free its memory, and logs the reason. */
   evict(reason = "the node's buffers are full and it holds the most"): void {
     const details = { method: this.method.name, address: this.credentials.address, bytes: this.#bufferedBytes };
-    this.#host.logger.warn(details, `ended an etcd call, because ${reason}`);
+    this.#context.logger.warn(details, `ended an etcd call, because ${reason}`);
     // etcd's clients reopen a watch whose stream is reset, but give up if it ends with "too many requests".
     const mustReset = this.method.isStream || this.#isOver || this.#outbox.bytes > 0;
     if (!mustReset) return this.fail(etcdError("tooManyRequests"));
@@ -486,7 +497,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isClosed = true;
     this.#conclude(CANCELLED);
     this.#outbox.discard();
-    this.#host.slowResponses.delete(this);
+    this.#context.slowResponses.delete(this);
     this.#pauseBody(false);
     this.#updateBufferedBytes();
     this.#admitted.onClose(this);
@@ -494,7 +505,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   }
 
   #release(): void {
-    this.#host.calls.change(this.holder, -1);
+    this.#context.calls.change(this.holder, -1);
     this.memory.release();
   }
 }

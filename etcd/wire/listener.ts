@@ -31,7 +31,7 @@ import { Budget } from "./budget.js";
 import { Connection, idOf } from "./connection.js";
 import { Connections } from "./connections.js";
 import { REQUEST_LIMITS } from "./decoding.js";
-import type { Exchange, Host, OnCall } from "./exchange.js";
+import type { Exchange, OnCall, PortContext } from "./exchange.js";
 import { CALL_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
 import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
 import type { MetricsSource } from "./pages.js";
@@ -111,8 +111,7 @@ class Listener implements WireServer {
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
   readonly #logger: RateLimitedLogger;
-  /** The state that all calls of the port share. The type `Host` has nothing to do with a host name. */
-  readonly #context: Host;
+  readonly #context: PortContext;
   readonly #router: Router;
   readonly #tcp = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS });
   readonly #http1 = createHttp1Server({ keepAliveTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES });
@@ -247,7 +246,8 @@ class Listener implements WireServer {
   /** Hands a connection without TLS to the HTTP/2 or the HTTP/1.1 server, according to its first bytes. */
   #detectProtocol(socket: Socket, connection: Connection): void {
     readPreface(socket, {
-      // The client has acknowledged an HTTP/2 SETTINGS frame, so the handshake's timeout no longer applies.
+      // `readPreface` answers Go's gRPC client itself until its first request. That client may stay idle before the
+      // request, so the handshake's timeout must no longer apply.
       onAcknowledged: () => (connection.isEstablished = connection.isHttp2 = true),
       onProtocol: (isHttp2) => {
         if (isHttp2) return this.#serveHttp2(socket, connection);

@@ -55,7 +55,7 @@ export class Outbox {
   #writingBytes = 0;
   /** The number of buffers at the end of the queue that have not been merged. */
   #unmergedCount = 0;
-  /** Whether a write is in flight or `pump` or the encoding of a slice is scheduled. */
+  /** Whether the outbox will continue by itself, because a write is in flight or its next step is scheduled. */
   #isBusy = false;
   /** Whether the response's headers have been sent. */
   #hasBegun = false;
@@ -104,7 +104,7 @@ export class Outbox {
 
     if (!this.#isBusy && this.#state === "open") {
       this.#isBusy = true;
-      process.nextTick(pump, this);
+      process.nextTick(pumpOutbox, this);
     }
     this.#owner.onQueued(wasEmpty);
     return !this.#isBehind;
@@ -173,8 +173,8 @@ export class Outbox {
     const batch = this.#queue.splice(0, firstLargeIndex < 0 ? Infinity : firstLargeIndex) as Buffer[];
     if (firstLargeIndex < 0) this.#unmergedCount = 0;
 
-    const bytes = batch.length === 1 ? (batch[0] as Buffer) : Buffer.concat(batch);
-    this.#write(bytes, bytes.length + batch.length * OBJECT_BYTES);
+    const buffer = batch.length === 1 ? (batch[0] as Buffer) : Buffer.concat(batch);
+    this.#write(buffer, buffer.length + batch.length * OBJECT_BYTES);
   }
 
   #awaitSlice(message: LargeMessage): void {
@@ -210,11 +210,11 @@ export class Outbox {
     this.#owner.onQueued(true);
   }
 
-  #write(bytes: Buffer, chargedBytes: number): void {
+  #write(buffer: Buffer, chargedBytes: number): void {
     if (!this.#hasBegun) this.#protocol.begin(this.#link);
     this.#hasBegun = this.#isBusy = true;
     this.#writingBytes = chargedBytes;
-    this.#link.write(bytes, () => {
+    this.#link.write(buffer, () => {
       this.bytes -= this.#writingBytes;
       this.#writingBytes = 0;
       this.#owner.onQueued(true);
@@ -233,4 +233,5 @@ export class Outbox {
   }
 }
 
-const pump = (outbox: Outbox): void => outbox.pump();
+/** The callback for `process.nextTick`. All outboxes share it, so that `send` allocates no closure. */
+const pumpOutbox = (outbox: Outbox): void => outbox.pump();

@@ -163,6 +163,7 @@ function writeString(text: string, length: number): void {
 /** Writes a non-negative safe integer. */
 function writeVarint(value: number): void {
   let rest = value;
+  // A shift works only on 32 bits, so a larger value is divided until the faster loop can take over.
   for (; rest > 0x7fffffff; rest = Math.floor(rest / 128)) out[at++] = (rest & 127) | 128;
   for (; rest > 127; rest >>>= 7) out[at++] = (rest & 127) | 128;
   out[at++] = rest;
@@ -290,7 +291,7 @@ function itemsOf(field: Field, message: Message): readonly unknown[] {
   return isDefault(value) ? NO_ITEMS : field.isRepeated ? (value as unknown[]) : [value];
 }
 
-/** Returns the value of a field if it is a lazy list. */
+/** Returns the value of a field if it is a lazy list. A repeated field holds an array, a lazy list or nothing. */
 function lazyListOf(field: Field, message: Message): LazyKeyValues | undefined {
   const value = message[field.property];
   return field.isRepeated && !Array.isArray(value) ? (value as LazyKeyValues | undefined) : undefined;

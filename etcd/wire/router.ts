@@ -15,7 +15,7 @@ import type { PendingRights, Rights } from "../rpc.js";
 import { versionsOf } from "../versions.js";
 import type { Connection } from "./connection.js";
 import type { Connections } from "./connections.js";
-import { Exchange, publicError, type Admitted, type Host } from "./exchange.js";
+import { Exchange, publicError, type Admitted, type PortContext } from "./exchange.js";
 import { maxJsonBytes } from "./framing.js";
 import { callBytesOf } from "./limits.js";
 import { Http2Link, type Link } from "./links.js";
@@ -25,6 +25,7 @@ import { probePage, type MetricsSource } from "./pages.js";
 import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
 
 const LEADER_POLL_MS = 20;
+/** A probe's path may name a single check, as in /readyz/NAME. */
 const PROBE_PATH = /^\/(livez|readyz)(?:\/(\w+))?$/;
 const TEXT_HEADERS = { ...JSON_HEADERS, "content-type": "text/plain; charset=utf-8" };
 
@@ -60,8 +61,7 @@ const withoutBearer = (token: string | undefined): string | undefined => token?.
 export class Router {
   #isClosing = false;
   readonly #unidentified: UnidentifiedCalls;
-  /** The state that all calls of the port share. The type `Host` has nothing to do with HTTP's header. */
-  readonly #context: Host;
+  readonly #context: PortContext;
   readonly #leadership: Leadership;
   readonly #allowedHostNames: ReadonlySet<string>;
   /** The health check in progress. Probes need no authentication, so concurrent ones share it. */
@@ -76,17 +76,17 @@ export class Router {
   readonly #loginShares: Shares;
 
   constructor(
-    host: Host,
+    context: PortContext,
     connections: Connections,
     leadership: Leadership,
     names: readonly string[],
     metrics?: MetricsSource,
   ) {
     this.#metrics = metrics;
-    this.#context = host;
-    this.#unidentified = new UnidentifiedCalls(host);
+    this.#context = context;
+    this.#unidentified = new UnidentifiedCalls(context);
     this.#connections = connections;
-    this.#loginShares = new Shares(host.limits.maxLogins);
+    this.#loginShares = new Shares(context.limits.maxLogins);
     this.#leadership = leadership;
     this.#allowedHostNames = new Set(["localhost", ...names.map((name) => name.toLowerCase())]);
   }
@@ -131,10 +131,10 @@ export class Router {
     const query = new URLSearchParams(link.path.slice(path.length));
     if (path === "/health") return () => this.#replyHealth(link, query);
     if (path === "/metrics") return metrics && (() => this.#replyMetrics(link, connection, metrics));
-    const [, probe, only] = PROBE_PATH.exec(path) ?? [];
+    const [, probe, checkName] = PROBE_PATH.exec(path) ?? [];
     if (probe !== "livez" && probe !== "readyz") return undefined;
     return async () => {
-      const { status, text } = await probePage(this.#context.services.checks[probe], only, query);
+      const { status, text } = await probePage(this.#context.services.checks[probe], checkName, query);
       link.reply(status, TEXT_HEADERS, Buffer.from(text));
     };
   }
@@ -270,8 +270,8 @@ export class Router {
     return async (signal) => {
       const isElected = await poll(this.#context.clock, { intervalMs: LEADER_POLL_MS, timeoutMs, signal }, hasLeader);
       if (!isElected) throw etcdError("noLeader");
-      // Identify the caller again, because its token may have become invalid during the wait. The store may also have
-      // been sharded, and `identify` refuses all calls to a sharded store.
+      // Identify the caller again, because the verdict may have changed during the wait: its token may have
+      // become invalid, or the services may have begun to refuse all calls (`Front.refuseSharded`).
       const rights = identify();
       return typeof rights === "function" ? rights(signal) : rights;
     };
@@ -289,7 +289,7 @@ export class Router {
   /** Checks a call against the limits, and registers its `Exchange`. @throws EtcdError if it exceeds a limit. */
   #admit(routed: Routed, rights: Rights): Exchange {
     const { link, connection, protocol, method, credentials, requiresLeader, timeoutMs } = routed;
-    const host = this.#context;
+    const context = this.#context;
     const { headers } = link;
     const isLogin = method.isPublic;
     // A login counts against its address as a "stranger". An authenticated call counts against its user, or against its
@@ -300,7 +300,7 @@ export class Router {
     if (
       protocol === GATEWAY &&
       !method.isStream &&
-      Number(headers["content-length"]) > maxJsonBytes(host.requestLimits)
+      Number(headers["content-length"]) > maxJsonBytes(context.requestLimits)
     ) {
       throw etcdError("requestTooLarge");
     }
@@ -308,15 +308,15 @@ export class Router {
     const bytes = callBytesOf(headers);
     // A login that finds no room first displaces a stalled login, and then tries again.
     if (isLogin && !this.#tryMakeRoom(holder, bytes, isLogin)) this.#endStalledLogin();
-    if (connection.calls.size >= host.limits.maxCallsPerConnection || !this.#tryMakeRoom(holder, bytes, isLogin)) {
+    if (connection.calls.size >= context.limits.maxCallsPerConnection || !this.#tryMakeRoom(holder, bytes, isLogin)) {
       const details = { user: rights.user, address: connection.address };
-      host.logger.warn(details, "refused an etcd call, because its caller has too many open; look for a leak");
+      context.logger.warn(details, "refused an etcd call, because its caller has too many open; look for a leak");
       throw etcdError("tooManyRequests");
     }
 
     const onClose = isLogin ? this.#onLoginClosed : connection.onCallClosed;
     const call = { holder, bytes, link, protocol, method, credentials, rights, requiresLeader, timeoutMs, onClose };
-    const exchange = new Exchange(host, call);
+    const exchange = new Exchange(context, call);
     if (isLogin) {
       this.#logins.set(exchange, connection);
       this.#loginShares.change(holder, 1);

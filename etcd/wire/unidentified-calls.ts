@@ -8,7 +8,7 @@
 import { Shares } from "../../runtime/index.js";
 import { cancelledError, deadlineError, etcdError, EtcdError, Status } from "../errors.js";
 import type { PendingRights, Rights } from "../rpc.js";
-import type { Host } from "./exchange.js";
+import type { PortContext } from "./exchange.js";
 import { callBytesOf, WINDOW_BYTES } from "./limits.js";
 import type { Link } from "./links.js";
 
@@ -16,14 +16,14 @@ import type { Link } from "./links.js";
 const BUFFER_FRACTION = 1 / 4;
 
 export class UnidentifiedCalls {
-  readonly #host: Host;
+  readonly #context: PortContext;
   /** The bytes of the waiting calls, by address. */
   readonly #shares: Shares;
   readonly #waiting = new Set<AbortController>();
 
-  constructor(host: Host) {
-    this.#host = host;
-    this.#shares = new Shares(Math.floor(host.budget.memory.maxBytes * BUFFER_FRACTION));
+  constructor(context: PortContext) {
+    this.#context = context;
+    this.#shares = new Shares(Math.floor(context.budget.memory.maxBytes * BUFFER_FRACTION));
   }
 
   /**
@@ -31,7 +31,7 @@ export class UnidentifiedCalls {
    * first.
    */
   async wait(link: Link, holder: string, timeoutMs: number, pending: PendingRights): Promise<Rights> {
-    const { budget, clock } = this.#host;
+    const { budget, clock } = this.#context;
     const heapBytes = callBytesOf(link.headers);
     // While the request stays unread, the client can still send one flow control window of it.
     const bytes = heapBytes + Math.min(WINDOW_BYTES, Number(link.headers["content-length"]) || Infinity);
@@ -48,7 +48,7 @@ export class UnidentifiedCalls {
     const controller = new AbortController();
     const { signal } = controller;
     const expire = (): void => controller.abort(deadlineError());
-    const timer = timeoutMs < this.#host.limits.stallMs ? clock.setTimeout(expire, timeoutMs) : undefined;
+    const timer = timeoutMs < this.#context.limits.stallMs ? clock.setTimeout(expire, timeoutMs) : undefined;
     link.onClose(() => controller.abort(cancelledError()));
     this.#waiting.add(controller);
     charge(1);
