@@ -63,6 +63,10 @@ export interface Rights {
 /** Identifies a caller once the node has confirmed its users. @throws EtcdError */
 export type PendingRights = (signal: AbortSignal) => Promise<Rights>;
 
+export function isPending(rights: Rights | PendingRights): rights is PendingRights {
+  return typeof rights === "function";
+}
+
 /** The heap that a service takes for a call, beyond its request. The port gives it back when the call ends. */
 export interface CallMemory {
   /**

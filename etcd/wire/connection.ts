@@ -33,9 +33,9 @@ export class Connection implements Evictable {
    * The address has two holders, so that its unauthenticated calls, such as logins, do not use up the share of the
    * authenticated ones that have no user name, as in a cluster without users.
    */
-  readonly strangerHolder: string;
+  readonly unauthenticatedHolder: string;
   readonly namelessHolder: string;
-  /** The holder of its first authenticated call, or `strangerHolder` before that. */
+  /** The holder of its first authenticated call, or `unauthenticatedHolder` before that. */
   holder: string;
   /** Whether the client has connected to a loopback address without TLS. */
   readonly isPlainLoopback: boolean;
@@ -66,7 +66,7 @@ export class Connection implements Evictable {
     this.socket = socket;
     this.address = socket.remoteAddress ?? "";
     this.id = idOf(socket);
-    this.holder = this.strangerHolder = holderOf(undefined, this.address);
+    this.holder = this.unauthenticatedHolder = holderOf(undefined, this.address);
     this.namelessHolder = holderOf("", this.address);
     this.isPlainLoopback = !isTls && this.isLoopback;
     this.#context = context;
@@ -109,7 +109,8 @@ export class Connection implements Evictable {
   takeRequest(): boolean {
     this.#hasSeenRequest = true;
     if (this.socket.destroyed || this.#refusesRequests) return false;
-    this.#refusesRequests = this.isDraining;
+    // This is the last request that a draining connection serves.
+    if (this.isDraining) this.#refusesRequests = true;
     return true;
   }
 
@@ -118,10 +119,12 @@ export class Connection implements Evictable {
    * nghttp2 1.68, the session fails with `sessionError`, which does not name the header. Other versions reset the
    * request without an event, so the only trace is a stream that has never arrived.
    */
-  reportMalformed(sessionError?: NodeJS.ErrnoException): void {
+  reportIfMalformed(sessionError?: NodeJS.ErrnoException): void {
     if (this.#hasSeenRequest) return;
-    const isRefused = sessionError?.errno === NGHTTP2_ERR_PROTO || Boolean(this.session?.state.lastProcStreamID);
-    if (!isRefused) return;
+    const hasProtocolError = sessionError?.errno === NGHTTP2_ERR_PROTO;
+    // Stream ids start at 1, so any other id than 0 means that node:http2 has processed a request.
+    const hasSwallowedRequest = Boolean(this.session?.state.lastProcStreamID);
+    if (!hasProtocolError && !hasSwallowedRequest) return;
 
     this.#hasSeenRequest = true;
     this.#context.logger.warn({ address: this.address }, MALFORMED);
@@ -172,21 +175,28 @@ export class Connection implements Evictable {
     this.destroy();
   }
 
-  /** Enforces the timeouts. An idle HTTP/2 connection stays open, as gRPC clients expect. */
+  /** Enforces the timeouts. */
   check(nowMs: number, isLeaderLost: boolean): void {
-    const { handshakeMs, idleMs, stallMs, drainMs, closeGraceMs } = this.#context.limits;
-    this.reportMalformed();
-    if (nowMs - (this.#drainingSinceMs ?? Infinity) >= drainMs) return this.destroy();
-    // `drain` has missed any stream whose caller was still being authenticated, so end the streams again.
-    if (this.isDraining) this.endStreams();
+    const { stallMs, drainMs } = this.#context.limits;
+    this.reportIfMalformed();
+    if (this.#drainingSinceMs !== undefined) {
+      if (nowMs - this.#drainingSinceMs >= drainMs) return this.destroy();
+      // `drain` has missed any stream whose caller was still being authenticated, so end the streams again.
+      this.endStreams();
+    }
+
     if (this.#replies.size > 0 && nowMs - this.#repliesSinceMs >= stallMs) return this.destroy();
     for (const call of this.calls) call.check(nowMs, isLeaderLost);
+    if (this.calls.size === 0 && nowMs - this.idleSinceMs >= this.#idleTimeoutMs) this.destroy();
+  }
 
-    // Close a connection that has been without calls for too long. Until it is established, the handshake's timeout
-    // applies. After that, only HTTP/1.1 has a timeout.
-    const http1Ms = this.isDraining ? closeGraceMs : idleMs;
-    const timeoutMs = !this.isEstablished ? handshakeMs : this.isHttp2 ? Infinity : http1Ms;
-    if (this.calls.size === 0 && nowMs - this.idleSinceMs >= timeoutMs) this.destroy();
+  /** How long the connection may be without calls. */
+  get #idleTimeoutMs(): number {
+    const { handshakeMs, idleMs, closeGraceMs } = this.#context.limits;
+    if (!this.isEstablished) return handshakeMs;
+    // gRPC clients expect an idle connection to stay open.
+    if (this.isHttp2) return Infinity;
+    return this.isDraining ? closeGraceMs : idleMs;
   }
 
   destroy(): void {

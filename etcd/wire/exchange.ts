@@ -76,10 +76,15 @@ const FIELD_WORK = 32;
 const FIELD_BYTES = 48;
 const CANCELLED = cancelledError();
 
-/** Returns the error that the client gets. Any other than an `EtcdError` is a bug, whose details go to the log only. */
+/** Logs any error other than an `EtcdError`, because it is a bug. */
+export function logIfUnexpected(error: unknown, method: string, logger: Logger): void {
+  if (!(error instanceof EtcdError)) logger.error({ err: error, method }, "an etcd call failed unexpectedly");
+}
+
+/** Returns the error that the client gets. The details of an unexpected error go to the log only. */
 export function publicError(error: unknown, method: string, logger: Logger): EtcdError {
+  logIfUnexpected(error, method, logger);
   if (error instanceof EtcdError) return error;
-  logger.error({ err: error, method }, "an etcd call failed unexpectedly");
   return new EtcdError(Status.internal, "kvraft: internal error; see the node's log");
 }
 
@@ -294,9 +299,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isHandlerRunning = false;
     if (this.#isClosed) return this.#release();
     if (response === undefined) return this.end(error ?? new Error("the handler returned no response"));
-    // A large response keeps old values of the store alive until the client has read it. The port tracks such
-    // responses, and resets those that keep too much (slow-responses.ts).
-    if (!this.send(response) && !this.#isClosed) this.#context.slowResponses.add(this);
+
+    // Only a large response stays in the outbox. It keeps old values of the store alive until the client has read it,
+    // so the port tracks such responses, and resets those that keep too much (slow-responses.ts).
+    const isSentAtOnce = this.send(response);
+    if (!isSentAtOnce && !this.#isClosed) this.#context.slowResponses.add(this);
     this.end();
   }
 
@@ -334,8 +341,10 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   send(message: object): boolean {
     if (this.#isOver) return false;
     try {
-      // The outbox estimates the memory of a large message. That estimate is capped at a quarter of the budget.
-      return this.#outbox.send(message, this.#context.budget.memory.maxBytes / 4) && !this.#isOver;
+      const maxEstimateBytes = this.#context.budget.memory.maxBytes / 4;
+      const isKeepingUp = this.#outbox.send(message, maxEstimateBytes);
+      // Queuing the message may have filled the node's buffers, and so have evicted this call.
+      return isKeepingUp && !this.#isOver;
     } catch (error) {
       this.end(error);
       return false;
@@ -356,8 +365,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     const sent = publicError(error, this.method.name, this.#context.logger);
     this.#conclude(sent);
 
-    // `cut` drops the queued messages and sends the status. It fails if a message is partly sent, which leaves a reset.
-    if (this.#outbox.cut(sent)) {
+    // A status cannot follow a message that is only partly sent.
+    const isStatusSent = this.#outbox.cut(sent);
+    if (isStatusSent) {
       this.#updateBufferedBytes();
     } else {
       this.#reset();
@@ -390,17 +400,19 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isOver = true;
     this.#stopRequests();
     this.memory.abort(error ?? CANCELLED);
-    const nowMs = (this.#outputSinceMs = this.#context.clock.now());
+    const nowMs = this.#context.clock.now();
+    this.#outputSinceMs = nowMs;
     this.#context.onCall?.(this.method.name, error?.status ?? Status.ok, nowMs - this.#startMs);
-    if (!this.method.isStream && !this.#isHandlerRunning) return;
+
+    const isServiceActive = this.method.isStream || this.#isHandlerRunning;
+    if (!isServiceActive) return;
     this.#abortReason = error ?? CANCELLED;
     queueMicrotask(() => {
       try {
         this.#controller?.abort(this.#abortReason);
         this.#inbound?.onClose();
       } catch (thrown) {
-        // The status is already decided, so this call only logs an unexpected error.
-        publicError(thrown, this.method.name, this.#context.logger);
+        logIfUnexpected(thrown, this.method.name, this.#context.logger);
       }
     });
   }
@@ -412,15 +424,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     const { stallMs, yieldMs } = this.#context.limits;
     const isIdleStream = this.method.isStream && this.#deframer.isEmpty;
     const isReceiving = this.#wantsRequests && !this.#isPausedByService && !this.#isWaitingForMemory && !isIdleStream;
-    const isOpenEnded = !this.#isOver && this.#mayLastForever;
+    const blockingMs = this.#updateBlockingTime(nowMs);
 
-    // Find out whether another call is waiting for this call's memory. If it is a call of the same user, an open-ended
-    // call first tries to move its reservations out of the way (`tryMakeWay`), and is wanted only if that fails.
-    // `memory.isWanted` covers callers that hold less memory.
-    const isWanted = (isOpenEnded && !this.memory.tryMakeWay()) || this.memory.isWanted;
-    this.#blockingSinceMs = isWanted ? (this.#blockingSinceMs ?? nowMs) : undefined;
-
-    if (nowMs - (this.#blockingSinceMs ?? Infinity) >= yieldMs && this.#mayLastForever) {
+    if (blockingMs !== undefined && blockingMs >= yieldMs && this.#mayLastForever) {
       this.evict("another call is waiting for the memory that it holds");
     } else if (this.#isOver) {
       if (nowMs - this.#outputSinceMs >= stallMs) this.#reset();
@@ -431,6 +437,20 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     } else if (isReceiving && nowMs - this.#inputSinceMs >= stallMs) {
       this.fail(new EtcdError(Status.unavailable, `kvraft: the request did not arrive within ${stallMs} ms`));
     }
+  }
+
+  /** Returns how long another call has been waiting for this call's memory, or undefined if none is waiting. */
+  #updateBlockingTime(nowMs: number): number | undefined {
+    // If the waiting call is of the same user, `tryMakeWay` frees it by moving this call's bytes to another budget.
+    const shouldMakeWay = !this.#isOver && this.#mayLastForever;
+    const blocksOwnUser = shouldMakeWay && !this.memory.tryMakeWay();
+
+    if (blocksOwnUser || this.memory.isWanted) {
+      this.#blockingSinceMs ??= nowMs;
+      return nowMs - this.#blockingSinceMs;
+    }
+    this.#blockingSinceMs = undefined;
+    return undefined;
   }
 
   /**
@@ -447,23 +467,27 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   }
 
   /**
-   * The memory of the undecoded input: the deframer's buffer, and the flow-control window that a paused client may
-   * fill. `retain` returns the buffer's size, after copying any bytes that the deframer has only borrowed from a chunk.
+   * Keeps the undecoded input for later, and returns its memory: the deframer's buffer, and the flow-control window
+   * that a paused client may fill.
    */
-  get #inputBytes(): number {
-    return this.#deframer.retain() + (this.#isBodyPaused && this.#wantsRequests ? WINDOW_BYTES : 0);
+  #retainInput(): number {
+    this.#deframer.retain();
+    const windowBytes = this.#isBodyPaused && this.#wantsRequests ? WINDOW_BYTES : 0;
+    return this.#deframer.capacity + windowBytes;
   }
 
   /** Updates the port's count of buffered bytes with this call's undecoded input and unsent output. */
   #updateBufferedBytes(): void {
-    const by = this.#inputBytes + this.#outbox.bytes - this.#bufferedBytes;
+    const by = this.#retainInput() + this.#outbox.bytes - this.#bufferedBytes;
     this.#bufferedBytes += by;
     this.#context.budget.changeBuffered(by);
   }
 
   /** The call's buffered bytes, weighted by how long they have waited. It ranks the calls for eviction. */
   costAt(nowMs: number): number {
-    return this.#inputBytes * (nowMs - this.#inputSinceMs) + this.#outbox.bytes * (nowMs - this.#outputSinceMs);
+    const inputCost = this.#retainInput() * (nowMs - this.#inputSinceMs);
+    const outputCost = this.#outbox.bytes * (nowMs - this.#outputSinceMs);
+    return inputCost + outputCost;
   }
 
   /** Ends the call to free its memory, and logs the reason. */

@@ -39,11 +39,15 @@ export abstract class Deframer {
   }
 
   /**
-   * Prepares to wait for more bytes, and returns the size of the buffer. A borrowed chunk is copied first, because it
-   * would keep its whole network buffer from being garbage-collected.
+   * Prepares to wait for more bytes. It copies a borrowed chunk, which would keep its whole network buffer from being
+   * garbage-collected.
    */
-  retain(): number {
+  retain(): void {
     if (this.#isBorrowed) this.#copyToNewBuffer(this.end - this.start);
+  }
+
+  /** The size of the buffer. */
+  get capacity(): number {
     return this.bytes.length;
   }
 
@@ -64,8 +68,8 @@ export abstract class Deframer {
 
   #copyToNewBuffer(capacity: number): void {
     const bytes = Buffer.allocUnsafeSlow(capacity);
-    // `copy` moves the undecoded bytes and returns their number, which is the new `end`.
-    this.#setBuffer(bytes, this.bytes.copy(bytes, 0, this.start, this.end), /* isBorrowed: */ false);
+    const end = this.bytes.copy(bytes, 0, this.start, this.end);
+    this.#setBuffer(bytes, end, /* isBorrowed: */ false);
   }
 
   #setBuffer(bytes: Buffer, end: number, isBorrowed: boolean): void {
@@ -105,11 +109,15 @@ export class GrpcDeframer extends Deframer {
     if (length > this.limits.bytes) throw etcdError("requestTooLarge");
 
     const end = start + FRAME_HEADER_BYTES + length;
-    // A field takes at least two bytes, so the message has at most `length / 2` fields.
-    if (end > this.end || !reserve(length, Math.min(length / 2, this.limits.fields))) return undefined;
+    if (end > this.end) return undefined;
+    // A field takes at least two bytes.
+    const maxFields = Math.min(length / 2, this.limits.fields);
+    const hasRoom = reserve(length, maxFields);
+    if (!hasRoom) return undefined;
 
-    // Record the frame's size and consume the frame. The local `bytes` still holds it for decoding.
-    this.consume((this.lastBytes = end - start));
+    // After `consume`, the local `bytes` still holds the frame.
+    this.lastBytes = end - start;
+    this.consume(this.lastBytes);
     const builder = new Builder(this.limits);
     try {
       return decodeProtobuf(this.type, builder, bytes, start + FRAME_HEADER_BYTES, end);
@@ -170,20 +178,28 @@ export class JsonDeframer extends Deframer {
       if (this.bytes[this.start] !== OPEN_OBJECT) throw invalidJson("a request must be an object");
     }
 
-    // If `reserve` refused the object in an earlier call, its scan has finished already.
-    const isComplete = (this.#scanned > 0 && this.#depth === 0) || this.#scan();
+    // The object may be complete already, if `reserve` refused it in an earlier call.
+    if (!this.#isComplete) this.#scan();
     if (this.#scanned > maxJsonBytes(this.limits)) throw etcdError("requestTooLarge");
-    if (!isComplete || !reserve(this.#scanned, this.#values)) return undefined;
+    if (!this.#isComplete) return undefined;
+    const hasRoom = reserve(this.#scanned, this.#values);
+    if (!hasRoom) return undefined;
 
     const text = this.#quotedText();
-    this.consume((this.lastBytes = this.#scanned));
+    this.consume(this.#scanned);
+    this.lastBytes = this.#scanned;
     this.lastFields = this.#values;
     this.#scanned = this.#values = 0;
     return decodeJson(this.type, parse(text), this.limits);
   }
 
-  /** Continues the scan. Returns true at the end of the object. */
-  #scan(): boolean {
+  /** Whether the scan has passed the object's closing brace. */
+  get #isComplete(): boolean {
+    return this.#scanned > 0 && this.#depth === 0;
+  }
+
+  /** Continues the scan, up to the end of the object or of the bytes that have arrived. */
+  #scan(): void {
     const { bytes, start, end } = this;
     let at = start + this.#scanned;
     while (at < end) {
@@ -199,13 +215,15 @@ export class JsonDeframer extends Deframer {
       if (this.#depth === 0) break;
     }
     this.#scanned = at - start;
-    return this.#depth === 0;
   }
 
   /** Scans a byte outside of strings. */
   #scanByte(byte: number, offset: number): void {
     const isDigitOrMinus = (byte >= ZERO && byte <= NINE) || byte === MINUS;
-    if (isDigitOrMinus) return void this.#digits++;
+    if (isDigitOrMinus) {
+      this.#digits++;
+      return;
+    }
 
     // Any other byte ends the run of digits.
     if (this.#digits >= LONG_INTEGER) this.#noteLongDigits(offset - this.#digits, offset, byte);
@@ -217,7 +235,8 @@ export class JsonDeframer extends Deframer {
       this.#depth--;
     } else if (byte === COMMA || byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
       if (byte !== COMMA) this.#depth++;
-      if (++this.#values > this.limits.jsonValues || this.#depth > MAX_JSON_DEPTH) throw etcdError("tooManyOps");
+      this.#values++;
+      if (this.#values > this.limits.jsonValues || this.#depth > MAX_JSON_DEPTH) throw etcdError("tooManyOps");
     }
   }
 
@@ -227,7 +246,8 @@ export class JsonDeframer extends Deframer {
     if (/[.eE+]/.test(neighbors)) return;
 
     // A long integer counts as an extra value, so the limit on values also bounds `#quoteOffsets`.
-    if (++this.#values > this.limits.jsonValues) throw etcdError("tooManyOps");
+    this.#values++;
+    if (this.#values > this.limits.jsonValues) throw etcdError("tooManyOps");
     this.#quoteOffsets.push(from, to);
   }
 
@@ -236,8 +256,9 @@ export class JsonDeframer extends Deframer {
     let text = "";
     let from = this.start;
     for (const offset of this.#quoteOffsets.splice(0)) {
-      // Append the text up to the offset and then a quotation mark, and advance `from` to the offset.
-      text += `${this.bytes.toString("utf8", from, (from = this.start + offset))}"`;
+      const to = this.start + offset;
+      text += `${this.bytes.toString("utf8", from, to)}"`;
+      from = to;
     }
     return text + this.bytes.toString("utf8", from, this.start + this.#scanned);
   }

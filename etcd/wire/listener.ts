@@ -27,7 +27,7 @@ import type {
   TransportTls,
 } from "../../transport/index.js";
 import type { Services } from "../rpc.js";
-import { Budget } from "./budget.js";
+import { Budget, type Evictable } from "./budget.js";
 import { Connection, idOf } from "./connection.js";
 import { Connections } from "./connections.js";
 import { REQUEST_LIMITS } from "./decoding.js";
@@ -107,6 +107,35 @@ const MAX_HEADER_BYTES = 16 << 10;
  */
 const CANCELLATIONS = { streamResetBurst: 2 * WIRE_LIMITS.maxCallsPerConnection, streamResetRate: 2000 };
 
+/**
+ * Node refuses new streams once an HTTP/2 session exceeds `maxSessionMemory`. That limit lies this far above the node's
+ * memory budget, so that the budget is reached first.
+ */
+const SESSION_MEMORY_MARGIN_MB = 64;
+
+/** `evictables` lists the calls and connections among which the port chooses when the node's memory is full. */
+function makeContext(options: ListenOptions, logger: Logger, evictables: () => Iterable<Evictable>): PortContext {
+  const { services, version, clock, memory, onCall, replacedBytes = () => 0 } = options;
+  const limits = { ...WIRE_LIMITS, ...options.limits };
+  // Evicting a call frees its buffers, but not its fixed memory (`CALL_BYTES`). So the number of calls is limited
+  // such that their fixed memory takes at most half of the node's memory budget.
+  const maxCalls = Math.min(limits.maxCalls, Math.floor(memory.maxBytes / 2 / CALL_BYTES));
+  return {
+    services,
+    version,
+    clock,
+    logger,
+    limits,
+    requestLimits: { ...REQUEST_LIMITS, bytes: limits.maxRequestBytes },
+    budget: new Budget(memory, clock, evictables),
+    onCall,
+    calls: new Shares(maxCalls),
+    slowResponses: new SlowResponses<Exchange>(replacedBytes, memory.responses.limit),
+    decoding: makeWireSlicer(),
+    encoding: makeWireSlicer(),
+  };
+}
+
 class Listener implements WireServer {
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
@@ -125,42 +154,22 @@ class Listener implements WireServer {
   #closing: Promise<void> | undefined;
 
   constructor(options: ListenOptions) {
-    const { services, clock, memory, onCall, keyring, names = [], replacedBytes = () => 0 } = options;
-    const limits = { ...WIRE_LIMITS, ...options.limits };
-
-    // Evicting a call frees its buffers, but not its fixed memory (`CALL_BYTES`). So the number of calls is limited
-    // such that their fixed memory takes at most half of the node's memory budget.
-    const calls = new Shares(Math.min(limits.maxCalls, Math.floor(memory.maxBytes / 2 / CALL_BYTES)));
+    const { clock, memory, keyring, names = [] } = options;
     this.#options = options;
     this.#tls = keyring?.tls && this.#createTls(keyring);
-    const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
-    // `budget` charges this port's buffers to `memory`, and evicts calls and connections when `memory` is full.
-    const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
-    const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
-    const slowResponses = new SlowResponses<Exchange>(replacedBytes, memory.responses.limit);
-    const requestLimits = { ...REQUEST_LIMITS, bytes: limits.maxRequestBytes };
-    this.#context = {
-      services,
-      version: options.version,
-      clock,
-      logger,
-      limits,
-      requestLimits,
-      budget,
-      onCall,
-      calls,
-      slowResponses,
-      ...slicers,
-    };
+    this.#logger = new RateLimitedLogger(options.logger, clock);
+    this.#context = makeContext(options, this.#logger, () => [...this.#calls(), ...this.#connections.values()]);
     this.#connections = new Connections(this.#context, options.connectionBudget);
-    // The router takes `options` as its `Leadership`, followed by the accepted host names.
-    this.#router = new Router(this.#context, this.#connections, options, [options.host, ...names], options.metrics);
+    const leadership: Leadership = options;
+    this.#router = new Router(this.#context, this.#connections, leadership, [options.host, ...names], options.metrics);
 
     this.#http2 = createHttp2Server({
       ...CANCELLATIONS,
-      // In megabytes. Beyond this limit Node refuses new streams, so the node's budget must be reached first.
-      maxSessionMemory: Math.ceil(memory.maxBytes / 1e6) + 64,
-      settings: { maxConcurrentStreams: limits.maxCallsPerConnection, maxHeaderListSize: MAX_HEADER_BYTES },
+      maxSessionMemory: Math.ceil(memory.maxBytes / 1e6) + SESSION_MEMORY_MARGIN_MB,
+      settings: {
+        maxConcurrentStreams: this.#context.limits.maxCallsPerConnection,
+        maxHeaderListSize: MAX_HEADER_BYTES,
+      },
     });
     this.#tcp.on("connection", (socket) => this.#accept(socket));
     this.#http1.on("request", (request, response) => {
@@ -198,8 +207,9 @@ class Listener implements WireServer {
       socket.destroy();
     });
     return server.on("secureConnection", (socket: TLSSocket) => {
-      // The TLS socket needs its own error handler, besides that of the TCP socket. `on` returns the socket.
-      const connection = this.#connections.get(idOf(socket.on("error", ignore)));
+      // The TLS socket needs its own error handler, besides that of the TCP socket.
+      socket.on("error", ignore);
+      const connection = this.#connections.get(idOf(socket));
       if (connection === undefined) return void socket.destroy();
 
       socket.disableRenegotiation();
@@ -248,7 +258,10 @@ class Listener implements WireServer {
     readPreface(socket, {
       // `readPreface` answers Go's gRPC client itself until its first request. That client may stay idle before the
       // request, so the handshake's timeout must no longer apply.
-      onAcknowledged: () => (connection.isEstablished = connection.isHttp2 = true),
+      onAcknowledged: () => {
+        connection.isHttp2 = true;
+        connection.isEstablished = true;
+      },
       onProtocol: (isHttp2) => {
         if (isHttp2) return this.#serveHttp2(socket, connection);
         this.#http1.emit("connection", socket);
@@ -264,10 +277,11 @@ class Listener implements WireServer {
       connection.isHttp2 = true;
       session.on("stream", (stream, headers) => this.#route(new Http2Link(stream, headers), connection));
 
-      // `reportMalformed` logs a hint only if the session's state shows that Node has refused the first request. Each
-      // sweep checks that too, but a client may leave before the next sweep, and a closed session has no state.
-      for (const event of ["localSettings", "goaway"]) session.once(event, () => connection.reportMalformed());
-      session.once("error", (error: Error) => connection.reportMalformed(error));
+      // Each sweep checks the session's state for a refused first request. But a client may leave before the next
+      // sweep, and a closed session has no state. So check also when the client acknowledges the server's settings, and
+      // when it announces that it leaves.
+      for (const event of ["localSettings", "goaway"]) session.once(event, () => connection.reportIfMalformed());
+      session.once("error", (error: Error) => connection.reportIfMalformed(error));
 
       session.once("remoteSettings", () => {
         connection.isEstablished = true;
@@ -280,10 +294,11 @@ class Listener implements WireServer {
   #route(link: Link, connection: Connection): void {
     try {
       // A parser may still deliver requests after its connection has been evicted.
-      if (!connection.takeRequest()) {
-        link.reset();
-      } else {
+      const mayServe = connection.takeRequest();
+      if (mayServe) {
         this.#router.route(link, connection);
+      } else {
+        link.reset();
       }
       if (connection.isDraining) connection.endStreams();
     } catch (error) {
@@ -305,8 +320,13 @@ class Listener implements WireServer {
     this.#timer = isIdle ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
 
     // The leader counts as lost once every sweep for `leaderLossMs` has found none.
-    this.#leaderlessSinceMs = isIdle || hasLeader() ? undefined : (this.#leaderlessSinceMs ?? nowMs);
-    const isLeaderLost = nowMs - (this.#leaderlessSinceMs ?? Infinity) >= leaderLossMs;
+    let isLeaderLost = false;
+    if (isIdle || hasLeader()) {
+      this.#leaderlessSinceMs = undefined;
+    } else {
+      this.#leaderlessSinceMs ??= nowMs;
+      isLeaderLost = nowMs - this.#leaderlessSinceMs >= leaderLossMs;
+    }
 
     for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost);
     this.#connections.limitReplies();

@@ -93,7 +93,10 @@ export class Outbox {
       // A small message of a stream.
       this.#queue.push(encoded);
       this.bytes += encoded.length + OBJECT_BYTES;
-      if (this.#writingBytes > 0 && ++this.#unmergedCount === MAX_POOLED_BUFFERS) this.#mergePooled();
+      if (this.#writingBytes > 0) {
+        this.#unmergedCount++;
+        if (this.#unmergedCount === MAX_POOLED_BUFFERS) this.#mergePooled();
+      }
       this.#isBehind ||= this.bytes >= HIGH_WATER_BYTES;
     } else {
       // A small message of a unary call is the whole response. It bypasses the queue, and ends the response.
@@ -113,8 +116,8 @@ export class Outbox {
   #mergePooled(): void {
     const buffers = this.#queue.splice(-this.#unmergedCount) as Buffer[];
     const merged = Buffer.allocUnsafeSlow(buffers.reduce((sum, { length }) => sum + length, 0));
-    // Copy the buffers one after another. `copy` returns the number of bytes, which advances the offset.
-    buffers.reduce((offset, buffer) => offset + buffer.copy(merged, offset), 0);
+    let offset = 0;
+    for (const buffer of buffers) offset += buffer.copy(merged, offset);
 
     this.#queue.push(merged);
     this.bytes -= (buffers.length - 1) * OBJECT_BYTES;

@@ -89,11 +89,13 @@ let lastEvents: unknown;
 let lastEventBytes: Uint8Array | undefined;
 
 function writeEvents(field: Field, events: readonly unknown[]): void {
-  if (events === lastEvents && lastEventBytes !== undefined) return writeBytes(lastEventBytes);
+  const isSameAsLast = events === lastEvents;
+  if (isSameAsLast && lastEventBytes !== undefined) return writeBytes(lastEventBytes);
+
   const start = at;
   for (const event of events) writeField(field, event);
-  lastEventBytes = events === lastEvents ? Buffer.from(out.subarray(start, at)) : undefined;
   lastEvents = events;
+  lastEventBytes = isSameAsLast ? Buffer.from(out.subarray(start, at)) : undefined;
 }
 
 function writeBytes(bytes: Uint8Array): void {
@@ -129,17 +131,24 @@ function writeValue(value: Value, length: number): void {
   writeBytes(value);
 }
 
-/** Leaves one byte for the length, and moves the message if the length needs more. */
+/** Writes a message and then, in front of it, its length. */
 function writeNested(type: Type, message: Message): void {
-  const start = ++at;
+  // Leave one byte for the length.
+  const lengthAt = at;
+  const start = lengthAt + 1;
+  at = start;
   writeMessage(type, message);
   const length = at - start;
+
+  // Move the message if its length needs more bytes.
   if (length >= 128) {
     const extra = varintBytes(length) - 1;
     reserve(extra);
     out.copyWithin(start + extra, start, at);
   }
-  at = start - 1;
+
+  // Go back to write the length, and then skip the message.
+  at = lengthAt;
   writeVarint(length);
   at += length;
 }
@@ -201,7 +210,7 @@ function integerBytes(value: Int64): number {
 }
 
 /** Returns the size of a length and its bytes. */
-const delimitedBytes = (length: number): number => varintBytes(length) + length;
+export const delimitedBytes = (length: number): number => varintBytes(length) + length;
 
 function fieldBytes({ tag, kind, type }: Field, value: unknown): number {
   if (type !== undefined) return varintBytes(tag) + delimitedBytes(messageBytes(type, value as Message));
@@ -209,9 +218,18 @@ function fieldBytes({ tag, kind, type }: Field, value: unknown): number {
   return varintBytes(tag) + (kind === Kind.bool ? 1 : integerBytes(value as Int64));
 }
 
+/** Returns the values to encode for a field that is no lazy list: none, one, or its array. */
+function itemsOf(field: Field, message: Message): readonly unknown[] {
+  const value = message[field.property];
+  if (isDefault(value)) return NO_ITEMS;
+  return field.isRepeated ? (value as unknown[]) : [value];
+}
+
 function messageBytes(type: Type, message: Message): number {
   let bytes = 0;
-  for (const field of type.fields) for (const item of itemsOf(field, message)) bytes += fieldBytes(field, item);
+  for (const field of type.fields) {
+    for (const item of itemsOf(field, message)) bytes += fieldBytes(field, item);
+  }
   return bytes;
 }
 
@@ -283,14 +301,6 @@ function* sliceFrame(type: Type, message: Message): Slices {
   yield take();
 }
 
-/**
- * Returns the values to encode for a field: none, one, or its list. A lazy list has a `length`, but cannot be indexed.
- */
-function itemsOf(field: Field, message: Message): readonly unknown[] {
-  const value = message[field.property];
-  return isDefault(value) ? NO_ITEMS : field.isRepeated ? (value as unknown[]) : [value];
-}
-
 /** Returns the value of a field if it is a lazy list. A repeated field holds an array, a lazy list or nothing. */
 function lazyListOf(field: Field, message: Message): LazyKeyValues | undefined {
   const value = message[field.property];
@@ -299,7 +309,8 @@ function lazyListOf(field: Field, message: Message): LazyKeyValues | undefined {
 
 /** Adds work to the current slice. If the slice is then full, this begins the next slice and returns true. */
 function fillsSlice(progress: Progress, work: number): boolean {
-  if ((progress.work += work) < SLICE_WORK) return false;
+  progress.work += work;
+  if (progress.work < SLICE_WORK) return false;
   progress.work = 0;
   return true;
 }
@@ -335,7 +346,11 @@ function* measure(type: Type, message: Message, progress: Progress): Generator<B
 function* writeSlices(type: Type, message: Message, progress: Progress): Slices {
   for (const field of type.fields) {
     const list = lazyListOf(field, message);
-    // If the field is a lazy list, `items` serves only for its length.
+    if (list !== undefined) {
+      yield* writeLazyList(field.tag, list, progress);
+      continue;
+    }
+
     const items = itemsOf(field, message);
     for (let i = 0; i < items.length; i++) {
       // `measure` has recorded a size only for large nested messages, and only a type with lists can be large.
@@ -349,15 +364,22 @@ function* writeSlices(type: Type, message: Message, progress: Progress): Slices 
       }
 
       const start = at;
-      if (list === undefined) {
-        writeField(field, items[i]);
-      } else {
-        writeKeyValue(field.tag, list.at(i), list.valueBytesAt(i));
-      }
-      if (!fillsSlice(progress, at - start + ELEMENT_WORK)) continue;
-      yield take();
-      // If the encoding of another message has thrown in the meantime, its bytes are still in the scratch buffer.
-      reset();
+      writeField(field, items[i]);
+      if (fillsSlice(progress, at - start + ELEMENT_WORK)) yield* endSlice();
     }
   }
+}
+
+function* writeLazyList(tag: number, list: LazyKeyValues, progress: Progress): Slices {
+  for (let i = 0; i < list.length; i++) {
+    const start = at;
+    writeKeyValue(tag, list.at(i), list.valueBytesAt(i));
+    if (fillsSlice(progress, at - start + ELEMENT_WORK)) yield* endSlice();
+  }
+}
+
+function* endSlice(): Slices {
+  yield take();
+  // If the encoding of another message has thrown in the meantime, its bytes are still in the scratch buffer.
+  reset();
 }

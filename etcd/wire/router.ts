@@ -11,11 +11,11 @@ import { isIP } from "node:net";
 
 import { heaviestGroup, poll, Shares } from "../../runtime/index.js";
 import { cancelledError, etcdError, EtcdError, Status } from "../errors.js";
-import type { PendingRights, Rights } from "../rpc.js";
+import { isPending, type PendingRights, type Rights } from "../rpc.js";
 import { versionsOf } from "../versions.js";
 import type { Connection } from "./connection.js";
 import type { Connections } from "./connections.js";
-import { Exchange, publicError, type Admitted, type PortContext } from "./exchange.js";
+import { Exchange, logIfUnexpected, publicError, type Admitted, type PortContext } from "./exchange.js";
 import { maxJsonBytes } from "./framing.js";
 import { callBytesOf } from "./limits.js";
 import { Http2Link, type Link } from "./links.js";
@@ -149,9 +149,8 @@ export class Router {
         certificate: connection.certificate,
         address: connection.address,
       });
-      if (typeof rights === "function") {
-        // Until the verdict, the request counts against its address's holder for unauthenticated calls.
-        await this.#unidentified.wait(link, connection.strangerHolder, Infinity, rights);
+      if (isPending(rights)) {
+        await this.#unidentified.wait(link, connection.unauthenticatedHolder, Infinity, rights);
       }
     }
 
@@ -188,10 +187,14 @@ export class Router {
    * node, and that would not bring the majority back.
    */
   async #replyHealth(link: Link, query: URLSearchParams): Promise<void> {
-    const isHealthy =
-      query.get("serializable") === "true"
-        ? (await probePage(this.#context.services.checks.livez, undefined, query)).status === 200
-        : await (this.#health ??= this.#checkHealth().finally(() => (this.#health = undefined)));
+    let isHealthy: boolean;
+    if (query.get("serializable") === "true") {
+      const liveness = await probePage(this.#context.services.checks.livez, undefined, query);
+      isHealthy = liveness.status === 200;
+    } else {
+      this.#health ??= this.#checkHealth().finally(() => (this.#health = undefined));
+      isHealthy = await this.#health;
+    }
     replyJson(link, isHealthy ? 200 : 503, { health: String(isHealthy) });
   }
 
@@ -199,8 +202,7 @@ export class Router {
     try {
       return !this.#isClosing && (await this.#context.services.health());
     } catch (error) {
-      // This is called only to log an unexpected error.
-      publicError(error, "health", this.#context.logger);
+      logIfUnexpected(error, "health", this.#context.logger);
       return false;
     }
   }
@@ -218,6 +220,7 @@ export class Router {
       const credentials = { token, certificate: connection.certificate, address: connection.address };
       const identify = (): Rights | PendingRights =>
         method.isPublic ? NO_RIGHTS : this.#context.services.identify(credentials);
+      // A caller that is refused learns that at once, even if its stream would have to wait for an election.
       let rights = identify();
 
       const call = { link, connection, protocol, method, credentials, ...this.#leaderAndTimeoutOf(arrival) };
@@ -226,7 +229,7 @@ export class Router {
         rights = this.#afterElection(identify);
       }
 
-      if (typeof rights === "function") {
+      if (isPending(rights)) {
         this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
       } else {
         this.#admit(call, rights).start();
@@ -273,7 +276,7 @@ export class Router {
       // Identify the caller again, because the verdict may have changed during the wait: its token may have
       // become invalid, or the services may have begun to refuse all calls (`Front.refuseSharded`).
       const rights = identify();
-      return typeof rights === "function" ? rights(signal) : rights;
+      return isPending(rights) ? rights(signal) : rights;
     };
   }
 
@@ -281,7 +284,7 @@ export class Router {
     const { link, connection, timeoutMs } = call;
     const { clock } = this.#context;
     const deadlineMs = clock.now() + timeoutMs;
-    const rights = await this.#unidentified.wait(link, connection.strangerHolder, timeoutMs, pending);
+    const rights = await this.#unidentified.wait(link, connection.unauthenticatedHolder, timeoutMs, pending);
     if (connection.socket.destroyed) throw cancelledError();
     this.#admit({ ...call, timeoutMs: deadlineMs - clock.now() }, rights).start();
   }
@@ -292,23 +295,19 @@ export class Router {
     const context = this.#context;
     const { headers } = link;
     const isLogin = method.isPublic;
-    // A login counts against its address as a "stranger". An authenticated call counts against its user, or against its
-    // address as "nameless" if it has no user name, as with the cluster's owner.
-    const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
+    const holder = isLogin ? connection.unauthenticatedHolder : authenticatedHolderOf(rights, connection);
     if (!isLogin && !connection.hasAuthenticated) this.#connections.authenticate(connection, holder);
 
-    if (
-      protocol === GATEWAY &&
-      !method.isStream &&
-      Number(headers["content-length"]) > maxJsonBytes(context.requestLimits)
-    ) {
+    const isUnaryJson = protocol === GATEWAY && !method.isStream;
+    if (isUnaryJson && Number(headers["content-length"]) > maxJsonBytes(context.requestLimits)) {
       throw etcdError("requestTooLarge");
     }
 
     const bytes = callBytesOf(headers);
-    // A login that finds no room first displaces a stalled login, and then tries again.
-    if (isLogin && !this.#tryMakeRoom(holder, bytes, isLogin)) this.#endStalledLogin();
-    if (connection.calls.size >= context.limits.maxCallsPerConnection || !this.#tryMakeRoom(holder, bytes, isLogin)) {
+    if (isLogin) this.#makeRoomForLogin(holder, bytes);
+    const isConnectionFull = connection.calls.size >= context.limits.maxCallsPerConnection;
+    const hasRoom = !isConnectionFull && this.#tryMakeRoom(holder, bytes, isLogin);
+    if (!hasRoom) {
       const details = { user: rights.user, address: connection.address };
       context.logger.warn(details, "refused an etcd call, because its caller has too many open; look for a leak");
       throw etcdError("tooManyRequests");
@@ -333,12 +332,16 @@ export class Router {
   }
 
   /**
-   * Ends one login that is waiting for its client. It picks the address with the most such logins, then that address's
-   * connection with the most (because clients may share an address), and then the oldest login.
+   * If a new login does not fit, this ends one that is waiting for its client. It picks the address with the most such
+   * logins, then that address's connection with the most (because clients may share an address), and then the oldest
+   * login.
    */
-  #endStalledLogin(): void {
+  #makeRoomForLogin(holder: string, bytes: number): void {
+    const hasRoom = this.#tryMakeRoom(holder, bytes, /* isLogin */ true);
+    if (hasRoom) return;
+
     const stalled = [...this.#logins.keys()].filter(({ isStalled }) => isStalled);
-    const ofAddress = heaviestGroup(stalled, ({ holder }) => holder);
+    const ofAddress = heaviestGroup(stalled, (login) => login.holder);
     const ofConnection = heaviestGroup(ofAddress, (login) => this.#logins.get(login));
     ofConnection[0]?.preempt();
   }
@@ -348,6 +351,10 @@ export class Router {
     this.#logins.delete(login);
     this.#loginShares.change(login.holder, -1);
   };
+}
+
+function authenticatedHolderOf({ user }: Rights, connection: Connection): string {
+  return user || connection.namelessHolder;
 }
 
 function isGrpc(contentType: string | undefined): boolean {

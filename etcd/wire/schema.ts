@@ -135,6 +135,9 @@ export interface Type {
   hasLists: boolean;
 }
 
+/** The parts of a field. "events:WatchEvent*=11" has a name, a type, the mark "*" and a number. */
+const FIELD_SYNTAX = /^(?<name>\w+)(?::(?<typeName>\w+))?(?<mark>[*?])?(?:=(?<explicitNumber>\d+))?$/;
+
 /** The default of every repeated field. */
 export const NO_ITEMS: readonly unknown[] = Object.freeze([]);
 
@@ -155,11 +158,10 @@ export function typesOf<Name extends string>(messages: Readonly<Record<Name, str
 
 /** Parses one field of the schema, and adds it to its message. */
 function addField(owner: Type, text: string, types: Readonly<Record<string, Type>>): void {
-  // For example, "events:WatchEvent*=11" has the name "events", the type "WatchEvent", the mark "*" and the number 11.
-  const [, name = "", typeName = "int", mark, explicitNumber] = /^(\w+)(?::(\w+))?([*?])?(?:=(\d+))?$/.exec(text) ?? [];
+  const { name = "", typeName = "int", mark, explicitNumber } = FIELD_SYNTAX.exec(text)?.groups ?? {};
   const type = types[typeName];
   const names = ENUMS[typeName]?.split(" ") ?? [];
-  const kind = type ? Kind.message : names.length > 0 ? Kind.enum : Kind[typeName as keyof typeof Kind];
+  const kind = type === undefined ? scalarKindOf(typeName) : Kind.message;
   const number = explicitNumber === undefined ? owner.fields.length + 1 : Number(explicitNumber);
 
   const camelCase = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
@@ -175,11 +177,16 @@ function addField(owner: Type, text: string, types: Readonly<Record<string, Type
   owner.defaults[property] = defaultOf(field);
 }
 
+function scalarKindOf(typeName: string): Kind {
+  return typeName in ENUMS ? Kind.enum : Kind[typeName as keyof typeof Kind];
+}
+
 function defaultOf({ isRepeated, kind }: Field): unknown {
   if (isRepeated) return NO_ITEMS;
   if (kind === Kind.message) return null;
-  // Apart from `bool`, the kinds before `key` are numbers. The others are text or bytes.
-  return kind === Kind.bool ? false : kind < Kind.key ? 0 : "";
+  if (kind === Kind.bool) return false;
+  if (kind === Kind.key || kind === Kind.value || kind === Kind.string) return "";
+  return 0;
 }
 
 /** The recursion ends, because every cycle in the schema passes through a repeated field. */
